@@ -1,5 +1,6 @@
 extension Array where Element: Sendable {
-    /// Transforms a few elements at a time, which hides the latency of object storage, and keeps the order.
+    /// Maps the elements with at most `width` concurrent tasks, and returns the results in order. Used to
+    /// overlap object storage requests.
     package func mapConcurrently<Output: Sendable>(
         width: Int = 4, _ transform: @escaping @Sendable (Element) async throws -> Output
     ) async throws -> [Output] {

@@ -19,7 +19,8 @@ package struct BackupManifest: Codable, Sendable {
         package var bytes: Int
         /// The digest of the `PageIndex`. `nil` if the state store is one file, as in format 1.
         package var index: String?
-        /// The digests of the packs, in the order of the index.
+        /// The digests of the pack files that contain the pages, in the order in which the `PageIndex` lists
+        /// them.
         package var packs: [String]?
 
         package init(partition: UInt32, position: UInt64, hash: String, bytes: Int) {
@@ -55,12 +56,13 @@ package struct BackupManifest: Codable, Sendable {
     package var partitions: Int
     package var seed: String
     package var parts: [Part]
-    /// An encoded `AccessTable`, which has digests instead of the tokens themselves. nil if the nodes or the
-    /// `apus` tool were of an earlier release.
+    /// The encoded `AccessTable`, which contains token digests but no secrets. `nil` in backups from earlier
+    /// releases.
     package var accessTokens: Data?
     /// The replication settings; nil for a single node, or for a backup of an earlier release.
     package var settings: ClusterRequest.Settings?
-    /// The partitions that were unavailable, if any. Their entries in `parts` are from an earlier backup.
+    /// The partitions that were unavailable during a partial backup. Their entries in `parts` are copied from
+    /// an earlier backup.
     package var unavailable: [UInt32]?
 
     package init(

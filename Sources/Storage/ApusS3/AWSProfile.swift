@@ -5,7 +5,8 @@ struct AWSProfile: Sendable {
     let name: String
     private var values: [String: String] = [:]
 
-    /// - Parameter credentialsFile: Replaces the credentials file that the environment selects.
+    /// Loads the profile that `AWS_PROFILE` names, or `default`. `credentialsFile` overrides the path of the
+    /// credentials file.
     init(credentialsFile: String?, environment: [String: String]) {
         name = environment["AWS_PROFILE"] ?? "default"
         let folder = environment["HOME"].map { $0 + "/.aws/" }
@@ -13,7 +14,7 @@ struct AWSProfile: Sendable {
         let named = credentialsFile ?? environment["AWS_SHARED_CREDENTIALS_FILE"]
         let credentials = section(of: named ?? folder.map { $0 + "credentials" })
         values = section(of: configuration)
-        // The key ID, the secret and the session token must all come from the same file.
+        // Drop the configuration file's credentials, so that values from the two files are never mixed.
         if named != nil || credentials["aws_access_key_id"] != nil {
             values = values.filter { !$0.key.hasPrefix("aws_") }
         }

@@ -6,7 +6,8 @@ extension HTTPAnswer {
     var awsCode: String? { S3Listing.text(of: "Code", in: body.prefix(4_096)) }
 
     var isTemporaryAWSError: Bool {
-        // STS also reports InvalidIdentityToken while it cannot fetch the identity provider's keys.
+        // Retry InvalidIdentityToken too, because STS returns it when it cannot fetch the identity provider's
+        // keys.
         let codes: [String?] = [
             "RequestTimeout", "Throttling", "IDPCommunicationError", "InvalidIdentityToken",
         ]

@@ -11,14 +11,14 @@ actor S3CredentialCache {
     /// The running renewal, which concurrent requests share.
     private var renewalTask: Task<S3Credentials, any Error>?
 
-    /// Checks the settings without using the network.
+    /// Creates the cache. Throws if no credential source is configured correctly. Sends no network requests.
     init(file: String?, environment: [String: String]) throws(OperatorFailure) {
         (self.file, self.environment) = (file, environment)
         _ = try S3CredentialSource.select(file: file, environment: environment)
     }
 
-    /// Returns the key to sign with.
-    /// - Parameter rejected: A key that S3 has just rejected.
+    /// Returns the cached credentials. Renews them first if they are due for renewal or equal `rejected`, the
+    /// credentials that S3 has just rejected.
     func current(
         replacing rejected: S3Credentials? = nil, at now: Date = Date()
     ) async throws -> S3Credentials {

@@ -62,8 +62,9 @@ enum S3CredentialSource: Sendable, Equatable {
             tokenFile: environment["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"])
     }
 
-    /// Returns a current key. Token files are read each time, because Kubernetes replaces them.
-    /// - Throws: `HTTPCallError` if another attempt may succeed.
+    /// Fetches credentials from the source. Token files are reread each time, because Kubernetes rotates
+    /// them.
+    /// - Throws: `HTTPCallError` if a retry may succeed.
     func load(environment: [String: String]) async throws -> S3Credentials {
         switch self {
         case .key(let credentials): return credentials
@@ -79,7 +80,8 @@ enum S3CredentialSource: Sendable, Equatable {
         case .container(let url, let token, let tokenFile):
             var call = HTTPCall("GET", url)
             call.headers["Authorization"] = try tokenFile.map(Self.token) ?? token
-            // The endpoint is on the container's own host, and a proxy must not see the key.
+            // Bypass proxies, which must not see the credentials. The endpoint is local to the container's
+            // host.
             let body = try await Self.send(call, environment.merging(["no_proxy": "*"]) { $1 })
             let members = try? JSONSerialization.jsonObject(with: Data(body)) as? [String: Any]
             return try Self.credentials(token: "Token") { members?[$0] as? String }

@@ -19,7 +19,8 @@ package struct S3Listing {
             guard let key = Self.text(of: "Key", in: entry), let size = Self.text(of: "Size", in: entry),
                 let size = Int(size)
             else { return nil }
-            // A file of unknown age counts as new, so it is never deleted as abandoned.
+            // If the time is missing or invalid, use the current time, so that cleanup does not delete the
+            // file as old.
             let time = Self.text(of: "LastModified", in: entry).flatMap {
                 try? Date($0.prefix(19) + "Z", strategy: .iso8601)
             }
@@ -57,7 +58,7 @@ package struct S3Listing {
             guard let base = buffer.baseAddress else { return nil }
             let length = text.utf8.count
             var offset = 0
-            // Every tag starts with `<`.
+            // Find each `<` with `memchr`, then compare the full tag at that position.
             while let hit = memchr(base + offset, 0x3C, buffer.count - offset) {
                 offset = UnsafeRawPointer(hit) - base
                 guard offset + length <= buffer.count else { return nil }

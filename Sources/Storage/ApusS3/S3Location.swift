@@ -13,7 +13,7 @@ struct S3Location: Sendable, Equatable, CustomStringConvertible {
         guard url.lowercased().hasPrefix("s3://") else { return nil }
         bucket = String(url.dropFirst(5).prefix { $0 != "/" })
         guard bucket.wholeMatch(of: /[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]/) != nil else {
-            // The text can contain a password, so the error omits it.
+            // Leave the URL out of the error message, because it may contain a password.
             throw .ended(
                 """
                 the S3 URL has no valid bucket name; expected s3://BUCKET/PREFIX. Specify a server with \

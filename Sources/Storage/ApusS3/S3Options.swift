@@ -83,7 +83,7 @@ package struct S3Options: ParsableArguments {
     ) throws(OperatorFailure) -> any BackupStore {
         guard let bucket = try S3Location(location) else { return LocalStore(location: location) }
         #if TLS
-        // Values from mounted secrets often end with a newline.
+        // Trim the values, because those from mounted secrets often end with a newline.
         var environment = environment.mapValues { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
             .filter { !$0.value.isEmpty }
         let profile = AWSProfile(credentialsFile: credentialsFile, environment: environment)

@@ -13,9 +13,8 @@ struct S3Signer: Sendable {
     /// The path of the bucket, without a trailing slash.
     private let bucketPath: String
 
-    /// - Parameters:
-    ///   - endpoint: The URL of an S3-compatible server, or `nil` for Amazon S3.
-    ///   - isVirtualHosted: Whether that server expects the bucket in the host name instead of the path.
+    /// Creates a signer. `endpoint` is the URL of an S3-compatible server, or `nil` for Amazon S3. Set
+    /// `isVirtualHosted` if that server expects the bucket in the host name instead of the path.
     init(
         bucket: String, endpoint: String?, region: String, isVirtualHosted: Bool
     ) throws(OperatorFailure) {
@@ -26,7 +25,8 @@ struct S3Signer: Sendable {
         guard let endpoint else {
             let domain = region.hasPrefix("cn-") ? "com.cn" : region.hasPrefix("eusc-") ? "eu" : "com"
             let service = "s3.\(region).amazonaws.\(domain)"
-            // Amazon's wildcard certificate covers one DNS label, so other bucket names go in the path.
+            // Put the bucket in the host name only if it is a single DNS label, as Amazon's wildcard
+            // certificate requires. Otherwise, put it in the path.
             let isLabel = bucket.wholeMatch(of: /[a-z0-9-]+/) != nil
             (scheme, host, bucketPath) =
                 isLabel ? ("https", "\(bucket).\(service)", "") : ("https", service, "/" + bucket)

@@ -35,7 +35,7 @@ struct S3Store: BackupStore {
         let headers = range.map { ["range": "bytes=\($0.lowerBound)-\($0.upperBound - 1)"] } ?? [:]
         let response = try await send("GET", name, headers: headers)
         if Self.isAbsent(response) { return nil }
-        // The object ends before the range.
+        // Status 416 means that the range starts beyond the end of the object.
         if response.status == 416 { return [] }
         try requireSuccess(response, to: "read \(path(name))")
         guard let range, response.status != 206 else { return response.body }
@@ -74,7 +74,8 @@ struct S3Store: BackupStore {
         }
     }
 
-    /// Sends a request, and repeats it after a network error, a temporary server error or a change of key.
+    /// Sends a request. Retries after network errors and temporary server errors, and with renewed
+    /// credentials if S3 rejects the current ones.
     private func send(
         _ method: String, _ name: String?, query: [String: String] = [:], headers: [String: String] = [:],
         body: [UInt8] = []

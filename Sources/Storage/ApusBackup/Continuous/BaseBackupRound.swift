@@ -22,7 +22,7 @@ final class BaseBackupRound: Sendable {
         var failure: (any Error)?
         do {
             let existing = try await backup.timeline.store.list(backup.timeline.archive.directory)
-            // A partition that fails must not prevent the backup of the others.
+            // Collect errors instead of throwing, so that one failed partition does not stop the others.
             let failures: [(any Error)?] = try await Array(entries).mapConcurrently(width: 2) {
                 [self] partition, entry in
                 try Task.checkCancellation()
@@ -73,8 +73,8 @@ final class BaseBackupRound: Sendable {
         }
         defer { reader.end() }
         let (header, time) = (reader.header, backup.now())
-        // If another backup or a snapshot transfer is in progress, the export reuses its image, which can be
-        // too old.
+        // Reject an outdated snapshot. The export reuses the snapshot of any backup or transfer that is
+        // already in progress.
         guard header.mark.position >= committed else {
             throw OperatorFailure.ended("the state store of partition \(partition.rawValue) is busy")
         }

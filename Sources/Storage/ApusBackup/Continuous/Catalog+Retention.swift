@@ -2,14 +2,16 @@ import ApusTransport
 import Foundation
 
 extension Catalog {
-    /// Deletes the files that no restore to `horizon` or later needs. It can be interrupted at any point.
+    /// Deletes the files that are not needed to restore to `horizon` or any later time. Safe to interrupt at
+    /// any point.
     func deleteFiles(before horizon: UInt64) async throws {
         if let name = damagedGenerations.first {
             let file = timeline.store.path(timeline.file(name))
             throw OperatorFailure.ended(
                 "no backups were deleted, because \(file) is damaged; remove that file")
         }
-        // While a gap is open, only times before the gap can be restored, so their files must not expire.
+        // Limit the horizon to the last restorable time, so that an ongoing gap cannot cause the only usable
+        // backups to expire.
         guard let period = restorablePeriods().last else { return }
         let horizon = min(horizon, period.upperBound)
         var needed = Set(generations.map(\.name).filter { $0.time >= horizon })
@@ -32,7 +34,8 @@ extension Catalog {
         guard restorablePeriods().contains(where: { $0.lowerBound <= horizon }) else { return }
         for other in try await Timeline.all(in: timeline.store)
         where other.cluster == timeline.cluster && other.name != timeline.name {
-            // A timeline that continued after this one began belongs to another copy of the cluster.
+            // Delete only timelines that ended before this one began. Any others belong to another copy of
+            // the cluster.
             let replaced = try await Catalog(other)
             guard replaced.lastUpload < startedAt, replaced.startedAt < startedAt else { continue }
             try await other.write(Timeline.Marker(startedAt: replaced.startedAt, earliest: .max))
@@ -55,7 +58,8 @@ extension Catalog {
             try await delete(Array(store.list(log).keys), in: log)
             try await store.delete(timeline.file(name))
         }
-        // A recent file that no generation lists may belong to a base backup in progress.
+        // Delete a file that no generation lists only if it is over a day old, because a base backup in
+        // progress may need it.
         let unused = try await store.list(parts).filter { name, file in
             needed.isEmpty || !used.contains(name) && file.modifiedAt <= released[name] ?? Date() - 86_400
         }

@@ -4,19 +4,21 @@ import ApusTransport
 /// All generations of a timeline, arranged by partition. It determines which times can be restored, and from
 /// which files.
 package struct Catalog: Sendable {
-    /// A contiguous range of one partition's shipped log, between two gaps.
+    /// An uninterrupted range of one partition's shipped log, with its base backups. Each `Generation.Gap`
+    /// starts a new chain.
     struct Chain: Sendable {
         /// The gap before the chain.
         var gap: Generation.Gap?
         /// The base backups, the oldest first, each with the last generation that lists it.
         var bases: [(base: Generation.Base, generation: Generation.Name)] = []
-        /// The generations that shipped the chain, with the position at which each started.
+        /// For each generation that shipped part of the chain, the log position at which that generation
+        /// started.
         var startPositions: [Generation.Name: UInt64] = [:]
     }
 
     package let timeline: Timeline
     package let startedAt: UInt64
-    /// The earliest time that retention has not deleted.
+    /// The earliest time that is still within retention. Files for earlier times may have been deleted.
     let earliestTime: UInt64
     private(set) var generations: [(name: Generation.Name, contents: Generation)] = []
     /// The generations whose files cannot be decrypted or decoded.
@@ -71,8 +73,9 @@ package struct Catalog: Sendable {
         chains.append(chain)
     }
 
-    /// The periods that can be restored, in order. The last one ends at `UInt64.max` unless a gap is open.
-    /// - Parameter partition: The only partition of interest, if any.
+    /// Returns the time ranges that can be restored, in order. The last range ends at `UInt64.max` unless a
+    /// gap is still open.
+    /// - Parameter partition: The partition to restore, or `nil` for the ranges common to all partitions.
     package func restorablePeriods(of partition: Int? = nil) -> [ClosedRange<UInt64>] {
         (partition.map { [$0] } ?? partitions).reduce([earliestTime ... .max]) { common, partition in
             var (own, end) = ([ClosedRange<UInt64>](), UInt64.max)
@@ -86,14 +89,15 @@ package struct Catalog: Sendable {
         }
     }
 
-    /// Returns the cluster's identity, with its access tokens and settings at a time.
+    /// Returns the cluster's identity, access tokens and settings as of `time`.
     package func manifest(at time: UInt64) -> BackupManifest? {
         let complete = generations.filter { $0.contents.manifest.accessTokens != nil }
         return (complete.last { $0.name.time <= time } ?? complete.first ?? generations.last)?.contents
             .manifest
     }
 
-    /// Returns a partition's chain at a time, with only the base backups that a restore can start from.
+    /// Returns the chain from which to restore a partition to `time`, without base backups that are too new
+    /// or have expired.
     func chain(of partition: Int, at time: UInt64) -> Chain? {
         guard var chain = chains[partition]?.last(where: { $0.bases.contains { $0.base.time <= time } })
         else { return nil }
@@ -114,8 +118,8 @@ package struct Catalog: Sendable {
         }
         let lists = try await Array(starts).mapConcurrently(width: 16) { name, start in
             let all = try await timeline.segments(of: name)
-            // A restore detects a missing segment from the segments that follow it. It reads none after
-            // `time`, so check here that the last needed segment exists.
+            // Check for a missing segment just before `time`. A restore would not notice it, because it
+            // detects missing segments from later ones and reads none after `time`.
             let past = all.last { $0.end <= time }
             if let next = all.first(where: { $0.end > time }), past?.end ?? name.time < time,
                 next.sequence != past.map({ $0.sequence + 1 }) ?? 0

@@ -1,10 +1,11 @@
 import ApusBase
 import ApusStorage
 
-/// Selects the latest consistent prefixes of the partitions' logs up to a time. It has no I/O.
+/// Decides how much of each partition's log to replay, so that a point-in-time restore is consistent across
+/// partitions. Performs no I/O.
 ///
-/// Clocks differ and nodes upload at different moments, so the time alone does not give a consistent cut. A
-/// record is accepted only after the records of other partitions that it depends on (`MessageCount`).
+/// Timestamps alone are not enough, because clocks differ and nodes upload at different moments. A record is
+/// therefore accepted only after the records in other partitions that it depends on (see `MessageCount`).
 struct ConsistentCut {
     typealias RecordBatch = [(record: SealedRecord, counts: [MessageCount])]
 
@@ -12,14 +13,15 @@ struct ConsistentCut {
         /// The position of the last record that was received with no gap before it.
         var position: UInt64
         var hash: UInt64
-        /// The time of the last accepted record, or else of the base backup.
+        /// The time of the last accepted record, or of the base backup if no record has been accepted.
         var time: UInt64
         /// The time before which the partition may have lost records. The cut ignores older dependencies on
         /// this partition, because they may never be satisfied.
         var forkedAt: UInt64 = 0
-        /// The position that the log is known to have reached.
+        /// The highest position known to exist in the partition's log, used to detect missing records.
         var expectedPosition: UInt64 = 0
-        /// Whether later records are ignored.
+        /// Whether the log accepts no more records, because it passed the restore time or too many of its
+        /// records were blocked.
         var isClosed: Bool = false
         /// Batches of records whose preceding records have not arrived yet.
         var outOfOrderBatches: [RecordBatch] = []
@@ -31,7 +33,7 @@ struct ConsistentCut {
         }
     }
 
-    /// Bounds the memory for records whose dependencies were never shipped.
+    /// The maximum total size of blocked records, which accumulate if their dependencies were never shipped.
     private static let blockedBytesMax: Int = 1 << 30
 
     private let time: UInt64
@@ -45,14 +47,16 @@ struct ConsistentCut {
 
     init(at time: UInt64) { self.time = time }
 
-    /// Adds a partition at its base backup. Dependencies on partitions that are never added are ignored.
+    /// Adds a partition, starting from the log position and message counts of its base backup. Dependencies
+    /// on partitions that are never added are ignored.
     mutating func start(_ partition: Int, at log: Log, counts: [MessageCount]) {
         logs[partition] = log
         baseCounts += counts
         mergeCounts(counts)
     }
 
-    /// The dependencies of base backups that the cut does not satisfy.
+    /// The message counts in base backups that depend on records outside the cut. If there are any, the cut
+    /// is inconsistent.
     var conflicts: [MessageCount.Key] { baseCounts.filter { !isSatisfied($0, at: .max) }.map(\.key) }
 
     mutating func expect(_ position: UInt64, of partition: Int) {

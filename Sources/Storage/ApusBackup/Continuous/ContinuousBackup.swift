@@ -23,7 +23,7 @@ package final class ContinuousBackup: Sendable {
         package init(destination: any BackupStore) { self.destination = destination }
     }
 
-    /// The data that a backup includes besides the partitions.
+    /// Returns the current access tokens and cluster settings, which are backed up along with the partitions.
     package typealias Metadata = @Sendable () -> (AccessTable?, ClusterRequest.Settings?)
 
     private struct State {
@@ -38,7 +38,8 @@ package final class ContinuousBackup: Sendable {
         var nextReports: [String: ContinuousClock.Instant] = [:]
     }
 
-    /// Keeps a blocked file system from occupying the threads that other tasks share.
+    /// Runs backup tasks on Dispatch threads, so that blocking file I/O cannot starve the cooperative thread
+    /// pool.
     private final class BlockingExecutor: TaskExecutor {
         func enqueue(_ job: consuming ExecutorJob) {
             let job = UnownedJob(job)
@@ -60,11 +61,13 @@ package final class ContinuousBackup: Sendable {
     private let createdAt: ContinuousClock.Instant = .now
     private let state: Mutex<State> = Mutex(State(tokens: (nil, nil)))
 
+    /// Creates a continuous backup. Call `start` to begin uploading.
     /// - Parameters:
     ///   - settings: The destination and the intervals.
     ///   - store: The node's store, whose journal must be indexed.
     ///   - directory: The data directory.
-    ///   - origin: Bytes that all nodes of the cluster share, and that a restore changes.
+    ///   - origin: The bytes from which the timeline's name is derived. They must be equal on all nodes of
+    ///     the cluster, and must change after a restore.
     ///   - logger: The node's logger.
     ///   - now: The clock that timestamps the records.
     package init(
@@ -125,7 +128,8 @@ package final class ContinuousBackup: Sendable {
         }
     }
 
-    /// Deletes expired files periodically while this node owns partition 0.
+    /// Periodically deletes expired backup files. Only the owner of partition 0 does this, on behalf of the
+    /// whole cluster.
     private func applyRetention() async {
         var due: UInt64 = 0
         while (try? await Task.sleep(for: settings.uploadInterval * 10)) != nil {

@@ -1,10 +1,11 @@
 import ApusBase
 import Foundation
 
-/// Describes the partitions that one node ships. A node starts a new generation when its partitions, their
-/// base backups, the access tokens or the settings change. Each `Segment` belongs to one generation.
+/// The metadata for a period of one node's continuous backup: the node's partitions and their base backups. A
+/// node starts a new generation when these, the access tokens or the settings change. Each `Segment` belongs
+/// to one generation.
 ///
-/// All times of a continuous backup are in microseconds since 1970.
+/// All times in a continuous backup are in microseconds since 1970.
 package struct Generation: Codable, Sendable {
     struct Name: Hashable, Comparable, Sendable, CustomStringConvertible {
         var time: UInt64
@@ -14,9 +15,9 @@ package struct Generation: Codable, Sendable {
         static func < (a: Self, b: Self) -> Bool { (a.time, a.node) < (b.time, b.node) }
     }
 
-    /// A copy of one partition's state store.
+    /// A base backup: a full copy of one partition's state store, onto which a restore replays later records.
     struct Base: Codable, Hashable, Sendable {
-        /// A time at which the copy was current.
+        /// A time at which the base backup matched the partition's state.
         var time: UInt64
         /// The files of the copy, or nil if the partition was empty.
         var part: BackupManifest.Part?
@@ -25,13 +26,15 @@ package struct Generation: Codable, Sendable {
         var hash: UInt64 { part.flatMap { UInt64($0.hash, radix: 16) } ?? 0 }
     }
 
-    /// A break in a partition's shipped log. It lasts until the next base backup.
+    /// A range of a partition's log that was not shipped. Times from the start of the gap until the next base
+    /// backup cannot be restored.
     struct Gap: Codable, Hashable, Sendable {
         /// The last time before the gap that can be restored.
         var after: UInt64
         /// The position after which shipping resumed.
         var position: UInt64
-        /// Whether the partition itself lost records that were shipped, as in a forced promotion.
+        /// Whether the partition's log diverged from the records already shipped, for example after a forced
+        /// promotion lost data.
         var isFork: Bool
     }
 
@@ -59,7 +62,7 @@ package struct Generation: Codable, Sendable {
         }
     }
 
-    /// The cluster's identity, access tokens and settings. It lists no parts.
+    /// The cluster's identity, access tokens and settings. Its `parts` array is empty.
     var manifest: BackupManifest
     /// The format version that the node's data directory is marked with.
     var version: UInt8?

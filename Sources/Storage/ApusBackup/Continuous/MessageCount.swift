@@ -1,10 +1,11 @@
 import ApusBase
 import ApusStorage
 
-/// A count of one message stream between two partitions, as `OutboxCore` and `InboxCore` store it.
+/// The number of messages that one partition has sent to, received from or deleted for another partition, as
+/// stored by `OutboxCore` and `InboxCore`.
 ///
-/// A cut is consistent if every stream has deleted ≤ received ≤ sent (W60). A message that is deleted but not
-/// received would be lost. One that is received but not sent would be sent again.
+/// A restore is consistent if every message stream has deleted ≤ received ≤ sent (W60). A message that is
+/// deleted but not received would be lost, and a message that is received but not sent would be sent again.
 struct MessageCount: Sendable {
     enum Stage: Sendable { case sent, received, deleted }
 
@@ -52,7 +53,7 @@ struct MessageCount: Sendable {
             guard case .ofPartition(.put(let space, let id, let body)) = operation else { continue }
             counts += try all(inItem: id, body, space, of: partition)
             guard space == .completion else { continue }
-            // A restored node may finish a staged `SplitRecord`, so its incoming message must be in the cut.
+            // Also count inbox updates in a staged `SplitRecord`, because the restored node may apply them.
             for case .ofPartition(.put(.inbox, let id, let body)) in try TurnBody.decode(
                 Array(body.dropFirst(2))
             ).operations {

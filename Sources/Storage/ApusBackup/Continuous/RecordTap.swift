@@ -66,7 +66,7 @@ package final class RecordTap: Sendable {
         }
     }
 
-    /// The partitions that the node serves.
+    /// The ownership state of each partition that the node is serving, by partition number.
     var servedPartitions: [Int: Ownership] {
         var served: [Int: Ownership] = [:]
         for case (let index, let own?) in state.withLock({ $0.ownerships }).enumerated() where own.isServing {
@@ -77,7 +77,8 @@ package final class RecordTap: Sendable {
 
     func ownership(of partition: Int) -> Ownership? { state.withLock { $0.ownerships[partition] } }
 
-    /// Removes and returns the consecutive records after a position, and discards earlier ones.
+    /// Removes and returns the consecutive records that directly follow `position`, up to `end`. Discards the
+    /// records at or before `position`.
     func take(_ partition: Int, after position: UInt64, through end: LogPosition) -> [SealedRecord] {
         let (all, range) = state.withLock { state in
             let all = state.records[partition]

@@ -1,7 +1,7 @@
 import ApusBase
 import ApusStorage
 
-/// One upload of committed records, from any of a node's partitions.
+/// A file of a continuous backup that contains one upload of committed records from a node's partitions.
 package struct Segment: Sendable {
     struct Name: Hashable, Sendable {
         var generation: Generation.Name

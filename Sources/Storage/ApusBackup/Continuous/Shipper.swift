@@ -4,15 +4,15 @@ import ApusReplicationCore
 import ApusStorage
 import Foundation
 
-/// Uploads committed records in rounds, and schedules base backups. Only the task of its `ContinuousBackup`
-/// uses it.
+/// Uploads committed records in rounds, and schedules base backups. Used only by the background task of
+/// `ContinuousBackup`.
 struct Shipper {
-    /// The size at which a segment is full, and the next round starts without a pause.
+    /// The target size of a segment. If a segment reaches it, the next round starts immediately.
     private static let segmentBytes: Int = 64 << 20
 
     private let backup: ContinuousBackup
     private let timeline: Timeline
-    /// Each partition's shipping progress, including the files that are still in `uploads`.
+    /// The shipping progress of each partition. Files that are queued in `uploads` already count as shipped.
     private var entries: [Int: Generation.Entry] = [:]
     /// The files to write, in order. A failed upload is repeated unchanged.
     private var uploads: [(file: String, bytes: [UInt8])] = []
@@ -20,7 +20,7 @@ struct Shipper {
     private var needsGeneration: Bool = false
     private var segment: Segment = Segment()
     private var sequence: UInt64 = 0
-    /// The latest time in a file name. Names must not go backward, even if the clock does.
+    /// The latest timestamp used in a file name. It keeps file names increasing if the clock moves backward.
     private var lastTime: UInt64 = 0
     private var baseRound: BaseBackupRound?
     /// While base backups are running, the time at which to publish the finished ones. Otherwise, the
@@ -58,8 +58,8 @@ struct Shipper {
         }
     }
 
-    /// Creates the timeline, and creates it again if the backup folder was emptied or replaced. Uploads
-    /// succeed in that case, so a periodic check is necessary.
+    /// Creates the timeline on first use, and recreates it if the backup folder was emptied or replaced. This
+    /// needs a periodic check, because uploads to an emptied folder still succeed.
     private mutating func checkFolder() async throws {
         guard nextFolderCheck <= .now else { return }
         if let name = generation?.name, !entries.isEmpty,
@@ -78,7 +78,8 @@ struct Shipper {
         nextFolderCheck = .now + backup.settings.uploadInterval * 60
     }
 
-    /// Drops the partitions that have moved away, and continues new ones where their previous owners stopped.
+    /// Stops shipping partitions that the node no longer serves, and starts shipping newly acquired
+    /// partitions from where their previous owners stopped.
     private mutating func adopt(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws {
         let isMember = backup.store.identity.role == .member
         func epoch(_ own: RecordTap.Ownership) -> UInt64 { isMember ? own.epoch.rawValue : 0 }
@@ -101,7 +102,7 @@ struct Shipper {
         }
     }
 
-    /// Queues the next segment, and before it a new generation if necessary.
+    /// Queues the next segment for upload, preceded by a new generation file if one is needed.
     /// - Returns: Whether the segment is full.
     private mutating func queueSegment(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws -> Bool
     {
@@ -120,7 +121,7 @@ struct Shipper {
                 (needsGeneration, gaps) = (true, gaps + 1)
             }
         }
-        // A store that is closing returns no records, which is not a gap.
+        // Stop here during shutdown. A closing store returns no records, which would be misreported as a gap.
         try Task.checkCancellation()
         if gaps > 0 { backup.didFindGap("the journal cannot continue \(gaps) partitions") }
         lastTime = max(lastTime, now)
@@ -131,7 +132,7 @@ struct Shipper {
                 segment.logEnds[partition] = (last.position.rawValue, last.hash)
                 (entry.completeAt, lastTime) = (max(entry.completeAt, last.time), max(lastTime, last.time))
             }
-            // Free the records that were read from the journal, or skipped by a gap.
+            // Discard buffered records that were already read from the journal or skipped by a gap.
             _ = backup.tap.take(partition, after: entry.position, through: .zero)
             if entry.position == served[partition]?.commitPosition.rawValue { entry.completeAt = now }
             entries[partition] = entry
@@ -194,7 +195,7 @@ struct Shipper {
         guard baseRound == nil, basesDue <= .now else { return }
         let interval = UInt64(backup.settings.baseInterval.wholeMicroseconds)
         func age(_ entry: Generation.Entry) -> UInt64 { now - min(now, entry.base?.time ?? now) }
-        // Start base backups early after many records, because a restore must replay all of them.
+        // Take base backups early if the log has grown large, to limit how much a restore must replay.
         let hasManyRecordsToReplay =
             bytesSinceBases > max(1 << 30, entries.values.reduce(0) { $0 + ($1.base?.part?.bytes ?? 0) })
         let isDue = entries.values.contains { $0.position > $0.base?.position ?? 0 && age($0) >= interval }

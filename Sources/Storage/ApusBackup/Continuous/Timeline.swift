@@ -93,9 +93,10 @@ package struct Timeline: Sendable {
         return times
     }
 
-    /// Finds how far the previous owners shipped these partitions. A damaged file is skipped, so the result
+    /// Finds how far the previous owners shipped these partitions. Damaged files are skipped, so the result
     /// may understate the progress but never overstates it.
-    /// - Returns: The entries that were found, and the latest time in a file name.
+    /// - Returns: The progress by partition, and the latest timestamp seen in a file name, which new file
+    ///   names must follow.
     func progress(of partitions: Set<Int>) async throws -> (entries: [Int: Generation.Entry], time: UInt64) {
         let names = try await generations()
         var (found, time) = ([Int: Generation.Entry](), names.last?.time ?? 0)

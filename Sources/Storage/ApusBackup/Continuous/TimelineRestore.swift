@@ -3,7 +3,8 @@ import ApusStorage
 import ApusTransport
 import Foundation
 
-/// Rebuilds state stores as of one time, from base backups and the records after them.
+/// Performs a point-in-time restore: loads each partition's base backup and replays the later records onto
+/// it.
 package struct TimelineRestore: Sendable {
     package struct Outcome: Sendable {
         /// The state stores of the partitions that are not empty.
@@ -20,15 +21,14 @@ package struct TimelineRestore: Sendable {
     private let time: UInt64
     private let directory: String
 
-    /// - Parameters:
-    ///   - catalog: The timeline to restore.
-    ///   - time: A time in one of the catalog's periods.
-    ///   - directory: The local directory for the files.
+    /// Prepares a restore to `time`, which must be in one of the catalog's `restorablePeriods`. The state
+    /// stores are written to the local `directory`.
     package init(_ catalog: Catalog, at time: UInt64, into directory: String) {
         (self.catalog, self.time, self.directory) = (catalog, time, directory)
     }
 
-    /// Restores one partition, or a consistent cut of all partitions.
+    /// Restores only `partition`. If `partition` is `nil`, restores all partitions to a mutually consistent
+    /// state.
     package func run(only partition: Int? = nil) async throws -> Outcome {
         var chains: [Int: Catalog.Chain] = [:]
         for partition in partition.map({ [$0] }) ?? catalog.partitions {
@@ -43,7 +43,8 @@ package struct TimelineRestore: Sendable {
                 outcome.files = try await loadBases(of: chains, into: &cut)
                 try await replay(chains, &cut, &outcome.files)
             } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
-            // A base backup can depend on records that its peer never shipped. Start from an older one then.
+            // If a base backup depends on records that another partition never shipped, retry from an older
+            // base backup.
             var isFinal = true
             for conflict in cut.conflicts {
                 let limit = cut.logs[conflict.peer]?.time ?? 0
@@ -119,7 +120,8 @@ package struct TimelineRestore: Sendable {
         }
     }
 
-    /// Returns the records that belong to the chains, and the positions that the chains must reach.
+    /// Downloads a segment. Returns its records for the given chains, and the log position that each
+    /// partition is known to have reached.
     private func download(
         _ name: Segment.Name, for chains: [Int: Catalog.Chain]
     ) async throws -> (ends: [Int: UInt64], runs: [ConsistentCut.RecordBatch]) {
@@ -147,8 +149,8 @@ package struct TimelineRestore: Sendable {
         _ records: [Int: [SealedRecord]], _ files: inout [PartitionID: ScratchFile]
     ) async throws {
         let empty = try StagedBackup.emptyStateStore(scratch: "\(directory)/apus-\(UUID()).new")
-        // Select generations by their progress instead of their start time, because a generation can start
-        // one round after the first record in a newer format.
+        // Find the format version in use at `time`. Compare `completeAt` instead of each generation's start
+        // time, which can be one round later than the first record in the new format.
         let known = catalog.generations.filter {
             $0.contents.entries.values.contains { $0.completeAt <= time }
         }

@@ -1,4 +1,5 @@
-/// Decides which pages of a partition a backup must store, given the previous backup.
+/// Plans an incremental backup of a partition: which packs (files of pages) to reuse from the previous
+/// backup, and which pages to write to new packs.
 ///
 /// A pack is reused only if at least half of its pages are still needed. A backup therefore occupies at most
 /// twice its size, and deleting older backups frees the space of deleted data. Small packs are merged to
@@ -7,7 +8,8 @@ struct PackPlan {
     /// The maximum number of reused packs that are smaller than half the full pack size.
     static let smallPacksMax = 12
 
-    /// The reused packs, by their numbers in the previous index. The new index lists them first.
+    /// The positions of the reused packs in the previous `PageIndex`. In the new index, they precede the new
+    /// packs.
     let keptPacks: [Int]
     /// For each new pack, the page numbers of its contents.
     private(set) var newPacks: [[Int]] = []

@@ -1,8 +1,8 @@
 import ApusBase
 import ApusCrypto
 
-/// The first 128 bits of a SHA-256 hash. Applications choose the contents of pages, so a weaker hash would
-/// allow them to provoke collisions.
+/// Identifies a page by the first 128 bits of its SHA-256 hash. The hash must be cryptographic, because users
+/// control page contents and could otherwise create collisions.
 package struct PageDigest: Hashable, Sendable {
     var high: UInt64
     var low: UInt64
@@ -25,7 +25,7 @@ package struct PageDigest: Hashable, Sendable {
 
     private static func hash(_ bytes: UnsafeRawBufferPointer) -> [UInt8] {
         let digest = HashFunction.sha256.hash(buffer: bytes)
-        // No input can make hashing fail. Continuing after a failure would make all pages look equal.
+        // Hashing fails only if OpenSSL is broken. Crash in that case, because all pages would look equal.
         precondition(!digest.isEmpty, "OpenSSL cannot compute SHA-256")
         return digest
     }

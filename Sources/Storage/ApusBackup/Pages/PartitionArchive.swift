@@ -26,7 +26,7 @@ package struct PartitionArchive: Sendable {
         existing: [String: StoredFile]
     ) async throws(OperatorFailure) -> (part: BackupManifest.Part, written: Int) {
         var base = PageIndex()
-        // Without a readable index, the partition is stored in full.
+        // If the previous index is missing or unreadable, start from an empty index, which stores every page.
         if let previous, previous.index != nil { base = (try? await index(of: previous)) ?? base }
         let oldPacks = previous?.packs ?? []
         let plan = PackPlan(pages: try Self.digests(of: file, bytes: part.bytes), previous: base) { pack in
@@ -65,8 +65,8 @@ package struct PartitionArchive: Sendable {
         _ part: BackupManifest.Part, into directory: String, isAnonymous: Bool = false
     ) async throws(OperatorFailure) -> ScratchFile {
         let file = try ScratchFile(in: directory)
-        // An anonymous file needs its exact size in advance, and manifests without an index can list a wrong
-        // size.
+        // `makeAnonymous` needs the exact file size, so skip it for format 1 manifests, whose sizes can be
+        // wrong.
         if isAnonymous, part.index != nil { file.makeAnonymous(bytes: part.bytes) }
         if part.index == nil {
             try await copyWholeFile(of: part, to: file)
@@ -96,7 +96,7 @@ package struct PartitionArchive: Sendable {
         }
     }
 
-    /// Reads a partition of manifest format 1.
+    /// Downloads a state store that was saved as a single file (manifest format 1).
     private func copyWholeFile(
         of part: BackupManifest.Part, to file: ScratchFile
     ) async throws(OperatorFailure) {

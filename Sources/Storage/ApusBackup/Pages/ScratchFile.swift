@@ -4,7 +4,7 @@ import ApusTransport
 import Foundation
 import Synchronization
 
-/// A temporary local copy of one partition's state store, which is deleted with this object.
+/// A temporary local file for a copy of one partition's state store. The file is deleted on `deinit`.
 package final class ScratchFile: Sendable {
     package let path: String
     private let descriptor: Int32
@@ -22,7 +22,8 @@ package final class ScratchFile: Sendable {
     package func makeAnonymous(bytes: Int) {
         guard ftruncate(descriptor, off_t(bytes)) == 0 else { return }
         connection.withLock { connection in
-            // SQLite can open only a named file. It notes the size now, but reads the pages later.
+            // Open the connection before unlinking, because SQLite needs a path. It reads the file size now
+            // and the pages later.
             connection = try? Connection(unchanging: path)
             if connection != nil { unlink(path) }
         }

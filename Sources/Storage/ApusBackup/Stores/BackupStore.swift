@@ -11,7 +11,8 @@ package protocol BackupStore: Sendable {
     /// Creates the backup folder if it does not exist.
     func create() async throws(OperatorFailure)
 
-    /// Returns a file or a non-empty range of it, or `nil` if the file does not exist.
+    /// Reads the bytes in `range`, which must not be empty, or the whole file if `range` is `nil`. Returns
+    /// `nil` if the file does not exist.
     func read(_ name: String, range: Range<Int>?) async throws(OperatorFailure) -> [UInt8]?
 
     /// Creates or replaces a file atomically. The file is durable after `sync`.
@@ -20,7 +21,8 @@ package protocol BackupStore: Sendable {
     /// Makes earlier writes in a directory durable.
     func sync(_ directory: String) async throws(OperatorFailure)
 
-    /// Returns the files in a directory by their names within it. The empty string is the backup folder.
+    /// Lists the files in a directory, keyed by file name. Pass an empty string for the root of the backup
+    /// folder.
     func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile]
 
     /// Deletes a file if it exists.

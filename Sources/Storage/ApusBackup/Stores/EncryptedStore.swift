@@ -2,10 +2,10 @@ import ApusCrypto
 import ApusTransport
 import Foundation
 
-/// Encrypts the files of a backup folder with the operator's key.
+/// A `BackupStore` wrapper that encrypts each file with the operator's key.
 ///
-/// A file consists of `APUSENC1`, an 8-byte key ID, a 24-byte salt and an AES-256-GCM message. The message's
-/// key depends on the salt and the file name, so files cannot be exchanged unnoticed.
+/// A file consists of `APUSENC1`, an 8-byte key ID, a 24-byte salt and AES-256-GCM ciphertext. Each file's
+/// key is derived from its salt and its name, so a renamed or swapped file fails to decrypt.
 package struct EncryptedStore: BackupStore {
     fileprivate static let magic: [UInt8] = Array("APUSENC1".utf8)
     private static let headerBytes: Int = 40
@@ -22,7 +22,7 @@ package struct EncryptedStore: BackupStore {
         guard let data = try? FileHandle(forReadingAtPath: keyFile)?.read(upToCount: 4_097) else {
             throw .ended("the backup key file \(keyFile) is missing, unreadable or empty")
         }
-        // An editor may add a line break or a byte order mark when the key is saved again.
+        // Trim whitespace and any byte order mark, which a text editor may add to the key file.
         let padding = CharacterSet.whitespacesAndNewlines.union(CharacterSet(charactersIn: "\u{FEFF}"))
         secret =
             String(validating: data, as: UTF8.self).map { Array($0.trimmingCharacters(in: padding).utf8) }
@@ -70,8 +70,8 @@ package struct EncryptedStore: BackupStore {
 }
 
 extension BackupStore {
-    /// Throws unless the existing backups are encrypted with this store's key, or both they and this store
-    /// are unencrypted. Backups share files, so writing with another key would destroy the earlier backups.
+    /// Throws if this store's encryption setting or key differs from that of the existing backups. Backups
+    /// share files, so writing with another key would corrupt the earlier backups.
     package func requireMatchingKey() async throws(OperatorFailure) {
         let encrypted = self as? EncryptedStore
         let files: any BackupStore = encrypted?.base ?? self

@@ -67,7 +67,7 @@ package struct LocalStore: BackupStore {
 
     package func delete(_ name: String) throws(OperatorFailure) {
         try mappingErrors { try StoreFile.remove(path(name)) }
-        // As in a bucket, the directories of a continuous backup exist only while they contain files.
+        // Remove continuous backup directories that are now empty, to match the behavior of object storage.
         var directory = StoreFile.parent(of: name)
         while directory.hasPrefix(Timeline.root + "/"), rmdir(path(directory)) == 0 {
             directory = StoreFile.parent(of: directory)

@@ -32,7 +32,7 @@ extension ActorDatabase {
 
     /// Returns the number of applied migrations.
     package static func migrationCount(_ firstPage: [UInt8]?) -> Int {
-        // The file format has the user version in bytes 60 to 63, big-endian.
+        // SQLite stores `user_version` in bytes 60 to 63 of the file header, in big-endian order.
         firstPage.map { page in
             Int(Int32(truncatingIfNeeded: page[60..<64].reduce(0) { $0 << 8 | Int($1) }))
         } ?? 0

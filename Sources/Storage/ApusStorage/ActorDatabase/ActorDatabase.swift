@@ -34,13 +34,13 @@ package final class ActorDatabase: SQLPerformer {
     private var connection: DatabaseConnection?
     private(set) var transactionContext = TransactionContext(microseconds: 0, seed: 0)
     private var phase = Phase.idle
-    /// The options of the current bulk transaction, which has its own connection, or nil for other
-    /// transactions.
+    /// The options of the current bulk transaction, or nil if none is open. A bulk transaction uses its own
+    /// connection.
     private var bulkOptions: BulkOptions?
     var upload: DatabaseUpload?
     var rejectedUpload: (version: String?, error: DatabaseError)?
 
-    /// A test hook that selects the page I/O calls that fail.
+    /// A test hook. Returning true makes the given page I/O call fail.
     package var faultInjector: ((CaptureCall) -> Bool)? {
         didSet { connection?.faultInjector = faultInjector }
     }
@@ -73,18 +73,18 @@ package final class ActorDatabase: SQLPerformer {
         if isTransferring { discardIdleTransfers() }
     }
 
-    /// Begins a transaction whose size is limited only by the size of the database. End it with
-    /// `stage(ifLargerThan:)`, followed by `commit()` if it is small.
+    /// Begins a bulk transaction, which is exempt from `changedBytesMax`. To end it, call
+    /// `stage(ifLargerThan:)`, and then `commit()` if that returned nil.
     package func beginBulk(_ options: BulkOptions, at moment: TransactionContext) {
         begin(at: moment)
         closeConnection()
         bulkOptions = options
     }
 
-    /// Ends a bulk transaction if it changed more than `bytes` of pages. A smaller one stays open for
-    /// `commit()`, but can run no more statements.
+    /// If a bulk transaction changed more than `bytes` of pages, ends it and returns it as a `StagedChange`.
+    /// Otherwise returns nil, and the caller must call `commit()` without running more statements.
     ///
-    /// The database keeps showing its old content until the change is stored and `reload()` is called.
+    /// A staged change is not visible until it has been stored and `reload()` has been called.
     package func stage(ifLargerThan bytes: Int) throws(DatabaseError) -> StagedChange? {
         guard let pages = try flush(),
             pages.dirtyPageCount * PageDelta.pageBytes > bytes
@@ -111,8 +111,8 @@ package final class ActorDatabase: SQLPerformer {
         return try commitCapturedPages(connection)
     }
 
-    /// Makes SQLite write the pages of the transaction.
-    /// - Returns: nil if no statement has run.
+    /// Commits SQLite's own transaction, which writes its dirty pages to `CapturedPages`.
+    /// - Returns: The pages, or nil if no statement has run.
     private func flush() throws(DatabaseError) -> CapturedPages? {
         switch phase {
         case .idle: throw DatabaseError(.ended, "no transaction is open")
@@ -127,7 +127,8 @@ package final class ActorDatabase: SQLPerformer {
     private func commitCapturedPages(
         _ connection: DatabaseConnection
     ) throws(DatabaseError) -> DatabaseChange? {
-        // Only a bulk transaction can exceed this limit. Committing would load all its pages into memory.
+        // Reject an oversized bulk transaction, because committing it would load all of its pages into
+        // memory.
         guard connection.pages.dirtyPageCount <= max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
             throw DatabaseError(.limit, "the transaction is too large for a single record")
         }
@@ -141,7 +142,7 @@ package final class ActorDatabase: SQLPerformer {
     /// Rolls back the open transaction, if any.
     package func rollback() {
         phase = .idle
-        // Discard last, because a closing connection may still write pages as it rolls back.
+        // Discard dirty pages last, because SQLite may still write pages while it rolls back or closes.
         defer { pages?.discard() }
         if bulkOptions != nil {
             closeConnection()
@@ -187,7 +188,8 @@ package final class ActorDatabase: SQLPerformer {
     /// Releases the in-memory pages of all commits up to `revision`, which the source has now applied.
     package func markApplied(through revision: UInt64) { pages?.markApplied(through: revision) }
 
-    /// Whether the source has yet to apply some commits. The database must stay in memory until it has.
+    /// Whether some commits have not been applied to the page source yet. Until they are, this object must
+    /// stay in memory.
     package var hasUnappliedCommits: Bool { pages?.hasUnappliedCommits ?? false }
 
     /// Frees SQLite's page cache and leaves the connection open.
@@ -295,8 +297,8 @@ package final class ActorDatabase: SQLPerformer {
             try connection.begin()
         }
         do throws(DatabaseError) { return try body(connection, access) } catch {
-            // ON CONFLICT ROLLBACK and an interrupted statement abort the whole transaction. After a page I/O
-            // failure, SQLite's page cache may be inconsistent.
+            // Mark the transaction as aborted if SQLite rolled it back (ON CONFLICT ROLLBACK or an
+            // interrupt), or if a page I/O failure may have left SQLite's cache inconsistent.
             if !connection.isInTransaction || connection.failure != nil { phase = .ended(error) }
             throw error
         }

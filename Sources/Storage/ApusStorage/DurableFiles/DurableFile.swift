@@ -1,7 +1,7 @@
 import Foundation
 
-/// Blocking file operations for the files that SQLite does not manage. They throw the calling store's error
-/// type.
+/// Blocking file operations for the files that SQLite does not manage. Errors are thrown as `Failure`, so
+/// that each store can use its own error type.
 package enum DurableFile<Failure: FileFailure> {
     /// Converts the current `errno` to an error for `path`.
     package static func errnoError(_ operation: String, _ path: String) -> Failure {
@@ -13,7 +13,6 @@ package enum DurableFile<Failure: FileFailure> {
         }
     }
 
-    /// Returns whether a file or directory exists at `path`.
     package static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
     /// Creates the directory if it does not exist. If `syncName` is false, the caller must sync the parent
@@ -43,7 +42,7 @@ package enum DurableFile<Failure: FileFailure> {
         }
     }
 
-    /// The whole file, or nil if there is none.
+    /// Reads a whole file. Returns nil if the file does not exist.
     package static func read(_ path: String) throws(Failure) -> [UInt8]? {
         let descriptor = Foundation.open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else {

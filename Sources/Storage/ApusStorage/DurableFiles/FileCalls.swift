@@ -30,8 +30,8 @@ package struct FileCalls: Sendable {
         (self.makeDirectory, self.rename, self.unlink) = (makeDirectory, rename, unlink)
     }
 
-    /// Works around a bug in optimized Swift 6.3 builds: a global `Mutex` of closures is initialized
-    /// statically and ends up empty.
+    /// Wraps the mutex in a class to work around a bug in optimized Swift 6.3 builds, in which a global
+    /// `Mutex` that contains closures is statically initialized without its contents.
     private final class CurrentCalls: Sendable {
         let calls = Mutex(FileCalls.system)
     }
@@ -65,7 +65,7 @@ package struct FileCalls: Sendable {
     private static func flush(_ descriptor: Int32) -> Int32 {
         #if canImport(Darwin)
         if fcntl(descriptor, F_FULLFSYNC) == 0 { return 0 }
-        // Some network file systems do not support F_FULLFSYNC.
+        // Fall back to `fsync` if F_FULLFSYNC is unsupported, as on some network file systems.
         guard errno == ENOTSUP || errno == ENOTTY else { return -1 }
         #endif
         return fsync(descriptor)

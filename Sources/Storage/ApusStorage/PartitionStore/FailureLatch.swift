@@ -1,6 +1,7 @@
 import Synchronization
 
-/// Holds the first error that stops the store, and reports it once. Nothing is acknowledged afterwards (R14).
+/// Records the store's first fatal error, and calls the failure handler once. After a failure, the store
+/// acknowledges no more writes (R14).
 final class FailureLatch: Sendable {
     private struct State {
         var error: StoreError?

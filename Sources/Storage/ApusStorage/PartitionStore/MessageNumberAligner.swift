@@ -3,8 +3,8 @@ import ApusBase
 /// Aligns the message numbers of partitions that were restored to different points in time.
 ///
 /// A sender that was restored to an earlier time than its receiver reuses message numbers, so the receiver
-/// would drop new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore`
-/// define the items.
+/// would drop new messages as duplicates. Aligning has no effect on a consistent backup. See `OutboxCore` and
+/// `InboxCore` for the stored formats.
 struct MessageNumberAligner {
     /// The last message number of each stream, by sending partition and stream ID. A stream ID consists of a
     /// direction byte and the receiving partition.
@@ -13,13 +13,15 @@ struct MessageNumberAligner {
     mutating func readOutbox(of partition: PartitionID, at path: String) throws(StoreError) {
         for item in try Self.items(.outbox, at: path) where item.id.count == 13 {
             let number = Self.bigEndian(item.id[5...])
-            // Items are sorted, and item 0 stores the number of the last deleted message.
+            // Items are sorted, so the highest message number is assigned last. Item 0 is not a message: it
+            // stores the number of the last deleted message.
             lastSentNumbers[partition, default: [:]][Array(item.id[..<5])] =
                 number > 0 ? number : try Self.watermark(item, path)
         }
     }
 
-    /// Lowers each inbox watermark to its sender's last number. Read all outboxes first.
+    /// Lowers each inbox's last received message number if it exceeds the sender's last sent number. Call
+    /// `readOutbox` for all partitions first.
     func alignInbox(of partition: PartitionID, at path: String) throws(StoreError) {
         let receiver = [24, 16, 8, 0].map { (shift: UInt32) in
             UInt8(truncatingIfNeeded: partition.rawValue >> shift)

@@ -6,7 +6,8 @@ package struct OfflineReplica: Sendable {
     /// The partition's last record. It comes from the state store if the journal has no record of the
     /// partition.
     package var end: LogEnd
-    /// Whether the journal was verified. Otherwise, acknowledged records may be missing.
+    /// Whether the replica's journal was read and verified. If not, the replica may lack acknowledged
+    /// records.
     package var hasJournal: Bool = false
     var unappliedRecords: [SealedRecord] = []
     private let appliedEnd: LogEnd

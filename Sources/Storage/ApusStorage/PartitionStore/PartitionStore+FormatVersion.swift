@@ -2,11 +2,13 @@ import ApusBase
 import Synchronization
 
 extension PartitionStore {
-    /// The format version that the directory is marked with; nil if releases 0.1 and 0.2 may open it.
+    /// The format version in the directory's identity file, or nil if the directory is still compatible with
+    /// releases 0.1 and 0.2.
     package var markedVersion: FormatVersion? { applier.storeSet.markedVersion }
 
-    /// Marks the directory, so that programs that do not support `version` refuse to open it. Call this
-    /// before the first record of that version is appended. It waits for the disk only if the mark changes.
+    /// Raises the directory's format version, so that releases that do not support `version` cannot open it.
+    /// Call this before appending the first record in that version. It blocks on disk I/O only if the version
+    /// changes.
     package func mark(with version: FormatVersion) throws(StoreError) {
         guard version >= .v3, version > markedVersion ?? .v1 else { return }
         try currentIdentity.withLock { (current) throws(StoreError) in
@@ -34,7 +36,7 @@ extension PartitionStore {
 }
 
 extension StoreIdentity {
-    /// The identity with its mark raised to `version`. A mark never decreases.
+    /// Returns a copy whose `markedVersion` is at least `version`. Versions below 3 are not recorded.
     func marked(with version: FormatVersion) -> StoreIdentity {
         var identity = self
         if version >= .v3 { identity.markedVersion = max(version, markedVersion ?? version) }
@@ -45,7 +47,7 @@ extension StoreIdentity {
 extension StateFile {
     fileprivate func containsVersion2Data() throws(StoreError) -> Bool {
         try mappingErrors { () throws(SQLiteError) in
-            // An actor with a pending schedule has a wake time, so this reads the index of wake times only.
+            // Look for schedules only among actors with a wake time, which avoids scanning all actors.
             let row = try connection.statement(
                 """
                 SELECT 1 FROM sqlite_schema WHERE name = 'database' UNION ALL \

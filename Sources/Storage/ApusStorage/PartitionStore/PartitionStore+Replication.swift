@@ -32,12 +32,12 @@ extension PartitionStore {
     /// Queues a batch of replica writes in order. It can be called from any thread and does not block on the
     /// disk.
     ///
-    /// A crash may preserve only a prefix of the batch. The batch is reported as durable only when all of it
-    /// is.
+    /// A crash may preserve only a prefix of the batch. The batch is reported as durable only after all of
+    /// its writes are synced.
     /// - Parameters:
-    ///   - writes: at least one write. A truncation must not remove committed records, and must be appended
+    ///   - writes: At least one write. A truncation must not remove committed records, and must be appended
     ///     before any later position is committed.
-    ///   - batch: the batch number, increasing from 1.
+    ///   - batch: The batch number, increasing from 1.
     package func append(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64) {
         if enqueue(writes, batch: batch) { wakeJournal() }
     }

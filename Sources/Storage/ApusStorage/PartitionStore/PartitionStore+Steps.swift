@@ -14,8 +14,9 @@ extension PartitionStore {
     }
 
     /// Performs the applier thread's next unit of work.
-    /// - Parameter isRound: applies all committed records instead of only the urgent ones.
-    /// - Returns: whether there was any work.
+    /// - Parameter isRound: Whether to apply all committed records, instead of only those that are needed
+    ///   immediately.
+    /// - Returns: Whether there was any work.
     package func stepApplier(isRound: Bool) -> Bool {
         requireStepped()
         guard case .worked = applier.step(isRound ? .all : .none) else { return false }

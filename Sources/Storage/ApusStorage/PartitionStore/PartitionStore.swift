@@ -59,10 +59,11 @@ package final class PartitionStore: Sendable {
     /// The directory's identity, including the last recorded incarnation.
     package var identity: StoreIdentity { currentIdentity.withLock { $0 } }
 
-    /// Locks the directory and verifies the journal. An unreplicated store also applies the records that the
-    /// state stores lack. A single node increments its incarnation, and formats the directory if it is new.
+    /// Opens a data directory: locks it, and verifies the journal. An unreplicated store also applies the
+    /// records that the state stores lack. A single node increments its incarnation, and formats the
+    /// directory if it is new.
     ///
-    /// Pass `lock` if you already hold the directory lock. The store releases it when it is closed or
+    /// Pass `lock` if you already hold the directory lock. The store releases the lock when it is closed or
     /// deallocated.
     /// - Throws: `.locked`, `.readOnly`, `.full`, `.newerFormat`, `.configuration`, `.io`, or `.damaged` if
     ///   an acknowledged record is missing or corrupt.
@@ -72,7 +73,8 @@ package final class PartitionStore: Sendable {
         try StoreOpener(configuration).open(holding: lock)
     }
 
-    /// The end of a partition's log when the store was opened; all zero for an untouched partition.
+    /// Returns the end of a partition's log as of when the store was opened. All fields are zero if the log
+    /// was empty.
     package func logEnd(of partition: PartitionID) -> LogEnd { logEnds[Int(partition.rawValue)] }
 
     /// Starts the journal thread and the applier thread. Call it only once.
@@ -219,8 +221,8 @@ package final class PartitionStore: Sendable {
         try read(partition) { (file) throws(StoreError) in try file.item(id, of: actor, space: space) } ?? nil
     }
 
-    /// At most `limit` actors that must be woken at or before `time` (microseconds since 1970), earliest
-    /// first.
+    /// Returns up to `limit` actors whose wake time is at or before `time`, earliest first. `time` is in
+    /// microseconds since 1970.
     package func dueActors(
         in partition: PartitionID, through time: UInt64, limit: Int
     ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {

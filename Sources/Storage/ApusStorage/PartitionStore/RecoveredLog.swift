@@ -3,15 +3,17 @@ import ApusReplicationCore
 
 /// One partition's log as recovered from the journal. It is the input to `Replica.init`.
 package struct RecoveredLog: Hashable, Sendable {
-    /// The marks of the retained records, without their bytes, and the epoch starts.
+    /// The position, epoch and hash of each record in the journal, and the start of each epoch. Record
+    /// contents are not included.
     package var tail: LogTail
     /// The highest epoch that was adopted or appears in a record (R18).
     package var promisedEpoch: Epoch
     /// The last position in the state store. All records up to it are committed.
     package var appliedPosition: LogPosition
 
-    /// `records` must be contiguous, and start no later than the position after `applied`. `previousHash`
-    /// precedes the first record. `epochs` must be in ascending order.
+    /// Builds the log from the journal's `records`, which must be contiguous and start no later than the
+    /// position after `applied`. `previousHash` is the hash of the record before the first. `epochs` must be
+    /// in ascending order.
     init(
         applied: LogEnd, records: [LogEnd], previousHash: UInt64,
         epochs: [EpochStart], promised: Epoch
@@ -27,7 +29,8 @@ package struct RecoveredLog: Hashable, Sendable {
             } else if let start = epochs.last(where: { $0.firstPosition <= position }) {
                 base = LogMark(position: position, epoch: start.epoch, hash: previousHash)
             } else {
-                // The previous record's epoch is no longer known, so this record becomes the base.
+                // The epoch before the first retained record is unknown, so use that record itself as the
+                // tail's base.
                 base = LogMark(position: first.position, epoch: first.epoch, hash: first.hash)
                 rest = rest.dropFirst()
             }

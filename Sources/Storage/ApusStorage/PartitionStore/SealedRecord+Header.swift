@@ -5,7 +5,7 @@ import ApusReplicationCore
 extension SealedRecord {
     /// The epoch that the record was written in.
     package var epoch: Epoch { Epoch(rawValue: bytes.headerField(at: 8)) }
-    /// The partition time in microseconds since 1970.
+    /// The record's timestamp, in microseconds since 1970.
     package var time: UInt64 { bytes.headerField(at: 24) }
     /// The hash of the previous record.
     package var previousHash: UInt64 { bytes.headerField(at: 32) }
@@ -24,7 +24,7 @@ extension LogRecord {
             previousHash: record.previousHash, bytes: record.bytes)
     }
 
-    /// The record's partition time in microseconds since 1970, or 0 if its bytes were not retained.
+    /// The record's timestamp in microseconds since 1970, or 0 if the record's bytes were not retained.
     package var time: UInt64 { bytes.isEmpty ? 0 : bytes.headerField(at: 24) }
 }
 

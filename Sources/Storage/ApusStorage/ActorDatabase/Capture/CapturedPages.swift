@@ -42,7 +42,8 @@ final class CapturedPages {
     private var undo: Undo?
 
     private var dirtyPages: [UInt32: [UInt8]] = [:]
-    /// Takes the place of `dirtyPages` once a bulk transaction has changed `dirtyPagesInMemoryMax` pages.
+    /// The temporary file to which `dirtyPages` spills once a bulk transaction has changed
+    /// `dirtyPagesInMemoryMax` pages.
     private var spool: PageSpool?
     private static let dirtyPagesInMemoryMax = 2_048
     /// The directory for pages that do not fit in memory. Nil outside a bulk transaction.
@@ -64,9 +65,9 @@ final class CapturedPages {
 
     /// The number of pages that the current transaction has written.
     var dirtyPageCount: Int { spool?.count ?? dirtyPages.count }
-    /// Identifies the committed content.
+    /// An opaque token that changes with each commit. Exports use it to detect concurrent changes.
     var version: String { "\(identity)-\(revision)" }
-    /// Whether the source has yet to apply some commits.
+    /// Whether some commits exist only in memory, because they have not been applied to `source` yet.
     var hasUnappliedCommits: Bool { !committedPages.isEmpty || !truncations.isEmpty }
 
     // MARK: Page I/O for SQLite
@@ -115,7 +116,7 @@ final class CapturedPages {
         let isTruncated = truncations.contains { page > $0.pageCount }
         if isTruncated || page > pageCount { return zero(bytes) }
         if try !source.readPage(page, into: bytes) { zero(bytes) }
-        // SQLite reads the first page several times while opening a connection.
+        // Cache page 1, because SQLite reads it several times while opening a connection.
         if page == 1 { cacheAppliedPage(page, Page(bytes: [UInt8](bytes))) }
     }
 
@@ -203,7 +204,7 @@ final class CapturedPages {
         for (page, entry) in undo.entries { committedPages[page] = entry }
         truncations = undo.truncations
         pageCount = undo.pageCount
-        // The source may have applied older commits in the meantime.
+        // Release any restored pages that the source has applied since the reverted commit.
         markApplied(through: appliedRevision)
         self.undo = nil
         discard()

@@ -1,12 +1,13 @@
 import ApusBase
 
-/// A set of database pages in a sparse temporary file. It needs one bit of memory for each page.
+/// A set of database pages, stored in a sparse temporary file. An in-memory bitmap tracks which pages are
+/// present.
 final class PageSpool {
     let file: ScratchFile
     private(set) var count = 0
     private var presenceBitmap: [UInt64] = []
 
-    /// - Parameter pageCount: the number of pages that the file already contains, starting with page 1.
+    /// Wraps a file that already contains the first `pageCount` pages.
     init(_ file: ScratchFile, pageCount: UInt32 = 0) {
         self.file = file
         for page in 0..<pageCount { insert(page + 1) }

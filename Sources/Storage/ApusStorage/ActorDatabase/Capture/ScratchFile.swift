@@ -36,7 +36,7 @@ final class ScratchFile {
         try check(apus_scratch_write(descriptor, bytes, bytes.count, Int64(offset)))
     }
 
-    /// Throws unless the disk has room for `count` more bytes. Small amounts are not checked.
+    /// Throws unless the disk has room for `count` more bytes. Skips the check below 16 MiB.
     func requireSpace(for count: Int) throws(DatabaseError) {
         if count >= 16 << 20 { try check(apus_scratch_check_space(descriptor, Int64(count))) }
     }
@@ -45,7 +45,7 @@ final class ScratchFile {
         if code != 0 { throw Self.error(code, in: directory) }
     }
 
-    /// - Parameter code: an `errno` value.
+    /// Converts an `errno` value into a `DatabaseError`.
     static func error(_ code: Int32, in directory: String) -> DatabaseError {
         DatabaseError(
             .unavailable, "cannot use a temporary file in \(directory): \(String(cString: strerror(code)))")

@@ -43,7 +43,8 @@ extension DatabaseConnection {
     private func performPageIO(
         _ call: CaptureCall, _ body: (CapturedPages) throws -> Void
     ) -> Int32 {
-        // Reading a page uses the state store's SQLite connection, which must never run out of memory.
+        // Suspend the actor's memory limit, because page reads use the state store's SQLite connection, whose
+        // allocations must not fail.
         let budget = apus_memory_budget_swap(nil)
         defer { apus_memory_budget_swap(budget) }
         do {
@@ -83,7 +84,7 @@ extension DatabaseConnection {
             { context, action, first, second, database, _ in
                 guard let connection = DatabaseConnection.fromContext(context) else { return SQLITE_DENY }
                 func text(_ pointer: UnsafePointer<CChar>?) -> String? { pointer.map { String(cString: $0) } }
-                // Reading columns is by far the most frequent action, and always allowed.
+                // Allow column reads immediately, because they are by far the most frequent action.
                 guard action != SQLITE_READ, !connection.isPrivileged else { return SQLITE_OK }
                 if StatementRules.createsTemporaryObject(action, inDatabase: text(database)) {
                     connection.hasTemporaryObjects = true
@@ -98,7 +99,8 @@ extension DatabaseConnection {
                 if let refusal { connection.rejectionReason = refusal }
                 return refusal == nil ? SQLITE_OK : SQLITE_DENY
             }, context)
-        // The handler runs every 1,000 instructions, which is every few microseconds.
+        // Check for cancellation and timeout every 1,000 SQLite instructions, which is every few
+        // microseconds.
         sqlite3_progress_handler(
             handle, 1_000,
             { context in
@@ -137,7 +139,7 @@ extension DatabaseConnection {
             }, nil, nil, nil)
     }
 
-    /// SplitMix64 (Steele, Lea and Flood, 2014).
+    /// Returns the next number from the transaction's seeded SplitMix64 generator.
     private func nextRandom() -> UInt64 {
         randomState &+= 0x9E37_79B9_7F4A_7C15
         var z = randomState

@@ -24,7 +24,7 @@ final class DatabaseConnection {
     var isCancelled: (@Sendable () -> Bool)?
     /// Whether a `ScriptSession` is running.
     var isInScript = false
-    /// The intent of the script's most recently compiled statement.
+    /// The special handling that the last compiled script statement needs, if any. Set by the authorizer.
     var intent: StatementIntent?
     /// Whether the connection is closing. Page writes then fail, so that SQLite does not roll back a bulk
     /// transaction page by page.
@@ -40,8 +40,8 @@ final class DatabaseConnection {
     private var useCounter: UInt64 = 0
     private static let statementsMax = 64
 
-    /// The key of the statement cache. Authorization happens at compile time, so the actor must not reuse a
-    /// privileged statement.
+    /// The key of the statement cache. It includes `isPrivileged` because statements are authorized only when
+    /// compiled, so actor SQL must never reuse a privileged statement.
     private struct StatementKey: Hashable {
         var sql: String
         var isPrivileged: Bool
@@ -64,7 +64,7 @@ final class DatabaseConnection {
         self.scratchDirectory = scratchDirectory
         budget.initialize(
             to: apus_memory_budget(used_bytes: 0, limit_bytes: Int64(limits.memoryBytesMax), is_exceeded: 0))
-        // The connection is closed in deinit, so the pointer is never used after the object.
+        // An unretained pointer is safe, because `deinit` closes the SQLite connection that uses it.
         let context = Unmanaged.passUnretained(self).toOpaque()
         var callbacks = Self.callbacks(context)
         isPrivileged = true
@@ -160,8 +160,8 @@ final class DatabaseConnection {
         return (made.map { PreparedStatement($0) }, end)
     }
 
-    /// Resets the statement and caches it under `sql`. Pass nil to finalize it instead, as for a text with
-    /// several statements.
+    /// Resets the statement and caches it under `sql`. If `sql` is nil, an uncached statement is finalized
+    /// instead.
     func releaseStatement(_ statement: PreparedStatement, for sql: String?) {
         statement.reset()
         useCounter += 1
@@ -196,7 +196,7 @@ final class DatabaseConnection {
     /// Converts an SQLite result code to a user-facing error.
     func error(_ code: Int32, in sql: String?, from start: Int = 0) -> DatabaseError {
         if let failure { return failure }
-        // Without a handle, `sqlite3_errmsg` reports "out of memory".
+        // Use `sqlite3_errstr` if there is no handle, because `sqlite3_errmsg` would report "out of memory".
         let text = handle == nil ? sqlite3_errstr(code) : sqlite3_errmsg(handle)
         let message = text.map { String(cString: $0) } ?? "no error message"
         let offset = handle == nil ? -1 : Int(apus_capture_error_offset(handle))

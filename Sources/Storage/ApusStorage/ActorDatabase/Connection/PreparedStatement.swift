@@ -18,7 +18,7 @@ final class PreparedStatement {
     var parameterCount: Int { Int(sqlite3_bind_parameter_count(handle)) }
     var isReadOnly: Bool { sqlite3_stmt_readonly(handle) != 0 }
 
-    /// - Returns: an SQLite result code.
+    /// Binds a value to the parameter at the 1-based `index`. Returns an SQLite result code.
     func bind(_ value: SQLValue, at index: Int32) -> Int32 {
         switch value {
         case .null: return sqlite3_bind_null(handle, index)

@@ -3,15 +3,16 @@ import CApusSQLite
 
 /// The restrictions on an actor's SQL. SQLite's authorizer checks each action while it compiles a statement.
 enum StatementRules {
-    /// The pragmas that may have an argument: they describe the schema, check it, or change what is stored in
-    /// pages. All others would change the connection, which may be closed after any transaction.
+    /// The pragmas that an actor may call with an argument. Other pragmas would change settings of the
+    /// connection, which can be closed after any transaction.
     private static let pragmasWithArgument: Set = [
         "table_info", "table_xinfo", "table_list", "index_list", "index_info", "index_xinfo",
         "foreign_key_list", "foreign_key_check", "integrity_check", "quick_check", "application_id",
         "defer_foreign_keys", "incremental_vacuum", "optimize",
     ]
 
-    /// - Returns: an error message, or nil if the action is allowed.
+    /// Checks an SQLite authorizer action and its two arguments. Returns an error message, or nil if the
+    /// action is allowed.
     static func rejectionReason(for action: Int32, _ first: String?, _ second: String?) -> String? {
         switch action {
         case SQLITE_ATTACH, SQLITE_DETACH:
@@ -50,7 +51,8 @@ enum StatementRules {
         case SQLITE_CREATE_TEMP_TABLE, SQLITE_CREATE_TEMP_INDEX, SQLITE_CREATE_TEMP_VIEW,
             SQLITE_CREATE_TEMP_TRIGGER:
             true
-        // SQLite reports `CREATE TRIGGER temp.name ON main.table` as a trigger of the main database.
+        // Assume that any trigger may be temporary, because SQLite reports `CREATE TRIGGER temp.name ON
+        // main.table` as a trigger of the main database.
         case SQLITE_CREATE_TRIGGER: true
         case SQLITE_CREATE_VTABLE: name?.lowercased() == "temp"
         default: false

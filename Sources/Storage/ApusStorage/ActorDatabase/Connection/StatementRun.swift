@@ -46,13 +46,14 @@ struct StatementRun {
         while place < sql.text.utf8.count {
             do { place = try performStatement(at: place, row) } catch { throw addingOffset(error, at: place) }
         }
-        // Migration tools generate files that contain only a comment.
+        // Allow scripts without statements, because migration tools generate files that contain only a
+        // comment.
         guard statementCount > 0 || script != nil else { throw error(.statement, "the statement is empty") }
         guard parameters.isEmpty else { throw parameterError() }
         return result
     }
 
-    /// - Returns: the offset after the statement.
+    /// Runs the statement that starts at byte offset `start`, and returns the offset at which it ends.
     private mutating func performStatement(
         at start: Int, _ row: (SQLRow) -> Void
     ) throws(DatabaseError) -> Int {
@@ -83,7 +84,8 @@ struct StatementRun {
         return isWhole ? sql.text.utf8.count : end
     }
 
-    /// - Returns: the number of rows that triggers and foreign key actions changed.
+    /// Runs a statement to completion. Returns the number of rows that triggers and foreign key actions
+    /// changed.
     private mutating func step(
         _ statement: PreparedStatement, _ row: (SQLRow) -> Void
     ) throws(DatabaseError) -> Int64 {
@@ -107,7 +109,7 @@ struct StatementRun {
             collector.result.beginRows(columns: statement.columnNames())
         }
         guard !isQuery else { return 0 }
-        // `sqlite3_changes64` keeps its previous value until the next statement that changes rows.
+        // Check the total first, because `sqlite3_changes64` can be stale if this statement changed no rows.
         let allChanges = sqlite3_total_changes64(handle) - changesBefore
         let changes = allChanges == 0 ? 0 : sqlite3_changes64(handle)
         result.changedRows += Int(changes)
@@ -126,7 +128,8 @@ struct StatementRun {
             byteCount += max(1, value.byteCount)
             values.append(value)
         }
-        // SQLite returns an empty value for a column that it cannot allocate.
+        // Check the memory limit explicitly, because SQLite returns an empty column value when allocation
+        // fails.
         guard connection.budget.pointee.is_exceeded == 0 else {
             throw connection.error(SQLITE_NOMEM, in: sql.text)
         }

@@ -27,7 +27,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     func run(
         _ sql: SQL, limits: DatabaseLimits, at moment: TransactionContext
     ) throws(DatabaseError) -> DatabaseDocuments.Result {
-        // A simulation has no time limits and no threads.
+        // Without a timeout, as in simulations, run on the calling thread.
         guard let time = limits.statementTimeout else { return try read(sql, limits, moment).get() }
         guard Self.threadSlots.wait(timeout: .now() + .seconds(10)) == .success else {
             throw DatabaseError(

@@ -1,6 +1,7 @@
 import ApusBase
 
-/// Runs scripts so that they neither lose rows to a table rebuild nor leave a foreign key dangling.
+/// Runs migrations and operator scripts. It ensures that rebuilding a table does not delete rows through
+/// foreign key cascades, and that no foreign key is left violated.
 struct ScriptRunner {
     private let connection: DatabaseConnection
     private let access: ActorDatabase.Access
@@ -28,7 +29,8 @@ struct ScriptRunner {
             }
             session = repeated
         }
-        // The cascade may have come from emptying the table that the script rebuilds.
+        // Retry without enforcement, because the cascade may be a side effect of emptying a table to rebuild
+        // it.
         if session.hasDroppedParent, session.hasCascaded {
             if let repeated = try repeatWithoutForeignKeys(sql) {
                 session = repeated
@@ -42,7 +44,8 @@ struct ScriptRunner {
         return session.result
     }
 
-    /// Checks the foreign keys if any script ran without them. Call it after the last script.
+    /// Throws if a script that ran without foreign key enforcement left a violation. Call this after the last
+    /// script.
     func finish() throws(DatabaseError) {
         if needsForeignKeyCheck, access == .write { try checkForeignKeys() }
     }
@@ -54,7 +57,8 @@ struct ScriptRunner {
         return session
     }
 
-    /// - Returns: nil if the script does not work without foreign keys.
+    /// Rolls back the script and reruns it without foreign key enforcement. Returns nil if it fails or leaves
+    /// a violation.
     private func repeatWithoutForeignKeys(_ sql: SQL) throws(DatabaseError) -> ScriptSession? {
         guard connection.isInTransaction, connection.failure == nil else { return nil }
         try connection.perform("ROLLBACK TO apus_script")

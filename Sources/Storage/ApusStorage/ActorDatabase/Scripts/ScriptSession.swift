@@ -17,7 +17,7 @@ final class ScriptSession {
     var result = DatabaseDocuments.Result()
     /// Whether some statement ran without immediate foreign key checks.
     private(set) var needsForeignKeyCheck: Bool
-    /// Whether a table was dropped that a foreign key refers to.
+    /// Whether the script dropped a table that a foreign key references.
     private(set) var hasDroppedParent = false
     /// Whether a foreign key action or a trigger changed rows while foreign keys were on.
     private(set) var hasCascaded = false
@@ -50,7 +50,8 @@ final class ScriptSession {
         }
     }
 
-    /// Called after a statement is compiled and before it runs.
+    /// Emulates or prepares for a statement that needs special handling. Called between compiling and running
+    /// the statement.
     func prepare(for intent: StatementIntent) throws(DatabaseError) {
         switch intent {
         case .begin:
@@ -70,7 +71,8 @@ final class ScriptSession {
             enforcesForeignKeys = isOn && allowsForeignKeys
             if !isOn { needsForeignKeyCheck = true }
             connection.enforceForeignKeys(enforcesForeignKeys)
-        // Turning defer_foreign_keys off makes SQLite forget the violations that it has counted.
+        // Require a final foreign key check, because turning `defer_foreign_keys` off discards pending
+        // violations.
         case .temporarySetting: (hasSettings, needsForeignKeyCheck) = (true, true)
         case .tuning: break
         case .dropTable(let name):

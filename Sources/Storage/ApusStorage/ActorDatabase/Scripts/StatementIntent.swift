@@ -5,9 +5,9 @@ import CApusSQLite
 enum StatementIntent: Equatable {
     case begin, commit, rollback
     case foreignKeys(isOn: Bool)
-    /// A pragma that is allowed until the end of the script.
+    /// A pragma whose effect is reset when the script ends.
     case temporarySetting
-    /// A pragma that only tunes how a file is stored.
+    /// A performance pragma, such as `journal_mode`, which is accepted and ignored.
     case tuning
     case dropTable(String)
 

@@ -1,7 +1,7 @@
 import ApusBase
 
-/// A finished transaction that is too large for one record. It produces the records that `StagingMarker`
-/// describes.
+/// A finished transaction that is too large for one record, and is therefore stored as a series of records.
+/// See `StagingMarker` for the protocol.
 ///
 /// `@unchecked Sendable`: the thread that ran the transaction hands it over once and keeps no reference.
 package final class StagedChange: @unchecked Sendable {
@@ -19,11 +19,13 @@ package final class StagedChange: @unchecked Sendable {
         marker = StagingMarker(isCommitted: false, pagesBefore: pagesBefore, pagesAfter: pagesAfter)
     }
 
-    /// The operations of the next record, or nil when only the commit is left.
+    /// Returns the operations that stage up to `pagesMax` more pages. Returns nil once all pages are staged
+    /// and only `commitOperations()` remains.
     package func nextRecord(pagesMax: Int) throws(DatabaseError) -> [TurnOperation]? {
         var operations: [TurnOperation] = []
         if nextPage == 0 {
-            // The state store keeps pages only for a database that has a page count.
+            // Start with the marker and the old page count. The state store needs a page count before it
+            // stores pages.
             operations = stateOperations(pageCount: marker.oldPageCount)
             nextPage = 1
         }

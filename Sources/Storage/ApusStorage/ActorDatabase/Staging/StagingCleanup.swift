@@ -9,7 +9,7 @@ package struct StagingCleanup: Sendable {
     )]
 
     private let isCommitted: Bool
-    /// The pages whose staged replacements, the shadow items, may still be stored.
+    /// The page numbers whose shadow items (staged replacement pages) have not been processed yet.
     private var shadowedPages: Range<UInt32>
     /// Pages past the end of the database that may still be stored.
     private var surplusPages: Range<UInt32>
@@ -22,7 +22,8 @@ package struct StagingCleanup: Sendable {
         surplusPages = pageCount + 1..<max(marker.oldPageCount, marker.newPageCount) + 1
     }
 
-    /// The operations of the next record, or nil after the record that deletes the marker.
+    /// Returns the operations of the next cleanup record, or nil if cleanup is complete. The last record
+    /// deletes the marker.
     package mutating func nextRecord(pagesMax: Int, read: PageReader) throws -> [TurnOperation]? {
         var (operations, pages) = ([TurnOperation](), 0)
         while pages < pagesMax, let range = Self.take(pagesMax, from: &shadowedPages) {
@@ -38,7 +39,8 @@ package struct StagingCleanup: Sendable {
             pages += shadows.count
         }
         if !operations.isEmpty { return operations }
-        // One large deletion would block the partition's state store for seconds.
+        // Delete surplus pages in batches, because one large deletion would block the state store for
+        // seconds.
         if let range = Self.take(pagesMax, from: &surplusPages) {
             let (from, through) = (PageItems.id(of: range.lowerBound), PageItems.id(of: range.upperBound))
             return [.deleteRange(.page, from: from, through: through)]

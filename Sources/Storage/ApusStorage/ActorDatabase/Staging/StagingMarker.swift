@@ -14,7 +14,7 @@ import ApusBase
 package struct StagingMarker: Hashable, Sendable {
     /// The marker's item ID. It sorts after all pages and shadows, so a restore in item order writes it last.
     package static let id = PageItems.id(of: .max - 1)
-    /// The shadow of page n is item `shadowBase + n`.
+    /// The staged replacement for page n, called its shadow, is stored as item `shadowBase + n`.
     static let shadowBase: UInt32 = 1 << 31
     private static let pagesMax = 1 << 30
 

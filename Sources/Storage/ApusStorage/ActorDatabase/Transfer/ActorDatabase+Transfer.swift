@@ -75,7 +75,8 @@ extension ActorDatabase {
     /// Stores one chunk of a file. The database is unchanged until `replaceWithUpload`.
     /// - Returns: whether the file is complete.
     package func receive(_ piece: DatabaseDocuments.Chunk) throws(DatabaseError) -> Bool {
-        // The client timed out while the file was being checked, and has repeated its last request.
+        // If this upload has already failed validation, repeat the error. The client may have timed out and
+        // resent its last chunk.
         if piece.offset > 0, let rejectedUpload, rejectedUpload.version == piece.version {
             throw rejectedUpload.error
         }

@@ -20,7 +20,7 @@ final class DatabaseUpload {
         }
         (self.version, self.size) = (version, size)
         file = try ScratchFile(in: scratchDirectory)
-        // The temporary file and the stored pages exist at the same time.
+        // Require twice the size, because the temporary file and the stored pages exist at the same time.
         try file.requireSpace(for: 2 * size)
     }
 

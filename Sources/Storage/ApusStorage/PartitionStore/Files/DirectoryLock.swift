@@ -30,7 +30,7 @@ package final class DirectoryLock: Sendable {
 
     deinit { release() }
 
-    /// Releases the lock. All of the store's work must have stopped.
+    /// Releases the lock. Call this only after the store has stopped all I/O.
     package func release() {
         let held = descriptor.exchange(-1, ordering: .acquiringAndReleasing)
         if held >= 0 { close(held) }
@@ -39,7 +39,8 @@ package final class DirectoryLock: Sendable {
     #if canImport(Darwin)
     private static let setLockCommand: Int32 = 90
     #else
-    /// F_OFD_SETLK of fcntl(2), which the C library's module does not always export.
+    /// The value of `F_OFD_SETLK`, which is hard-coded because Swift does not always import it from the C
+    /// library.
     private static let setLockCommand: Int32 = 37
     #endif
 }

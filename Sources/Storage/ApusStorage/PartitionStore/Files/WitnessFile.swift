@@ -4,7 +4,7 @@ import Foundation
 final class WitnessFile {
     private let descriptor: Int32
     private let path: String
-    /// Whether something was written after the last sync.
+    /// Whether the file has been written since it was last synced.
     private(set) var isUnsynced = false
 
     init(path: String) throws(StoreError) {

@@ -5,7 +5,7 @@ import ApusBase
 /// It omits deduplication entries, because a repeated request must get its original response even after a
 /// restore (A13). It also omits retained events, because clients store their positions (A40).
 package struct ActorImage: Hashable, Sendable {
-    /// The actor's row.
+    /// The contents of the actor's row in the state store.
     package struct Head: Hashable, Sendable {
         package var id: ActorID
         /// The partition's log position when the copy was made.
@@ -26,8 +26,8 @@ package struct ActorImage: Hashable, Sendable {
         }
     }
 
-    /// The item spaces that an image includes. Messages come last, because a parked actor still receives them
-    /// and they must not shift the positions of the other items.
+    /// The item spaces that an image includes, in order. Messages are last, so that a message that arrives
+    /// while the image is read in chunks does not shift the other items.
     package static let spaces: [ItemSpace] = [
         .page, .history, .actionTurn, .schedule, .retention, .attention, .message,
     ]
@@ -42,7 +42,7 @@ package struct ActorImage: Hashable, Sendable {
     package var items: [Item] = []
     package var isLast = true
 
-    /// The image of an actor that does not exist.
+    /// Creates an empty image, which represents an actor that does not exist.
     package init() {}
 
     /// Creates the image of a stored actor. `read` returns the actor's items in a space.

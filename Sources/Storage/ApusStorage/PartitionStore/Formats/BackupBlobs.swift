@@ -15,7 +15,7 @@ package struct BackupBlobs {
             .map { try BlobRecord.decode($0.body) }
     }
 
-    /// Returns the next part of a blob, from an offset that is a multiple of the chunk size.
+    /// Reads up to `count` bytes of a blob. `offset` must be a multiple of the chunk size.
     package func bytes(of record: BlobRecord, from offset: Int, count: Int) throws(StoreError) -> [UInt8] {
         let chunks = try file.items(
             from: record.chunkID(at: offset), through: record.chunkID(at: offset + count - 1), of: actor,

@@ -36,7 +36,8 @@ package struct BatchHeader: Hashable, Sendable {
         return writer.bytes
     }
 
-    /// The row's hash in the hash chain. It covers the entries through the CRC.
+    /// The row's hash in the hash chain. Only the header is hashed, because its CRC already covers the
+    /// entries.
     package var hash: UInt64 { XXH64.hash(encoded) }
 
     /// Writes the header, including the checksum, into the reserved first bytes of `row`.
@@ -75,7 +76,8 @@ package struct BatchHeader: Hashable, Sendable {
         return header
     }
 
-    /// Whether the row is intact. Every version of a row keeps its checksum in the same place.
+    /// Whether the row's checksum is valid. This also works for unknown row versions, because the checksum's
+    /// position is fixed.
     static func isIntact(_ row: [UInt8]) -> Bool {
         guard row.count >= byteCount else { return false }
         let stored = row.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 12, as: UInt32.self) }

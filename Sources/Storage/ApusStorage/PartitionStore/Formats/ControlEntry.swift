@@ -20,7 +20,8 @@ package struct ControlEntry: Hashable, Sendable {
         case adopt(Epoch)
         /// Removes the records after the position from the log (R7).
         case truncate(after: LogPosition)
-        /// The first position of an epoch, carried forward from a row that is being deleted.
+        /// Records the first position of an epoch. Written when the row that contained this information is
+        /// deleted from the journal.
         case epochStart(EpochStart)
         /// Replaces the log and the state store with a snapshot.
         case reset(LogReset)
@@ -142,7 +143,7 @@ package struct LogReset: Hashable, Sendable {
 /// An entry to append to the journal.
 enum JournalEntry: Sendable {
     case record(SealedRecord)
-    /// Boxed, because control entries are rare and would double the size of every entry.
+    /// A control entry. The case is `indirect` because it is rare and would otherwise double the enum's size.
     indirect case control(ControlEntry)
 
     var byteCount: Int {

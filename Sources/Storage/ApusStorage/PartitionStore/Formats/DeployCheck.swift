@@ -5,7 +5,7 @@ import ApusBase
 /// The command lists a batch of state stores in `files`. The program adds its findings, and writes the
 /// document to a second file. Its size is independent of the number of actors.
 package struct DeployCheck: Codable, Sendable {
-    /// A problem that one or more actors of a kind have.
+    /// An incompatibility between the program and the stored data of `count` actors of one kind.
     package struct Problem: Codable, Sendable {
         package var kind: String
         package var reason: String

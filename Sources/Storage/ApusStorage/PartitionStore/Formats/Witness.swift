@@ -9,9 +9,9 @@ package struct Witness: Hashable, Sendable {
     package static let byteCount = 64
     private static let magic = Array("APUSWIT1".utf8)
 
-    /// The last committed row's sequence; 0 before the first.
+    /// The sequence number of the last committed row, or 0 if no row has been committed.
     var sequence: UInt64
-    /// The last committed row's hash; 0 before the first.
+    /// The hash of the last committed row, or 0 if no row has been committed.
     var hash: UInt64
 
     package func encoded() -> [UInt8] {

@@ -4,7 +4,7 @@ import ApusBase
 struct BatchBuilder {
     private let bytesMax: Int
     private let entriesMax: Int
-    /// Reserved space for the header, followed by the entries.
+    /// The row's bytes: space reserved for the header, followed by the encoded entries.
     private(set) var row: [UInt8]
     private(set) var entryCount = 0
     /// The last position per partition, in the order in which the partitions first appeared.
@@ -68,14 +68,14 @@ struct BatchBuilder {
             &row, entryCount: entryCount, sequence: sequence, oldest: oldest, previousHash: previousHash)
     }
 
-    /// Starts the next row.
+    /// Clears the builder so that it can be reused for the next row.
     mutating func removeAll() {
         for mark in marks { markIndexByPartition[Int(mark.partition.rawValue)] = -1 }
         marks.removeAll(keepingCapacity: true)
         truncations.removeAll(keepingCapacity: true)
         epochPartitions.removeAll(keepingCapacity: true)
         row.removeLast(row.count - BatchHeader.byteCount)
-        // Release the excess capacity that a very large record left.
+        // Shrink the buffer if a very large record has enlarged it.
         if row.capacity > 4 * (bytesMax + BatchHeader.byteCount) { row = Array(row) }
         entryCount = 0
     }

@@ -9,7 +9,7 @@ struct ChainVerifier {
         var appliedEnd: LogEnd
         /// The partition's journaled records in order, excluding truncated ones.
         var records: [LogEnd] = []
-        /// The hash that precedes the first record.
+        /// The `previousHash` of the first entry in `records`.
         var previousHash: UInt64 = 0
         /// The end of the log so far, as set by the last record or truncation. Nil if there was neither.
         var end: LogPosition?
@@ -21,14 +21,15 @@ struct ChainVerifier {
     private var lastRow: BatchHeader?
     private var firstSequence: UInt64?
 
-    /// - Parameter applied: the end of each partition's applied log, by partition number.
+    /// Creates a verifier. `applied` has the last record applied to each partition's state store, indexed by
+    /// partition number.
     init(applied: [LogEnd]) { chains = applied.map { Chain(appliedEnd: $0) } }
 
     var lastSequence: UInt64 { lastRow?.sequence ?? 0 }
     var lastHash: UInt64 { lastRow?.hash ?? 0 }
     var oldestSequence: UInt64 { firstSequence ?? 1 }
 
-    /// The end of a partition's log.
+    /// Returns a partition's last record in the journal, or its last applied record if the journal has none.
     func end(of partition: Int) -> LogEnd { chains[partition].records.last ?? chains[partition].appliedEnd }
 
     /// Returns a partition's retained records and the hash that precedes them.
@@ -53,7 +54,8 @@ struct ChainVerifier {
         lastRow = header
     }
 
-    /// - Returns: whether the record is still to be applied.
+    /// Checks that a record continues its partition's hash chain, and appends it to the chain.
+    /// - Returns: `true` if the record has not been applied to the state store yet.
     mutating func verifyRecord(_ record: JournalRecord.Header, hash: UInt64) throws(StoreError) -> Bool {
         let index = try validatedIndex(record.partition)
         var place: String { "record \(record.position.rawValue) of partition \(index)" }
@@ -90,7 +92,8 @@ struct ChainVerifier {
         chains[index].hash = nil
         while let last = chains[index].records.last, last.position > position {
             chains[index].records.removeLast()
-            // If no record remains, `previousHash` may still provide the hash at the new end.
+            // If the truncation ends just before the first retained record, `previousHash` is the hash at the
+            // new end.
             let isFirst = chains[index].records.isEmpty && last.position == position.next
             chains[index].hash = isFirst ? chains[index].previousHash : nil
         }
@@ -141,7 +144,8 @@ struct ChainVerifier {
                 """)
         }
         guard let first = chain.records.first, first.position <= applied.next else {
-            // No record connects to the applied position. That is valid only after a snapshot or truncation.
+            // The journal does not continue from the applied position. Accept this only if a snapshot or
+            // truncation left the log ending exactly there.
             if chain.records.isEmpty, end == applied,
                 chain.hash ?? chain.appliedEnd.hash == chain.appliedEnd.hash
             {

@@ -26,7 +26,8 @@ final class JournalDatabase {
         }
     }
 
-    /// - Parameter logStep: see `StoreConfiguration.walPreallocationBytes`.
+    /// Opens an existing journal. `logStep` is the increment in which the write-ahead log is preallocated;
+    /// see `StoreConfiguration.walPreallocationBytes`.
     init(path: String, pagesMax: Int?, logStep: Int) throws(StoreError) {
         self.path = path
         preallocator = try WALPreallocator(path: path + "-wal", step: logStep)
@@ -76,7 +77,8 @@ final class JournalDatabase {
         }
     }
 
-    /// Commits one row, and deletes old ones in the same transaction. Returns after the sync.
+    /// Inserts a row and waits until it is durable. If `old` is set, the same transaction deletes all rows up
+    /// to and including that sequence number.
     func append(_ row: [UInt8], sequence: UInt64, deletingThrough old: UInt64?) throws(StoreError) {
         do {
             if old != nil { try begin.run() }

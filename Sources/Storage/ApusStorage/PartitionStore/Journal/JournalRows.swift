@@ -3,7 +3,8 @@ import ApusBase
 /// Commits, reads and trims journal rows. It owns the journal database, the witness and the row being built.
 /// `JournalWriter` uses it on the journal thread only.
 struct JournalRows {
-    /// The size limit of the row cache. It equals the number of bytes that can be in flight to one node.
+    /// The size limit of the row cache. It matches the amount of replication data that can be in flight to
+    /// one node.
     private static let rowCacheBytesMax = 48 << 20
     private static let rowCacheIdleTimeout = Duration.seconds(1)
 
@@ -80,7 +81,8 @@ struct JournalRows {
         let mustSync = witness.isUnsynced && configuration.clock() >= nextWitnessSync
         if mustSync { try syncWitness() }
         rowCache.performMaintenance(after: Self.rowCacheIdleTimeout, now: now)
-        // An incomplete checkpoint is retried after the next commit, not immediately.
+        // Do not report an incomplete checkpoint as work done, because the caller would retry it in a busy
+        // loop.
         let isCopied = mustCheckpoint && journal.walBytes <= configuration.journalLogBytesMax
         return isCopied || mustPrepare || mustSync
     }
@@ -96,9 +98,11 @@ struct JournalRows {
         nextWitnessSync = configuration.clock() + configuration.witnessInterval
     }
 
-    /// Returns the last row to delete in the next commit. Once the journal exceeds its limit, each commit
-    /// deletes about twice its own size until the journal is at half the limit. This keeps every commit
-    /// short.
+    /// Selects old rows to delete with the next commit. Returns the sequence number of the last such row, or
+    /// nil.
+    ///
+    /// Once the journal exceeds its limit, each commit deletes about twice its own size until the journal is
+    /// at half the limit. This keeps every commit short.
     private mutating func trim() throws(StoreError) -> UInt64? {
         let target = configuration.journalBytesMax / 2
         if retention.bytes > configuration.journalBytesMax { isTrimming = true }
@@ -135,7 +139,8 @@ struct JournalRows {
     /// discard them, because its partition map may be out of date. One row truncates the log and appends the
     /// same records again, so the log is the same before and after the commit.
     private mutating func rewriteUncommittedRecords() throws(StoreError) {
-        // Rewriting a large part of the journal would free little space.
+        // Skip the rewrite if more than a quarter of the journal is unapplied, because it would free little
+        // space.
         guard configuration.isReplicated, let oldest = retention.groups.first,
             applier.backlogBytes <= retention.bytes / 4
         else { return }
@@ -154,7 +159,8 @@ struct JournalRows {
         }
     }
 
-    /// Breaks the pins on the oldest rows if the journal exceeds its limit for pinned records.
+    /// If the journal has outgrown its allowance for pinned records, revokes the `JournalPins` that prevent
+    /// deleting its oldest rows.
     private func breakPins() {
         let limit = configuration.journalBytesMax + configuration.pinnedJournalBytesMax
         guard retention.bytes > limit, let oldest = retention.groups.first else { return }

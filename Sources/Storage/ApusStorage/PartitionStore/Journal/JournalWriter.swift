@@ -4,12 +4,11 @@ import Foundation
 import Synchronization
 
 /// Runs the journal thread, which performs group commits: entries appended during one sync go into the next
-/// row. Any thread may append or request a read. A stepped store calls `step()` instead of starting the
-/// thread.
+/// row. Any thread may append or request a read. Simulations call `step()` instead of starting the thread.
 final class JournalWriter: Sendable {
     fileprivate struct WorkQueue {
         var entries: [JournalEntry] = []
-        /// The number of each batch, and the index in `entries` at which the batch ends.
+        /// For each queued batch of replica writes, its ID and its end index in `entries`.
         var batches: [(batch: UInt64, end: Int)] = []
         /// The last position appended, by partition.
         var endPositions: [LogPosition]
@@ -35,7 +34,7 @@ final class JournalWriter: Sendable {
         /// Entries taken from the work queue. Those before `nextIndex` are committed.
         var dequeuedEntries: [JournalEntry] = []
         var nextIndex = 0
-        /// The number of each batch, and the index in `dequeuedEntries` at which the batch ends.
+        /// For each dequeued batch of replica writes, its ID and its end index in `dequeuedEntries`.
         var batches: [(batch: UInt64, end: Int)] = []
         var lastDurableBatch: UInt64 = 0
         var onCommit: (@Sendable (GroupCommit) -> Void)?
@@ -78,8 +77,8 @@ final class JournalWriter: Sendable {
                 bytes += record.bytes.count
             case .control(let control):
                 guard case .truncate(let position) = control.kind else { continue }
-                // This must happen before the truncation is written, and before the caller can commit a later
-                // position.
+                // Notify the applier before the truncation is written and before the caller can commit a
+                // later position, so that truncated records are never applied.
                 applier.expectTruncation(control.partition, after: position)
             }
         }
@@ -172,7 +171,8 @@ final class JournalWriter: Sendable {
 
     enum StepResult {
         case worked
-        /// There is no work until an entry is appended or this duration elapses.
+        /// No work is pending. Call `step()` again when work is queued, or after the given delay if it is not
+        /// nil.
         case idle(Duration?)
         case ended
     }
@@ -270,7 +270,8 @@ final class JournalWriter: Sendable {
 extension JournalWriter.WorkQueue {
     fileprivate mutating func add(_ record: SealedRecord) {
         let index = Int(record.partition.rawValue)
-        // A gap or duplicate would otherwise surface only at the next start, as corruption (D17).
+        // Fail fast on a gap or duplicate, which would otherwise surface as corruption at the next start
+        // (D17).
         precondition(
             record.position == endPositions[index].next,
             """
@@ -284,7 +285,7 @@ extension JournalWriter.WorkQueue {
     fileprivate mutating func add(_ control: ControlEntry) {
         if case .truncate(let position) = control.kind {
             let index = Int(control.partition.rawValue)
-            // Truncating beyond the end of the log would leave a gap at the next start.
+            // Truncating beyond the end of the log would make recovery report the journal as corrupt.
             precondition(
                 position <= endPositions[index],
                 """

@@ -6,7 +6,7 @@ import ApusReplicationCore
 /// Rows are deleted from the front. Epoch information that exists only in deleted rows is carried forward
 /// into the row that is committed with the deletion.
 struct LogIndex {
-    /// The records of one partition in one row.
+    /// The range of one partition's log positions that the journal row `sequence` contains.
     struct Span: Hashable {
         var first: LogPosition
         var last: LogPosition
@@ -15,7 +15,7 @@ struct LogIndex {
 
     fileprivate struct EpochEntry {
         var start: EpochStart
-        /// The last row that records this epoch start.
+        /// The sequence number of the newest journal row that records this epoch start.
         var sequence: UInt64
     }
 
@@ -24,12 +24,13 @@ struct LogIndex {
         var epochStarts: [EpochEntry] = []
         var lastEpoch = Epoch(rawValue: 0)
         var promisedEpoch = Epoch(rawValue: 0)
-        /// The last row that records `promisedEpoch`.
+        /// The sequence number of the newest journal row that records `promisedEpoch`.
         var promiseSequence: UInt64 = 0
         var end = LogPosition.zero
     }
 
-    /// The number of recent epochs retained per partition. Replicas never compare more.
+    /// The number of recent epochs retained per partition. Replicas use at most this many to compare their
+    /// logs.
     static let epochsMax = 64
 
     private var slots: [Slot]
@@ -69,7 +70,8 @@ struct LogIndex {
         }
     }
 
-    /// Completes recovery with the log end and epoch, which the retained rows may no longer contain.
+    /// Sets a partition's log end, and raises its promised epoch to `applied`. Called at the end of recovery,
+    /// because the rows that contained these values may have been deleted.
     mutating func finishRecovery(_ partition: Int, end: LogPosition, applied: Epoch) {
         slots[partition].end = end
         if applied > slots[partition].promisedEpoch { slots[partition].promisedEpoch = applied }
@@ -150,7 +152,8 @@ extension LogIndex.Slot {
             } else if epochStarts[known].start.epoch > start.epoch {
                 epochStarts.insert(LogIndex.EpochEntry(start: start, sequence: sequence), at: known)
             } else {
-                // The epoch began in a deleted row, so the start inferred from retained records was too late.
+                // Replace the start that was inferred from the retained records. The epoch really began in a
+                // deleted row.
                 epochStarts[known] = LogIndex.EpochEntry(start: start, sequence: sequence)
             }
         } else {

@@ -89,7 +89,8 @@ struct RecoveredJournal {
         mutating func add(_ row: [UInt8], key: UInt64) throws {
             let header = try BatchHeader.decode(row)
             try verifier.verifyRow(header, key: key)
-            // If a partition has several marks, the last one wins.
+            // Collect the row's log positions for `Retention.add`, which keeps only the last position of each
+            // partition.
             var marks: [DurableMark] = []
             var cuts: [DurableMark] = []
             var others: [PartitionID] = []

@@ -11,7 +11,8 @@ struct Retention {
         var last: UInt64
         var bytes: Int
         var rowCount: Int { Int(last - first) + 1 }
-        /// Each partition's highest untruncated position, or zero if it has only epoch entries in these rows.
+        /// For each partition in the group, the position up to which it must be checkpointed before the group
+        /// can be deleted. Zero if the partition has only epoch entries here.
         var endPositions: [PartitionID: LogPosition]
     }
 
@@ -22,9 +23,13 @@ struct Retention {
 
     init(runBytesMax: Int) { self.groupBytesMax = runBytesMax }
 
-    /// Registers a committed row. `marks`, `cuts` and `others` are the `marks`, `truncations` and
-    /// `epochPartitions` of `BatchBuilder`. The last mark of each partition wins. Truncated records in
-    /// earlier rows no longer need to be applied.
+    /// Registers a committed row.
+    /// - Parameters:
+    ///   - sequence: The row's sequence number.
+    ///   - count: The row's size in bytes.
+    ///   - marks: The log positions in the row. Only the last position of each partition is kept.
+    ///   - cuts: The row's truncations. Truncated records no longer keep earlier rows from being deleted.
+    ///   - others: The partitions that have epoch entries in the row.
     mutating func add(
         sequence: UInt64, bytes count: Int, marks: [DurableMark], cuts: [DurableMark] = [],
         others: [PartitionID] = []

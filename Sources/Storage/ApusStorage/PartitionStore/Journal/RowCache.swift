@@ -19,8 +19,8 @@ final class RowCache {
 
     private let bytesMax: Int
     private var rows: [UInt64: Row] = [:]
-    /// The eviction order, oldest first. Rows are read sequentially, so the oldest is least likely to be
-    /// needed.
+    /// The sequence numbers of the cached rows, for FIFO eviction. FIFO suffices because rows are read
+    /// sequentially.
     private var evictionOrder: [UInt64] = []
     private var bytes = 0
     private var lastUse = Duration.zero

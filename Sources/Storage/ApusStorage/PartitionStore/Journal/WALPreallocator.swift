@@ -4,8 +4,8 @@ import Foundation
 /// A sync takes about twice as long if the write extended the file or filled a hole, because it must also
 /// commit file system metadata.
 struct WALPreallocator {
-    /// The size of each write. Linux caches a large write as one unit (a folio), and every later commit into
-    /// that unit takes time in proportion to its size.
+    /// The size of each write of zeros. It is small because Linux caches a large write as one folio, and the
+    /// cost of each later commit into that folio grows with the folio's size.
     private static let writeBytes: Int = 32 << 10
 
     private let path: String
@@ -41,7 +41,8 @@ struct WALPreallocator {
                     try StoreFile.writeAll(descriptor, zeros, at: offset, path: path)
                 }
             } catch .full {
-                // Preallocation is optional. A commit that does not fit reports the full disk.
+                // Ignore a full disk, because preallocation is optional. The first commit that does not fit
+                // reports it.
                 return end
             }
             try StoreFile.sync(descriptor, path: path)

@@ -41,7 +41,8 @@ package struct WALScan: Hashable {
         var frames = 0
         while offset + frameBytes <= bytes.count {
             defer { offset += frameBytes }
-            // Frames with other salts are left over from earlier uses of the file.
+            // A frame is current if its salt matches the header's. Other frames predate the last reset of the
+            // log.
             let isCurrent =
                 bytes.loadUnaligned(fromByteOffset: offset + 8, as: UInt64.self)
                 == bytes.loadUnaligned(fromByteOffset: 16, as: UInt64.self)

@@ -5,7 +5,7 @@ import ApusWorkflowCore
 package struct IndexEntry: Hashable, Sendable {
     package var id: ActorID
     package var address: ActorAddress
-    /// Microseconds since 1970.
+    /// The actor's creation time, in microseconds since 1970.
     package var createdAt: UInt64
     package var run: RunFacts
     package var attributes: AttributeRecord?
@@ -17,7 +17,8 @@ package struct IndexEntry: Hashable, Sendable {
         (self.run, self.attributes) = (run, attributes)
     }
 
-    /// - Returns: nil for a tombstone, and for an actor whose run cannot be decoded.
+    /// Creates the entry for a stored actor. Returns nil if the actor was destroyed or its run cannot be
+    /// decoded.
     package init?(_ actor: StoredActor, attributes: [UInt8]?) {
         guard let run = RunFacts(stored: actor.run, createdAt: actor.createdAt) else { return nil }
         self.init(
@@ -25,7 +26,7 @@ package struct IndexEntry: Hashable, Sendable {
             attributes: attributes.flatMap { try? AttributeRecord.decode($0) })
     }
 
-    /// All terms of the actor, except for `queued` and `attention`.
+    /// The actor's search index terms, except those of the `queued` and `attention` fields.
     package var terms: [[UInt8]] {
         let terms = IndexTerms(kind: address.kind.name, key: KeyCoding.encode(address.key))
         return [IndexRange.keys(of: terms.kind).prefix + terms.key]
@@ -34,7 +35,7 @@ package struct IndexEntry: Hashable, Sendable {
     }
 }
 
-/// Derives the terms of one actor.
+/// Builds the search index terms of one actor. See `IndexRange` for their layout.
 struct IndexTerms {
     let kind: String
     let key: [UInt8]
@@ -77,7 +78,8 @@ struct IndexTerms {
 }
 
 extension RunFacts {
-    /// - Returns: nil for a tombstone, and for a record that cannot be decoded.
+    /// Decodes a stored run record. A missing record means that the run is pending. Returns nil if the actor
+    /// was destroyed or the record is invalid.
     init?(stored: [UInt8]?, createdAt: UInt64) {
         guard let stored else {
             self.init(status: StoredRunStatus.pending.name, since: createdAt)
@@ -91,7 +93,7 @@ extension RunFacts {
 /// The number of actors in a partition, by kind.
 package struct IndexCounts: Hashable, Sendable {
     package private(set) var byStatus: [String: [String: Int]] = [:]
-    /// The actor counts by kind and by the signature of their stored attributes.
+    /// The actor counts by kind and by `AttributeRecord.signature`.
     package private(set) var bySignature: [String: [UInt64: Int]] = [:]
 
     package init() {}

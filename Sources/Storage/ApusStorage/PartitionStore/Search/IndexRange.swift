@@ -24,10 +24,10 @@ package struct IndexRange: Hashable, Sendable {
         case error
         /// Child runs by parent. The qualifier is the parent's address.
         case parent
-        /// Actors by search attribute. The qualifier is the attribute's name, optionally followed by one
-        /// `AttributeValue`. Without that value, the range is ordered by value.
+        /// Actors by search attribute. If the qualifier is only the attribute's name, the range covers all
+        /// values in order. If an `AttributeValue` follows the name, the range covers only that value.
         case attribute
-        /// Actors by the signature of their stored attributes, which is the qualifier.
+        /// Actors by `AttributeRecord.signature`. The qualifier is the signature.
         case signature
         /// Actors with queued messages.
         case queued
@@ -41,7 +41,7 @@ package struct IndexRange: Hashable, Sendable {
     package let field: Field
     package let kind: String
     package let prefix: [UInt8]
-    /// Whether a value precedes the key in the suffix.
+    /// Whether each term has a sort value, such as a time, between the range's prefix and the actor's key.
     package let hasValue: Bool
     /// The inclusive lower bound of the suffixes.
     package private(set) var lower: [UInt8] = []
@@ -103,14 +103,15 @@ package struct IndexRange: Hashable, Sendable {
         !suffix.lexicographicallyPrecedes(lower) && suffix.lexicographicallyPrecedes(upper)
     }
 
-    /// The encoded key at the end of a suffix.
+    /// Extracts the encoded actor key from a term's suffix.
     package func key(in suffix: [UInt8]) -> ArraySlice<UInt8> {
         guard hasValue else { return suffix[...] }
         return suffix.dropFirst(field == .attribute ? AttributeValue.length(in: suffix, at: 0) : 8)
     }
 }
 
-/// One term of an `IndexRange`.
+/// An index entry found in an `IndexRange`: the term without the range's prefix, and the actor to which it
+/// points.
 package struct Posting: Hashable, Sendable {
     package var suffix: [UInt8]
     package var actor: ActorID

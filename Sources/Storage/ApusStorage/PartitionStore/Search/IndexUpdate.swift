@@ -10,14 +10,16 @@ struct IndexUpdate {
     private var insertedTerms: [(term: [UInt8], actor: ActorID)] = []
     /// Actors whose queues may have become empty or non-empty.
     private var changedQueues: [(term: [UInt8], actor: ActorID)] = []
-    /// Actors whose reasons for attention are indexed after their items have been written.
+    /// Actors whose `.attention` items may have changed. `write()` indexes the items after they have been
+    /// stored.
     private var attentionChanges: [(terms: IndexTerms, actor: ActorID)] = []
-    /// The change of the partition's counts.
+    /// The amounts by which this update changes the partition's actor counts.
     private(set) var countDeltas = IndexCounts()
 
     init(_ table: SearchTable) { self.table = table }
 
-    /// Adds a change that has not been written to the other tables yet.
+    /// Computes the index changes for one actor. Call this before `change` is written, because it reads the
+    /// actor's old values.
     mutating func add(_ change: TurnCoalescer.Change) throws(SQLiteError) {
         if let (address, time) = change.creation {
             guard !change.isDestroyed else { return }
@@ -49,7 +51,7 @@ struct IndexUpdate {
         if hasQueues { changedQueues.append((row.terms.queuedTerm, change.id)) }
     }
 
-    /// Adds a stored actor that has no terms yet.
+    /// Indexes an actor that is already stored. Used when the index is first built.
     mutating func add(existing actor: ActorID) throws(SQLiteError) {
         guard let row = try table.row(of: actor, withRun: true, withAttributes: true) else { return }
         insert(row, of: actor, mayHaveMessages: true)
@@ -102,7 +104,7 @@ struct IndexUpdate {
     }
 
     private mutating func replace(terms old: [[UInt8]], with new: [[UInt8]], _ id: ActorID) {
-        // Hashing pays off only for long lists of attribute values.
+        // Compare short lists directly, because building sets is faster only for long lists.
         if old.count * new.count <= 64 {
             deletedTerms += old.filter { !new.contains($0) }
             for term in new where !old.contains(term) { insertedTerms.append((term, id)) }

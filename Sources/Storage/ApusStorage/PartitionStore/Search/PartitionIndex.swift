@@ -2,7 +2,7 @@ import ApusBase
 
 /// Reads the search index of one partition, from any thread.
 ///
-/// Each call sees one state of the partition. Records may be applied between two calls.
+/// Each call reads a consistent state of the partition, but the state can change between calls.
 package protocol PartitionIndex: Sendable {
     /// Returns the counts and the entries of `actors`, read from the same state of the partition.
     func counts(with actors: [ActorID]) throws(StoreError) -> (counts: IndexCounts, entries: [IndexEntry])
@@ -10,7 +10,7 @@ package protocol PartitionIndex: Sendable {
     func postings(in ranges: [IndexRange], isDescending: Bool, limit: Int) throws(StoreError) -> [[Posting]]
     /// Returns the index entries of `actors`, omitting actors that do not exist.
     func entries(of actors: [ActorID], withAttributes: Bool) throws(StoreError) -> [IndexEntry]
-    /// Visits the encoded messages in all queues of a kind.
+    /// Calls `visit` with each encoded message that is queued for any actor of the given kind.
     func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError)
 }
 
@@ -22,7 +22,7 @@ extension PartitionIndex {
 
 /// The index in a partition's state store.
 struct StoredIndex: PartitionIndex {
-    /// The number of messages to read each time the state store is locked.
+    /// The maximum number of messages per read, which limits how long the state store stays locked.
     private static let messagesPerRead = 32
 
     let stateStores: StateStoreSet

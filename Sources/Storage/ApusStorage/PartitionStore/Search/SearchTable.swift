@@ -1,9 +1,9 @@
 import ApusBase
 
-/// The table of a state store that holds the terms of its search index (`IndexRange`).
+/// The SQLite table that stores a partition's search index. See `IndexRange` for the layout of its terms.
 ///
-/// The terms are derived from the other tables, in the transaction that changes those. A file gets the table
-/// only at format version 3, because an older release would change the actors without updating it.
+/// The index is updated in the same transaction as the actor data. It exists only from format version 3,
+/// because an older release would change actors without updating the index.
 struct SearchTable {
     /// The table's name. Increment its suffix when the derivation of terms changes, to force a rebuild.
     private static let name = "search1"
@@ -114,7 +114,7 @@ struct SearchTable {
         return identifiers
     }
 
-    /// Counts the terms of each status and each signature.
+    /// Counts the actors of each kind by run status and by attribute signature.
     func counts() throws(SQLiteError) -> IndexCounts {
         var counts = IndexCounts()
         try forEachPrefix(of: .status) { kind, rest in
@@ -150,7 +150,8 @@ struct SearchTable {
             try count.bind(copying: range.prefix + IndexRange.end, at: 2)
             if try count.step() { add(Int(count.integer(at: 0))) }
             count.reset()
-            // A damaged term may lie outside of its own range.
+            // Continue after this range. Always advance past the current term, so that a corrupt term cannot
+            // cause an endless loop.
             lower = range.prefix + IndexRange.end
             if !term.lexicographicallyPrecedes(lower) { lower = term + [0] }
         }

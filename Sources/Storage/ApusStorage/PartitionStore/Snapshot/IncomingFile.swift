@@ -2,7 +2,7 @@ import ApusReplicationCore
 import Foundation
 import Synchronization
 
-/// The file that receives a snapshot's chunks. Any thread may use it, one at a time.
+/// The temporary file to which a received snapshot's chunks are written. Thread-safe.
 final class IncomingFile: Sendable {
     private struct State {
         var nextChunkIndex = 0
@@ -11,7 +11,8 @@ final class IncomingFile: Sendable {
         var unsyncedBytes = 0
     }
 
-    /// The number of bytes between two syncs. One large final sync would delay the journal's syncs.
+    /// The number of bytes written between syncs. Syncing only once at the end would stall the journal's
+    /// commits.
     private static let bytesPerSync = 8 << 20
 
     private let header: SnapshotHeader

@@ -29,7 +29,7 @@ final class IncomingSnapshots: Sendable {
 
     // MARK: Imports in progress
 
-    /// - Throws: `.busy` if the partition has an import already.
+    /// Registers an import. Throws `.busy` if another import of the partition is in progress.
     func begin(_ partition: PartitionID) throws(SnapshotError) {
         try state.withLock { (state) throws(SnapshotError) in
             guard !state.isClosed else { throw .store(.closed) }
@@ -84,7 +84,7 @@ final class IncomingSnapshots: Sendable {
     /// Creates the directory if it does not exist.
     func createDirectory() throws(StoreError) { try StoreFile.createDirectory(directory) }
 
-    /// Renames a complete, synced file to its numbered name.
+    /// Renames a complete, synced snapshot file from `.new` to the name that contains its `image` ID.
     func renameCompletedFile(_ partition: PartitionID, image: UInt64) throws(StoreError) {
         try StoreFile.rename(temporaryPath(partition), to: path(partition, image: image))
         try StoreFile.syncDirectory(directory)
