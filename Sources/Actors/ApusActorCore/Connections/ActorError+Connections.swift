@@ -32,8 +32,9 @@ extension ActorError {
             metadata: ["known": known.sorted().joined(separator: ", ")])
     }
 
-    /// The error for a request whose connection another request has resumed. It avoids the code `moved`,
-    /// which would make a forwarding node resend the old request and displace the new one.
+    /// The error that ends a connection's old request when a new request resumes the connection. It does not
+    /// use the code `moved`, because a forwarding node would then retry the old request and displace the new
+    /// one.
     package static let connectionResumedElsewhere = ActorError(
         .streamInterrupted, "another request has resumed this connection")
 }

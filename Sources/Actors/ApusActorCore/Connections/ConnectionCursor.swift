@@ -1,9 +1,9 @@
 import ApusProtocol
 
-/// The progress of one client through the events and the presence of an actor.
+/// Tracks which of an actor's events and presence updates have been sent to one connected client.
 ///
-/// Every value carries the position of the last event that the cursor has passed, so a client can resume
-/// after any value.
+/// Every value is sent with the position of the last event processed, so the client can resume after any
+/// value.
 package struct ConnectionCursor: Sendable {
     private enum Presence {
         case ignored
@@ -35,7 +35,8 @@ package struct ConnectionCursor: Sendable {
             lastEventNumber < record.startEventNumber
                 || !table.containsPosition(position, after: lastEventNumber, of: ordinal)
         {
-            // The position is not in this log, for example because a backup was restored.
+            // Report a gap and continue from the latest event, because the client's position is not in the
+            // replay log. This can happen after a backup is restored.
             lastEventNumber = table.lastEvent
             pendingValues.append(ConnectionValue.gap)
         }
@@ -45,7 +46,7 @@ package struct ConnectionCursor: Sendable {
         }
     }
 
-    /// The position to send with the next value.
+    /// Returns the resume position to send with the next value, and records it as sent.
     package mutating func takePosition(in table: ConnectionTable) -> String {
         lastSentPosition = lastEventNumber
         return table.position(after: lastEventNumber, of: ordinal)
@@ -56,7 +57,8 @@ package struct ConnectionCursor: Sendable {
     /// Skips events that are known to be addressed to other connections.
     package mutating func skip(through number: UInt64) { lastEventNumber = max(lastEventNumber, number) }
 
-    /// Requests that the cursor's position be sent to the client, before the skipped events are deleted.
+    /// Requests a checkpoint value that advances the client's position past events addressed to other
+    /// connections. Otherwise the client would see a gap if it resumed after those events were deleted.
     package mutating func requestCheckpoint() { wantsCheckpoint = true }
 
     /// Returns the next event for this client. Pending values, such as `connected` or `gap`, are returned

@@ -13,21 +13,24 @@ public enum ConnectionAudience: Hashable, Sendable {
     case others
     /// The connection of the client whose request started the turn, if it has one.
     case sender
-    /// One connection.
+    /// The connection with the given ID.
     case connection(ConnectionID)
-    /// Every connection of a user.
+    /// Every connection of the given user.
     case user(String)
-    /// Every connection that has a tag.
+    /// Every connection that has the given tag.
     case tag(String)
 }
 
-/// A turn's view of the connections: the `ConnectionTable` with the turn's own changes on top.
+/// Collects one turn's changes to an actor's connections. Reads return the `ConnectionTable` as modified by
+/// these changes.
 package struct ConnectionDraft: Sendable {
     private let table: ConnectionTable
     private var editedRecords: [ConnectionID: ConnectionRecord] = [:]
-    /// The connections to which this turn has assigned a user or tag. It supplements the stored indexes.
+    /// The connections to which this turn has assigned a user or tag. Lookups need this because the table's
+    /// indexes do not include the turn's changes.
     private var addedToAudience: [ConnectionAudience: Set<ConnectionID>] = [:]
-    /// The connection that `onConnect` is deciding about. It receives events, but is not listed yet.
+    /// The new connection for which `onConnect` is running. It can receive events, but `records(in:)` omits
+    /// it until it is accepted.
     private var joiningRecord: ConnectionRecord?
     private var output: [ConnectionChange] = []
     private var lastEvent: UInt64
@@ -36,9 +39,8 @@ package struct ConnectionDraft: Sendable {
     private let senderID: ConnectionID?
     package private(set) var count: Int
 
-    /// - Parameters:
-    ///   - session: The session whose request started the turn.
-    ///   - subject: The authenticated subject of that request.
+    /// Creates a draft without changes. `session` and `subject` are the client session and authenticated
+    /// subject of the request that started the turn. They determine `sender`.
     package init(_ table: ConnectionTable, session: ConnectionID? = nil, subject: String? = nil) {
         self.table = table
         (lastEvent, lastPresenceRevision) = (table.lastEvent, table.lastPresenceRevision)
@@ -88,7 +90,8 @@ package struct ConnectionDraft: Sendable {
 
     // MARK: Changing
 
-    /// Starts accepting a connection. Its session must have no open connection. Call `accept` to finish.
+    /// Assigns a new connection its ordinal before `onConnect` runs, and returns the updated record. The
+    /// client's session must have no open connection. Call `accept` if `onConnect` succeeds.
     package mutating func beginAccepting(_ record: ConnectionRecord) -> ConnectionRecord {
         var record = record
         (record.ordinal, record.startEventNumber) = (table.lastOrdinal + 1, lastEvent)
@@ -148,7 +151,7 @@ package struct ConnectionDraft: Sendable {
         if let recipients = recipients(audience) { output.append(.signal(value, to: recipients)) }
     }
 
-    /// Closes connections on behalf of the actor's code.
+    /// Closes the connections in `audience` at the actor's request, and records `message` for their clients.
     package mutating func close(_ audience: ConnectionAudience, message: String) throws(ActorError) {
         guard message.utf8.count <= ConnectionLimits.reasonBytesMax else {
             throw .tooLarge("the reason for closing a connection", limit: ConnectionLimits.reasonBytesMax)
@@ -168,7 +171,8 @@ package struct ConnectionDraft: Sendable {
         count -= 1
     }
 
-    /// Deletes an ended connection together with the effects of its `onDisconnect`.
+    /// Deletes an ended connection. The deletion commits atomically with the turn that runs its
+    /// `onDisconnect`.
     package mutating func remove(_ record: ConnectionRecord) { removedOrdinals.insert(record.ordinal) }
 
     /// Ends all connections of an actor that is being destroyed.

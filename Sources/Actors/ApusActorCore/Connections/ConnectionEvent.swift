@@ -1,7 +1,7 @@
 import ApusBase
 import ApusProtocol
 
-/// The connections that receive an event or a signal, by ordinal.
+/// The connections that receive an event or a signal, identified by `ConnectionRecord.ordinal`.
 ///
 /// Users and tags are resolved when the event is sent, so a replay is not affected by later changes to them.
 package enum Recipients: Hashable, Sendable {
@@ -24,10 +24,10 @@ package enum Recipients: Hashable, Sendable {
     }
 }
 
-/// An entry of an actor's replay log, from which connections resume.
+/// An entry in an actor's replay log, which lets reconnecting clients receive the events that they missed.
 package struct ConnectionEvent: Hashable, Sendable {
     package enum Content: Hashable, Sendable {
-        /// The value as clients receive it.
+        /// An event, already encoded for delivery, and its recipients.
         case value(Payload, to: Recipients)
         /// A turn closed a connection. The entry lets a client that was unreachable learn the reason.
         case closed(ConnectionID, number: UInt64, ordinal: UInt64, DisconnectReason)
@@ -46,7 +46,7 @@ package struct ConnectionEvent: Hashable, Sendable {
         position = "\(number).\(String(checksum & 0xFFF_FFFF, radix: 36))"
     }
 
-    /// An upper bound of the size in memory and in storage.
+    /// An upper bound on the event's size in bytes, both in memory and in storage.
     package var byteCount: Int {
         switch content {
         case .value(let value, .all): 32 + value.bytes.count

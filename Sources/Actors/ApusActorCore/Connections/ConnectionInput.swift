@@ -2,11 +2,11 @@ import ApusProtocol
 
 /// The input of the requests `connect`, `disconnect` and `signal`.
 package struct ConnectionInput: Hashable, Sendable {
-    /// See `ConnectionKey.number`.
+    /// Distinguishes successive connections of the same client session. See `ConnectionKey.number`.
     package var number: UInt64
     /// For `connect`: the parameters of `onConnect`.
     package var parameters = Payload.null
-    /// For `connect`: whether the client receives presence.
+    /// For `connect`: whether the client receives presence updates.
     package var followsPresence = true
     /// For `signal`: the signal's name.
     package var name = ""

@@ -1,4 +1,4 @@
-/// The grace period and the limits of a kind's connections.
+/// The grace period and limits for client connections to actors of one kind.
 ///
 /// To change the defaults, declare `connectionOptions` in your actor:
 ///
@@ -8,7 +8,7 @@
 public struct ConnectionOptions: Hashable, Sendable {
     /// How long a connection stays open while its client is unreachable.
     ///
-    /// Browsers run the timers of a background tab only once a minute, so keep it longer than that.
+    /// Use more than one minute, because browsers run the timers of a background tab only once a minute.
     public var gracePeriod: Duration
     /// The maximum number of open connections. Further clients are rejected with `connection.too_many`.
     public var connectionsMax: Int
@@ -29,7 +29,7 @@ public struct ConnectionOptions: Hashable, Sendable {
     }
 }
 
-/// The limits of connections that are the same for all kinds.
+/// The fixed connection limits, which `ConnectionOptions` cannot change.
 package enum ConnectionLimits {
     package static let parametersBytesMax = 16 << 10
     package static let stateBytesMax = 8 << 10
@@ -40,6 +40,6 @@ package enum ConnectionLimits {
     package static let reasonBytesMax = 1 << 10
     package static let signalBytesMax = 4 << 10
     package static let eventBytesMax = 512 << 10
-    /// The total size of the events that are stored for replay.
+    /// The maximum total size of the events that one actor stores for replay.
     package static let replayBytesMax = 4 << 20
 }

@@ -3,10 +3,10 @@ import ApusProtocol
 
 /// Identifies the connection that a request refers to.
 package struct ConnectionKey: Hashable, Sendable {
-    /// The client's session.
+    /// The ID of the client's session, which also identifies the connection.
     package var id: ConnectionID
-    /// A counter of the connections that the client has opened. It prevents a delayed request from affecting
-    /// a newer connection.
+    /// A sequence number that the client increments for each new connection. It prevents a delayed request
+    /// from affecting a newer connection.
     package var number: UInt64
     /// The authenticated subject. A session that signs in as another subject cannot use the connection.
     package var subject: String?
@@ -23,7 +23,8 @@ package struct ConnectionKey: Hashable, Sendable {
 /// The stored form of a connection.
 package struct ConnectionRecord: Hashable, Sendable {
     package var key: ConnectionKey
-    /// The connection's position in arrival order. `Recipients` uses it to identify the connection.
+    /// A sequence number that the actor assigns when it accepts the connection. `Recipients` uses it to
+    /// identify the connection.
     package var ordinal: UInt64 = 0
     /// The number of the last event before the connection was accepted.
     package var startEventNumber: UInt64 = 0
@@ -47,7 +48,7 @@ package struct ConnectionRecord: Hashable, Sendable {
 
     package var id: ConnectionID { key.id }
 
-    /// Checks the values that actor code has set.
+    /// Throws if the state, presence, user or tags exceed `ConnectionLimits`.
     func checkLimits() throws(ActorError) {
         func check(_ count: Int, _ limit: Int, _ what: String) throws(ActorError) {
             if count > limit { throw .tooLarge(what, limit: limit) }

@@ -2,7 +2,8 @@ import ApusBase
 import ApusProtocol
 import DequeModule
 
-/// One change to an actor's connections. The actor stores it, and its partition delivers it after the commit.
+/// One change to an actor's connections. It is written in the turn's record, and affects clients only after
+/// that record commits.
 package enum ConnectionChange: Hashable, Sendable {
     /// Adds, updates or ends a connection.
     case put(ConnectionRecord)
@@ -28,7 +29,7 @@ package enum ConnectionChange: Hashable, Sendable {
         }
     }
 
-    /// An upper bound of the size of `operation`.
+    /// An upper bound on the encoded size of `operation`, in bytes.
     package var byteCount: Int {
         switch self {
         case .put(let record): 32 + record.encoded().count
@@ -42,7 +43,7 @@ package enum ConnectionChange: Hashable, Sendable {
 /// The connections of one actor, and the replay log of the events that were sent to them.
 package struct ConnectionTable: Sendable {
     package private(set) var openRecords: [ConnectionID: ConnectionRecord] = [:]
-    /// Connections that wait for `onDisconnect`.
+    /// Connections that have ended but whose `onDisconnect` has not run yet.
     package private(set) var endedRecords: Deque<ConnectionRecord> = []
     package private(set) var events: Deque<ConnectionEvent> = []
     package private(set) var lastEvent: UInt64 = 0
@@ -54,7 +55,7 @@ package struct ConnectionTable: Sendable {
 
     package init() {}
 
-    /// Loads the items of the space `connection`, in the order of their identifiers.
+    /// Restores the table from the actor's stored `ItemSpace.connection` items, which must be sorted by ID.
     package init(items: some Sequence<(id: [UInt8], body: [UInt8])>) throws(WireError) {
         for (id, body) in items {
             guard id.first == 1 else {
@@ -76,8 +77,8 @@ package struct ConnectionTable: Sendable {
         openRecords[key.id].flatMap { $0.key == key ? $0 : nil }
     }
 
-    /// Returns why a connection is not open. Only a closure by the actor is recorded; other reasons are
-    /// inferred.
+    /// Returns why the connection is no longer open. If the replay log has no `closed` entry for it, returns
+    /// `replaced` if its session has another connection, and `timedOut` otherwise.
     package func closureReason(for key: ConnectionKey) -> DisconnectReason {
         for event in events.reversed() {
             if case .closed(key.id, key.number, _, let reason) = event.content { return reason }
@@ -100,7 +101,8 @@ package struct ConnectionTable: Sendable {
         return event.position
     }
 
-    /// Whether a client's position belongs to this log. The checksum of a deleted event cannot be verified.
+    /// Returns whether a client's resume position is valid for this log. If the event has been trimmed, its
+    /// checksum is accepted without verification.
     func containsPosition(_ position: String, after number: UInt64, of ordinal: UInt64) -> Bool {
         guard number <= lastEvent else { return false }
         if position == String(number) || position == self.position(after: number, of: ordinal) { return true }
@@ -114,7 +116,7 @@ package struct ConnectionTable: Sendable {
         return events[Int(number - first)]
     }
 
-    /// The oldest stored event with a higher number.
+    /// Returns the oldest stored event whose number is greater than `number`.
     func event(after number: UInt64) -> ConnectionEvent? {
         guard let first = events.first?.number, let last = events.last?.number, number < last else {
             return nil
@@ -169,10 +171,12 @@ package struct ConnectionTable: Sendable {
     package func trimChange(keeping eventsMax: Int) -> ConnectionChange? {
         guard let last = events.last else { return nil }
         if openRecords.isEmpty {
-            // A client that the actor has just closed may still ask for the reason.
+            // No connection is open, so delete the whole log, unless it ends with a `closed` entry that its
+            // client may still need.
             guard case .closed = last.content else { return .trim(through: last.number) }
         }
-        // The last event always stays, because the next activation continues from its number.
+        // Keep at least the last event, so that event numbering continues from it when the actor is next
+        // loaded.
         var (count, bytes) = (0, eventBytes)
         while count < events.count - 1,
             events.count - count > eventsMax || bytes > ConnectionLimits.replayBytesMax

@@ -2,7 +2,8 @@ import ApusBase
 import ApusProtocol
 import DequeModule
 
-/// The deadlines of the connections whose clients are unreachable. All periods have the same length.
+/// Tracks when to close each connection whose client is unreachable. All grace periods must have the same
+/// length, so that deadlines are added in ascending order.
 package struct GracePeriods: Sendable {
     private var deadlines: [ConnectionID: Timestamp] = [:]
     /// The deadlines in ascending order. Entries that no longer match `deadlines` were cancelled.

@@ -2,7 +2,8 @@ import ApusBase
 import ApusProtocol
 import DequeModule
 
-/// Turns the changes of an actor's connections into a snapshot and a sequence of batches.
+/// Publishes the presence of an actor's users to clients, as an initial snapshot followed by batches of
+/// changes.
 ///
 /// Each value is encoded once and shared by all readers. Recent batches are kept, so that a slow reader can
 /// catch up without another snapshot.

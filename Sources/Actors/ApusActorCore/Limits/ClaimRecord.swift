@@ -1,17 +1,19 @@
 import ApusBase
 
-/// A step's request to start an attempt, as the step's own partition stores it.
+/// A workflow step's request for permission to start an attempt, subject to limits and node capacity. It is
+/// stored in the partition of the step's actor.
 package struct ClaimRecord: Hashable, Sendable {
     package enum Stage: UInt8, Sendable {
-        /// The step is in the queue of its limit.
+        /// The step is waiting for the limit `limitKey` to grant a slot.
         case waiting = 1
-        /// The step has its slot or needs none, and starts when its node has capacity.
+        /// All of the step's limits, if any, have granted a slot. The step starts when its node has capacity.
         case ready
-        /// A running attempt holds the slot, at most until the partition's epoch changes.
+        /// An attempt is running. It holds its slots until it ends or the partition's epoch changes.
         case running
     }
 
-    /// A slot that the step was granted before it requested the limit `limitKey`.
+    /// A slot that a limit has already granted, identified by the limit's key and the number of the `acquire`
+    /// message.
     package struct Slot: Hashable, Sendable {
         package let key: String
         package let number: UInt64
@@ -20,11 +22,12 @@ package struct ClaimRecord: Hashable, Sendable {
     package var stage: Stage
     package var actor: ActorID
     package var address: ActorAddress
-    /// The step's path, by which a replay finds the claim.
+    /// The step's path in the workflow, used to find this claim during replay.
     package var step: String
     /// The limit's key, or nil if the step waits only for node capacity.
     package var limitKey: String?
-    /// The number of the `acquire` message in the stream to the limit's partition.
+    /// The sequence number of the `acquire` message sent to the limit's partition, which identifies the
+    /// request there.
     package var number: UInt64
     /// The slots that a step with several limits has acquired so far. Requires format version 4.
     package private(set) var heldSlots: [Slot] = []
@@ -44,7 +47,8 @@ package struct ClaimRecord: Hashable, Sendable {
         (self.step, self.limitKey, self.number) = (step, limit, number)
     }
 
-    /// Keeps the granted slot, and returns the demand to send to the next limit.
+    /// Adds the slot just granted to `heldSlots` and moves on to the next limit. Returns the demand to send
+    /// to that limit, or nil if no limits remain.
     package mutating func advanceToNextLimit() -> LimitDemand? {
         guard let granted = limitKey, !remainingLimits.isEmpty else { return nil }
         heldSlots.append(Slot(key: granted, number: number))

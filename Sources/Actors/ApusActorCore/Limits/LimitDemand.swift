@@ -1,11 +1,14 @@
 import ApusBase
 import ApusProtocol
 
-/// A limit as one step declares it. Requires format version 4.
+/// The concurrency and rate bounds, costs and priority that one step declares for a limit key. Requires
+/// format version 4.
 package struct LimitDemand: Hashable, Sendable {
-    /// The steps that share a queue within their limit.
+    /// The scheduling class of a waiting step. Steps with equal groups share one FIFO queue within their
+    /// limit.
     package struct Group: Hashable, Sendable {
-        /// Compensations are granted before other steps, because a cancellation or a race waits for them.
+        /// Whether the step is a compensation. Compensations are granted first, because a cancellation or a
+        /// race is waiting for them.
         package var isCompensation: Bool = false
         package var priority: Int64 = 0
         package var fairnessKey: ExactString = "".exact
@@ -17,7 +20,8 @@ package struct LimitDemand: Hashable, Sendable {
     /// The step's cost for each rate of `rule`.
     package private(set) var costs: [UInt64] = []
     package var group: Group = Group()
-    /// Whether the step waits for another limit after this one. Its costs are then reserved until it starts.
+    /// Whether the step must acquire another limit after this one. If so, its rate costs are reserved at the
+    /// grant, and enter the rate window only when the step starts.
     package var isReserving: Bool = false
 
     package init(concurrency: UInt64? = nil) { rule = LimitRule(concurrency: concurrency) }

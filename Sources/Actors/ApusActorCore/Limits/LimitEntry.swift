@@ -1,9 +1,10 @@
 import ApusBase
 import ApusProtocol
 
-/// A step that holds a slot of a limit or waits for one, as the limit's partition stores it.
+/// A workflow step that holds or waits for a slot of a limit. It is stored in the partition that manages the
+/// limit's key.
 package struct LimitEntry: Hashable, Sendable {
-    /// The stream position of the step's `acquire` message, which is never reused.
+    /// Identifies a request by the source partition and sequence number of its `acquire` message.
     package struct ID: Hashable, Sendable {
         package var source: PartitionID
         package var number: UInt64
@@ -16,16 +17,16 @@ package struct LimitEntry: Hashable, Sendable {
     package var address: ActorAddress
     package var step: String
     package var cost: UInt64
-    /// When the step arrived or got its slot, in microseconds since 1970.
+    /// When the step was queued or, for a holder, when it was granted its slot, in microseconds since 1970.
     package var enteredAt: UInt64
-    /// The order of arrival.
+    /// A number that increases with each arrival at this limit, used to restore the queue order.
     package internal(set) var sequence: UInt64 = 0
     package internal(set) var isHolder = false
 
     /// The limit that the step declared, or nil if the step arrived before format version 4.
     package var demand: LimitDemand?
-    /// The round-robin position of the step's group, which only the group's first step stores. If nil, the
-    /// position is `sequence`.
+    /// The position of this step's group in the round-robin order. Only the first waiting step of a group
+    /// stores it. If nil, `sequence` is used.
     var groupPosition: UInt64?
 
     var group: LimitDemand.Group { demand?.group ?? LimitDemand.Group() }

@@ -1,9 +1,10 @@
 import ApusBase
 import ApusProtocol
 
-/// The stored state of a limit, apart from its entries.
+/// The stored configuration and rate usage of a limit key. Its holders and waiting steps are stored
+/// separately, as `LimitEntry` values.
 package struct LimitHeader: Hashable, Sendable {
-    /// An operator's command that had an idempotency key. The key and the body are stored as hashes.
+    /// A record of an operator command that had an idempotency key, used to detect retries of that command.
     struct Receipt: Hashable {
         var keyHash: UInt64
         var bodyHash: UInt64
@@ -12,13 +13,13 @@ package struct LimitHeader: Hashable, Sendable {
 
     static let receiptsMax: Int = 32
 
-    /// The bounds that steps have declared most recently.
+    /// The concurrency and rate bounds most recently declared by steps.
     private(set) var declaredRule = LimitRule()
-    /// The bounds that an operator has set.
+    /// The bounds set by an operator, which take precedence over `declaredRule`.
     private(set) var override = LimitRule()
     /// No step starts before this time, in microseconds since 1970.
     var pausedUntil: UInt64 = 0
-    /// One window for each of `rule.rates`.
+    /// The recent usage of each rate in `rule.rates`, in the same order.
     var windows: [RateWindow] = []
     var receipts: [Receipt] = []
 
@@ -33,8 +34,8 @@ package struct LimitHeader: Hashable, Sendable {
         return rule
     }
 
-    /// The rates used to match windows and step costs: the declared rates, or the override if none are
-    /// declared.
+    /// The rates by which `windows` and step costs are indexed: the declared rates, or the operator's rate if
+    /// no step declared one.
     var countedRates: [LimitRule.Rate] { declaredRule.fallingBack(to: override).rates }
 
     /// How long each window retains a grant. This is the longer of the effective and declared periods,
@@ -43,8 +44,8 @@ package struct LimitHeader: Hashable, Sendable {
         zip(rule.rates, countedRates).map { max($0.periodMicros, $1.periodMicros) }
     }
 
-    /// The time at which all rate usage and any pause have expired. If there is neither, this is the expiry
-    /// of the last receipt, or 0.
+    /// When to next check whether an unused key can be deleted: the time at which its rate usage and pause
+    /// expire. If it has neither, this is the expiry of its last receipt, or 0 without receipts.
     var expiryTime: UInt64 {
         let end = zip(windows, retentionMicros).map { $0.expiryTime(after: $1) }.reduce(pausedUntil, max)
         return end > 0 ? end : receipts.last?.expiresAt ?? 0

@@ -1,27 +1,34 @@
 import ApusBase
 import ApusProtocol
 
-/// A message from a step's partition to the partition of its limit.
+/// A message from a step's partition to the partition that manages its limit key.
 ///
-/// It travels as the input of a call. The response to `acquire` is the grant; `release` has no response.
+/// It is sent as the input of an internal actor call. The response to `acquire` grants a slot. `release` has
+/// no response.
 package enum LimitMessage: Hashable, Sendable {
     case acquire(step: String, rule: LimitRule, cost: UInt64)
-    /// Releases the slot or queue position that the `acquire` with this message number requested.
+    /// Releases the slot or queue entry of the `acquire` message with this number. A nonzero `pauseMicros`
+    /// also suspends all grants for the key for that long.
     case release(number: UInt64, pauseMicros: UInt64)
-    /// Queries the status of the `acquire` with this message number. The response is a repeated grant, or
-    /// `unknownStepReply` if the step is unknown. There is no response while the step is queued.
+    /// Asks for the status of the `acquire` message with this number. The limit resends the grant if the step
+    /// holds a slot, replies `unknownStepReply` if it has no such step, and does not reply if the step is
+    /// queued.
     case check(number: UInt64)
-    /// Replaces `acquire` in format version 4 and later.
+    /// Requests a slot, with support for several rates, priorities and fairness keys. Used instead of
+    /// `acquire` from format version 4.
     case demand(step: String, LimitDemand)
-    /// Repeats the demand of a waiting step after a restart, which may have changed the step's code.
+    /// Updates the demand of the waiting request with this message number. Sent after a restart, because new
+    /// code may declare different bounds.
     case redeclare(number: UInt64, LimitDemand)
-    /// Reports that a holder with reserved costs has started. Requires format version 4.
+    /// Reports that the step with this message number has started, so its reserved costs now enter the rate
+    /// windows. Requires format version 4.
     case start(number: UInt64)
 
-    /// The reply for a step that the limit does not know. A grant's reply is empty.
+    /// The reply to `check` if the limit has no entry for the step. An empty reply means that the slot is
+    /// granted.
     package static let unknownStepReply: [UInt8] = [1]
     package static let action = "apus:limit"
-    /// The action of the messages that travel in `MessageFlow.limit`.
+    /// The action name used instead of `action` for messages sent through `MessageFlow.limit`.
     package static let flowAction: String = "apus:limit-flow"
     /// The offset added to message numbers in `MessageFlow.limit`, so that they cannot collide with those in
     /// the request flow.
@@ -81,7 +88,7 @@ package enum LimitMessage: Hashable, Sendable {
 }
 
 extension ByteReader {
-    /// Reads an encoding version from 1 to `version`.
+    /// Reads and returns a version byte. Throws unless it is between 1 and `version`.
     @discardableResult
     mutating func expect(version: UInt8, of format: String) throws(WireError) -> UInt8 {
         let found = try byte()

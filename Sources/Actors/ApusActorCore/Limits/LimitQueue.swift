@@ -1,15 +1,17 @@
 import ApusBase
 import ApusProtocol
 
-/// One limit key: its holders and its waiting steps.
+/// Enforces the concurrency and rate bounds of one limit key. It tracks the steps that hold a slot (holders)
+/// and the steps that wait for one.
 ///
-/// Report each event, and then call `advance`, which returns the grants and the operations for one record.
-/// Times are in microseconds since 1970.
+/// After each change, such as `acquire` or `release`, call `advance` to get the new grants and the storage
+/// operations. Times are in microseconds since 1970.
 package struct LimitQueue: Sendable {
     /// The result of `advance`.
     package struct Progress: Sendable {
         package var operations: [TurnOperation] = []
-        /// The steps to notify in the same record.
+        /// The steps that were granted a slot. Their grant messages must be written in the same record as
+        /// `operations`.
         package var grants: [LimitEntry] = []
         /// When to call `advance` again, if no event comes first.
         package var deadline: UInt64?
@@ -32,12 +34,12 @@ package struct LimitQueue: Sendable {
     private var waiters: [LimitEntry.ID: [UInt8]] = [:]
     private var order: WaitingOrder = WaitingOrder()
     private(set) var reservedCosts: ReservedCosts = ReservedCosts()
-    /// The number of entries that declare each type of bound. A declared bound is not enforced while its
-    /// count is zero.
+    /// The number of holders and waiters that declare a concurrency bound, and the number that declare a
+    /// rate. A bound that no current step declares is not enforced.
     private var declarationCounts: (concurrency: Int, rate: Int) = (0, 0)
     private var nextSequence: UInt64 = 0
     private var nextAuditTime: UInt64?
-    /// Entries whose stored form is out of date.
+    /// The entries that the next `advance` must write to storage or delete.
     private var dirtyIDs: [LimitEntry.ID] = []
 
     package init(key: String) { self.key = key }
@@ -54,7 +56,8 @@ package struct LimitQueue: Sendable {
     package var isActive: Bool { isInUse || header.pausedUntil > 0 || !header.override.isEmpty }
     private var needsStorage: Bool { isActive || !header.receipts.isEmpty }
 
-    /// The bounds that apply to the present steps, and the indices of their rates in the header.
+    /// The bounds to enforce for the current holders and waiters. Each rate is paired with its index in
+    /// `header.windows`.
     var bounds: (concurrency: UInt64?, rates: [(offset: Int, element: LimitRule.Rate)]) {
         let (rule, isEmpty) = (header.rule, holders.isEmpty && waiters.isEmpty)
         return (
@@ -86,9 +89,9 @@ package struct LimitQueue: Sendable {
         waiters[id].flatMap { try? LimitEntry.decode($0) }
     }
 
-    /// The response to `LimitMessage.check`; nil while the step waits.
+    /// Returns the reply to `LimitMessage.check`, or nil if the step is still waiting.
     package func reply(toCheckOf id: LimitEntry.ID, by actor: ActorID) -> [UInt8]? {
-        // Compare the actor too, because a partition that has lost records reuses message numbers.
+        // Also compare the actor ID, because a source partition can reuse message numbers after data loss.
         guard let entry = holders[id] ?? waiter(id), entry.actor == actor else {
             return LimitMessage.unknownStepReply
         }
@@ -107,7 +110,8 @@ package struct LimitQueue: Sendable {
     }
 
     private mutating func enqueue(_ entry: LimitEntry) {
-        // A partition that has lost records reuses message numbers. The earlier step no longer exists.
+        // Remove any stale entry with the same ID. A source partition can reuse message numbers after data
+        // loss.
         release(entry.id, pauseMicros: 0, at: entry.enteredAt)
         var entry = entry
         (entry.sequence, entry.groupPosition) = (nextSequence, nil)
@@ -131,7 +135,8 @@ package struct LimitQueue: Sendable {
         dirtyIDs.append(entry.id)
     }
 
-    /// Applies a waiting step's changed declaration. The step keeps its place unless its group has changed.
+    /// Replaces a waiting step's demand. The step keeps its queue position unless its `LimitDemand.Group`
+    /// changes.
     package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) {
         guard var entry = waiter(id), entry.demand != demand else { return }
         let changesGroup = entry.group != demand.group
@@ -154,7 +159,8 @@ package struct LimitQueue: Sendable {
         for (index, rate) in bounds.rates { header.windows[index].add(costs[index], at: now, under: rate) }
     }
 
-    /// Frees a slot or a place in the queue. Repeating a release has no effect.
+    /// Removes a holder or waiter, and pauses the key for `pauseMicros` if it is nonzero. Does nothing if the
+    /// entry was already removed.
     package mutating func release(_ id: LimitEntry.ID, pauseMicros: UInt64, at now: UInt64) {
         guard let entry = holders.removeValue(forKey: id) ?? waiter(id) else { return }
         if entry.isHolder { reservedCosts.remove(entry) } else { dequeue(entry) }
@@ -176,7 +182,8 @@ package struct LimitQueue: Sendable {
         for index in header.windows.indices { header.windows[index].cancelDebt(at: now) }
     }
 
-    /// Whether a command with this idempotency key was already applied. Both arguments are hashes.
+    /// Returns whether an operator command was already applied, given the hashes of its idempotency key and
+    /// body. Throws if the key was used with a different body.
     package func hasApplied(key: UInt64, body: UInt64) throws(ActorError) -> Bool {
         guard let receipt = header.receipts.first(where: { $0.keyHash == key }) else { return false }
         guard receipt.bodyHash == body else { throw .idempotencyKeyReused }
@@ -222,7 +229,8 @@ package struct LimitQueue: Sendable {
         }
         progress.grants += audit(at: now).filter { canNotify($0.id.source) }
         if waiters.isEmpty, holders.isEmpty {
-            // The key is deleted when its state can no longer delay a step.
+            // No steps remain. Schedule another `advance` for when the header expires, so that the key can
+            // then be deleted.
             let end = header.expiryTime
             progress.deadline = end > 0 ? end : nil
         }
@@ -231,8 +239,9 @@ package struct LimitQueue: Sendable {
         return progress
     }
 
-    /// Returns long-standing holders whose grants should be resent. A partition that receives an unknown
-    /// grant releases it, which recovers slots whose claim or release was lost in a forced promotion.
+    /// Periodically returns the steps that have held a slot for at least a minute, so that their grants are
+    /// resent. A partition releases any grant that it does not recognize, which frees slots leaked by data
+    /// loss in a forced promotion.
     private mutating func audit(at now: UInt64) -> [LimitEntry] {
         nextAuditTime = holders.isEmpty ? nil : nextAuditTime ?? now + Self.auditMicros
         guard let due = nextAuditTime, due <= now else { return [] }
@@ -246,7 +255,8 @@ package struct LimitQueue: Sendable {
 
     // MARK: Storage
 
-    /// Returns a storage identifier: the length-prefixed key for the header, followed by `id` for an entry.
+    /// Returns the storage ID of the entry `id`, or of the header if `id` is nil. Both start with the
+    /// length-prefixed limit key.
     private func itemID(_ id: LimitEntry.ID?) -> [UInt8] {
         var writer = ByteWriter(capacity: key.utf8.count + 14)
         writer.string(key)

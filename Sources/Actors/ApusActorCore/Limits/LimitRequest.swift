@@ -2,7 +2,7 @@ import ApusBase
 
 /// A step's demand on one limit key.
 package struct LimitRequest: Hashable, Sendable {
-    /// The maximum number of keys for one step.
+    /// The maximum number of limit keys that one step can use.
     package static let countMax: Int = 4
 
     package let key: String
@@ -10,10 +10,10 @@ package struct LimitRequest: Hashable, Sendable {
 
     package init(key: String, demand: LimitDemand) { (self.key, self.demand) = (key, demand) }
 
-    /// Returns the requests of a step in the order in which it acquires them.
+    /// Sorts a step's requests into the order in which it must acquire them.
     ///
-    /// The order depends only on the keys, which rules out a deadlock, and so must never change. Specific
-    /// keys come first, so that a step does not occupy `mail` while it waits for `mail/acme`.
+    /// All steps use the same key order to prevent deadlocks, so this order must never change. More specific
+    /// keys come first, so that a step does not hold a slot of `mail` while it waits for `mail/acme`.
     package static func inAcquisitionOrder(_ requests: [LimitRequest]) -> [LimitRequest] {
         func rank(_ key: String) -> (Int, Int, ExactString) {
             (-key.utf8.count { $0 == UInt8(ascii: "/") }, -key.utf8.count, key.exact)

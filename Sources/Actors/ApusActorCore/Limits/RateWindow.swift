@@ -1,10 +1,10 @@
 import ApusBase
 import ApusProtocol
 
-/// The cost of the recent grants of a rate limit: a sliding window, so that no period exceeds the rate.
+/// A sliding window that tracks the cost of a rate limit's recent grants.
 ///
-/// Grants within 1/64 of the period share a bucket, which expires with its last grant. That bounds the size,
-/// and errs only toward granting later.
+/// To bound its size, grants within 1/64 of the period share a bucket, which expires with its last grant.
+/// This approximation can delay a grant, but never lets the rate be exceeded.
 struct RateWindow: Hashable, Sendable {
     private struct Bucket: Hashable {
         var firstGrantTime: UInt64
@@ -28,7 +28,8 @@ struct RateWindow: Hashable, Sendable {
         buckets.reduce(0) { $1.lastGrantTime + rate.periodMicros > now ? $0 + $1.cost : $0 }
     }
 
-    /// When the last bucket expires; 0 if there is none.
+    /// Returns the time at which the last bucket expires if buckets are kept for `micros`, or 0 if the window
+    /// is empty.
     func expiryTime(after micros: UInt64) -> UInt64 { buckets.map { $0.lastGrantTime + micros }.max() ?? 0 }
 
     mutating func expire(at now: UInt64, after micros: UInt64) {
@@ -39,15 +40,17 @@ struct RateWindow: Hashable, Sendable {
     /// grant.
     mutating func cancelDebt(at now: UInt64) {
         for index in buckets.indices where buckets[index].lastGrantTime > now {
-            // In data written by earlier releases, `firstGrantTime` can also be in the future.
+            // Also clamp `firstGrantTime`, because earlier releases could store a future time there.
             buckets[index].firstGrantTime = min(buckets[index].firstGrantTime, now)
             buckets[index].lastGrantTime = buckets[index].firstGrantTime
         }
     }
 
-    /// Returns the earliest time at which `cost` can be granted, or nil for never. A cost that
-    /// exceeds the rate is granted once the window is empty, so that it cannot block the queue permanently.
-    /// - Parameter reserved: further cost that counts toward the rate and does not expire.
+    /// Returns the earliest time at which `cost` can be granted. `reserved` is additional usage that does not
+    /// expire. Returns nil if the rate is zero or `reserved` leaves too little capacity.
+    ///
+    /// A cost that exceeds the rate is granted once the window is empty, so that it cannot block the queue
+    /// permanently.
     func earliestGrantTime(for cost: UInt64, reserved: UInt64, under rate: LimitRule.Rate) -> UInt64? {
         guard rate.count > 0, reserved <= rate.count - min(cost, rate.count) else { return nil }
         var (left, time) = (buckets.reduce(reserved) { $0 + $1.cost }, 0 as UInt64)
@@ -60,7 +63,8 @@ struct RateWindow: Hashable, Sendable {
 
     mutating func add(_ cost: UInt64, at now: UInt64, under rate: LimitRule.Rate) {
         guard cost > 0 else { return }
-        // An excessive cost stays in the window proportionally longer, which preserves the average rate.
+        // If the cost exceeds the allowance of one period, keep it in the window proportionally longer to
+        // preserve the average rate.
         let owed = min(max(0, Double(cost) / Double(max(1, rate.count)) - 1), Self.extraPeriodsMax)
         let time = now + UInt64(owed * Double(rate.periodMicros))
         let isClose =
@@ -68,7 +72,8 @@ struct RateWindow: Hashable, Sendable {
         buckets.append(Bucket(firstGrantTime: now, lastGrantTime: time, cost: cost))
         if isClose { return merge(buckets.count - 1) }
         guard buckets.count > Self.bucketsMax else { return }
-        // Merge the neighbors that are closest relative to their age, which delays later grants the least.
+        // There are too many buckets. Merge the two adjacent buckets that are closest in time relative to
+        // their age, which delays future grants the least.
         func loss(_ index: Int) -> Double {
             let last = buckets[index].lastGrantTime
             return (Double(last) - Double(buckets[index - 1].firstGrantTime))

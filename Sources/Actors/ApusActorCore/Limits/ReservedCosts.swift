@@ -1,12 +1,13 @@
 import ApusProtocol
 
-/// The total cost of a limit's holders that still wait for another limit.
+/// The rate capacity reserved by steps that hold a slot of this limit but are still waiting for another
+/// limit.
 ///
-/// A reserved cost does not expire. Otherwise, steps would accumulate at the other limit, and could then
-/// start faster than the rate allows.
+/// Reservations do not expire. If they did, steps could pile up at the other limit and then start faster than
+/// this limit's rate allows.
 struct ReservedCosts: Sendable {
     private var rates: [LimitRule.Rate] = []
-    /// The total for each of `rates`.
+    /// The total reserved cost for each element of `rates`.
     private(set) var totals: [UInt64] = []
 
     /// Recomputes the totals if the limit's rates have changed.

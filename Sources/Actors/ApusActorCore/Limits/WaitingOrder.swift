@@ -8,8 +8,8 @@ import HeapModule
 struct WaitingOrder: Sendable {
     private struct GroupQueue {
         var position: UInt64
-        /// The group's steps in arrival order. The first is always waiting. Later steps are removed lazily,
-        /// and may be listed in `removedSequences`.
+        /// The group's steps in arrival order. Removed steps stay here, marked in `removedSequences`, until
+        /// they reach the front or the queue is compacted.
         var steps: Deque<(sequence: UInt64, id: LimitEntry.ID)> = []
         var removedSequences: Set<UInt64> = []
     }
@@ -25,8 +25,8 @@ struct WaitingOrder: Sendable {
     }
 
     private var groups: [LimitDemand.Group: GroupQueue] = [:]
-    /// The groups in grant order. The minimum is always valid. Other ranks may be stale, because their groups
-    /// have moved or become empty.
+    /// A heap of the groups in grant order. Entries for groups that have moved or become empty are removed
+    /// lazily, but the minimum is always current.
     private var ranks: Heap<GroupRank> = []
 
     var first: LimitEntry.ID? { ranks.min.flatMap { groups[$0.group]?.steps.first?.id } }
@@ -37,9 +37,11 @@ struct WaitingOrder: Sendable {
         groups[entry.group, default: GroupQueue(position: position)].steps.append((entry.sequence, entry.id))
     }
 
-    /// Removes a waiting step.
-    /// - Parameter end: the group's new position, if the step was granted.
-    /// - Returns: the group's new first step, if it must store the group's position for a restart.
+    /// Removes a waiting step. If the step was granted, pass `end` to move its group to that round-robin
+    /// position.
+    ///
+    /// - Returns: The group's new first step and the `groupPosition` to store in it, or nil if nothing needs
+    ///   to be stored.
     @discardableResult
     mutating func remove(
         _ entry: LimitEntry, movingGroupTo end: UInt64? = nil
@@ -56,7 +58,8 @@ struct WaitingOrder: Sendable {
             members.steps.removeAll { removed.contains($0.sequence) }
         }
         guard let next = members.steps.first else { return nil }
-        // The only group needs no new position, because it precedes any group that arrives later.
+        // Skip repositioning if this is the only group, because any group that arrives later is placed after
+        // it anyway.
         let hasRivals = !groups.isEmpty
         if let end, hasRivals {
             members.position = end

@@ -22,7 +22,8 @@ package struct ActionTurn: Hashable, Sendable {
         self.value = value
     }
 
-    /// Returns the storage identifier. The turns of one request are contiguous.
+    /// Returns the storage ID of a turn. The IDs of one request's turns share a prefix, so they sort
+    /// together.
     package static func id(_ request: RequestIdentityID, _ name: Name) -> [UInt8] {
         var writer = ByteWriter(capacity: 48)
         writer.blob(request.encoded)
@@ -37,13 +38,13 @@ package struct ActionTurn: Hashable, Sendable {
         return writer.bytes
     }
 
-    /// The encoded identity of the request in a turn's identifier.
+    /// Extracts the encoded request identity from a turn's storage ID.
     package static func request(inID id: [UInt8]) throws(WireError) -> [UInt8] {
         var reader = ByteReader(id)
         return try reader.blob()
     }
 
-    /// The bounds of the identifiers of all turns of one request.
+    /// Returns the range of storage IDs that covers all turns of one request.
     package static func range(of request: RequestIdentityID) -> (from: [UInt8], through: [UInt8]) {
         var writer = ByteWriter(capacity: 32)
         writer.blob(request.encoded)

@@ -11,9 +11,9 @@ package struct DeduplicationCore: Sendable {
     package enum Outcome: Hashable, Sendable {
         /// A recorded reply, as encoded by the host.
         case reply([UInt8])
-        /// The request enqueued this message, which is not completed yet.
+        /// The request enqueued the message with this number, and that message is not completed yet.
         case message(UInt64)
-        /// The actor was destroyed before it responded, or the response described the destroyed actor.
+        /// The actor was destroyed before it responded, or its destruction made the stored reply obsolete.
         case destroyed
     }
 
@@ -23,7 +23,7 @@ package struct DeduplicationCore: Sendable {
         case expired
     }
 
-    /// A change to store: identifier and value, or a range to delete.
+    /// A storage operation that the caller must add to the current record.
     package enum Change: Hashable, Sendable {
         case put(id: [UInt8], [UInt8])
         case delete(id: [UInt8])
@@ -46,11 +46,13 @@ package struct DeduplicationCore: Sendable {
         }
     }
 
-    /// Version 2 adds the fingerprint. An entry without one is still written as version 1.
+    /// The newest encoding version of an entry. Version 2 adds the fingerprint; entries without one are still
+    /// written as version 1.
     package static let version: UInt8 = 2
     /// How long keys and idle sessions are retained, in microseconds.
     package static let retentionMicros: UInt64 = 24 * 3600 * 1_000_000
-    /// The minimum advance of a session's watermark, so that not every record has to store it.
+    /// The number of newly acknowledged requests after which a session's old outcomes are deleted. Batching
+    /// avoids writing the watermark in every record.
     package static let trimStep: UInt64 = 64
     package static let keyBytesMax = 255
     /// The approximate maximum number of bytes that one call to `sweep` adds to a record.
@@ -75,10 +77,12 @@ package struct DeduplicationCore: Sendable {
 
     package var isEmpty: Bool { sessions.isEmpty && keys.isEmpty && firstUnloadedID == nil }
 
-    /// The first identifier of the message keys, which sort after the idempotency keys.
+    /// The lowest storage ID of a message deduplication key. These keys sort after all sessions and
+    /// idempotency keys.
     package static let firstMessageID: [UInt8] = [3]
 
-    /// Whether all sessions are loaded. They sort before the keys.
+    /// Whether all sessions have been loaded from storage. Sessions load before keys, because their storage
+    /// IDs sort first.
     package var areSessionsLoaded: Bool { firstUnloadedID.map { $0.first ?? 0 > 1 } ?? true }
 
     /// Returns whether the request's stored item must be loaded before calling `check`.
@@ -97,11 +101,13 @@ package struct DeduplicationCore: Sendable {
         }
     }
 
-    /// The stored entry of a key; nil for an unknown key or a request of a session.
+    /// Returns the entry of an idempotency or deduplication key. Returns nil if the key is unknown or
+    /// `identity` is a session request.
     package func entry(for identity: RequestIdentityID) -> Entry? { keys[identity] }
 
-    /// Binds a key to a request that has no outcome yet. The request still counts as new.
-    /// - Returns: the changes to store.
+    /// Associates an idempotency key with a request that has no outcome yet. `check` still returns `new` for
+    /// the key.
+    /// - Returns: The changes to store.
     package mutating func bind(
         _ key: RequestIdentityID, to fingerprint: RequestFingerprint, at time: UInt64
     ) -> [Change] {
@@ -146,8 +152,9 @@ package struct DeduplicationCore: Sendable {
         return changes
     }
 
-    /// Returns whether another actor's run awaits this message's completion. Such a key must not expire,
-    /// because the run can wait indefinitely and repeats its request after each failover.
+    /// Returns whether this key belongs to a message whose completion another actor's workflow is awaiting.
+    /// Such a key must not expire, because the workflow can wait indefinitely and resends its request after
+    /// each failover.
     private static func isAwaitedByRun(_ identity: RequestIdentityID, _ outcome: Outcome?) -> Bool {
         guard case .message? = outcome, case .key(let key) = identity else { return false }
         return key.hasPrefix(RequestIdentityID.callKeyPrefix)
@@ -183,7 +190,8 @@ package struct DeduplicationCore: Sendable {
         }
         var changes: [Change] = []
         var bytes = 0
-        // A key or session may have been used again since it was listed.
+        // Check each age again, because the key or session may have been used since it was added to
+        // `pendingSweep`.
         while bytes < Self.sweepBytesMax, let identity = pendingSweep.popLast() {
             let id = identity.encoded
             if case .session(let session, _) = identity {
@@ -204,7 +212,7 @@ package struct DeduplicationCore: Sendable {
         return changes
     }
 
-    /// Whether the ID of any webhook event is still within its retention.
+    /// Returns whether any webhook event ID must still be kept to detect duplicate deliveries.
     package func hasWebhookEvents(at time: UInt64) -> Bool {
         keys.contains { identity, entry in
             guard case .message = identity else { return false }
@@ -212,25 +220,25 @@ package struct DeduplicationCore: Sendable {
         }
     }
 
-    /// Whether the next call of `sweep` continues an earlier one.
+    /// Whether the last `sweep` stopped at `sweepBytesMax` and has more entries to delete.
     package var isSweeping: Bool { !pendingSweep.isEmpty }
 
-    /// Deletes the keys that `isVoid` selects.
+    /// Removes the keys for which `isVoid` returns true, and returns the deletions to store.
     package mutating func removeKeys(where isVoid: (RequestIdentityID, Entry) -> Bool) -> [Change] {
         let void = keys.filter { isVoid($0.key, $0.value) }.keys
         for key in void { keys[key] = nil }
         return void.map(\.encoded).sorted { $0.lexicographicallyPrecedes($1) }.map { .delete(id: $0) }
     }
 
-    /// Marks the keys without an outcome as destroyed, in memory only. Their requests may have committed
-    /// turns, whose results are deleted with the actor.
+    /// Sets the outcome of unfinished requests to `destroyed`, in memory only. A retry must not execute them
+    /// again, because they may have committed turns whose results are deleted with the actor.
     package mutating func markPendingKeysDestroyed() {
         for (key, entry) in keys where entry.outcome == nil { keys[key]?.outcome = .destroyed }
     }
 
-    /// Returns the entries that a new actor inherits from a destroyed actor with the same key: the newest
-    /// outcomes, up to `bytesMax`. Repeats of older requests are rejected. `survives` maps each outcome to
-    /// its value after the destruction.
+    /// Returns the deduplication state to keep when the actor is destroyed, so that a new actor with the same
+    /// key does not execute retries again. Keeps the newest outcomes up to `bytesMax`, transformed by
+    /// `survives`. Retries of older requests are rejected.
     package func inheritedEntries(
         bytesMax: Int, _ survives: (Outcome) -> Outcome
     ) -> (core: DeduplicationCore, changes: [Change]) {
@@ -279,7 +287,7 @@ package struct DeduplicationCore: Sendable {
 
     private mutating func insertEntry(_ identity: RequestIdentityID, _ entry: Entry) {
         switch identity {
-        // An entry in memory is newer than the stored one.
+        // Do not overwrite an entry that is already in memory, because it is newer than the stored entry.
         case .key, .message: if keys[identity] == nil { keys[identity] = entry }
         case .session(let id, let sequence):
             restore(id, entry.recordedAt) { $0.outcomes[sequence] = entry.outcome }
@@ -396,7 +404,7 @@ package enum RequestIdentityID: Hashable, Sendable {
         }
     }
 
-    /// The storage identifier. A session's requests are contiguous, in sequence order.
+    /// The storage ID. The IDs of one session's requests sort together, by sequence number.
     package var encoded: [UInt8] {
         var writer = ByteWriter(capacity: 25)
         switch self {
@@ -442,7 +450,8 @@ package enum RequestIdentityID: Hashable, Sendable {
 }
 
 extension RequestIdentityID {
-    /// The prefix of the keys under which the calls of other actors are performed. Clients cannot send it.
+    /// The reserved prefix of the idempotency keys that deduplicate calls from other actors. Clients cannot
+    /// send keys with this prefix.
     package static let callKeyPrefix = "\0call "
     /// The reserved key prefix for scheduled asynchronous actions.
     package static let firingKeyPrefix = "\0firing "

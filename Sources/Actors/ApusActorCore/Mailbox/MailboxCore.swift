@@ -24,7 +24,8 @@ package struct MailboxCore: Sendable {
         nextNumber = max(nextNumber, message.number + 1)
     }
 
-    /// Reserves the numbers that earlier activations assigned, including those of deleted messages.
+    /// Ensures that new messages get numbers above `number`, so that numbers assigned by earlier activations
+    /// are not reused.
     package mutating func reserve(through number: UInt64) { nextNumber = max(nextNumber, number + 1) }
 
     /// The last assigned message number.
@@ -73,7 +74,8 @@ package struct MailboxCore: Sendable {
         names.compactMap { queues[$0]?.delayed.first?.visibleAt }.min()
     }
 
-    /// Returns the earliest time, past or future, at which the next message of these queues is available.
+    /// Returns the earliest time at which a message in these queues is or was available, or nil if the queues
+    /// are empty.
     package func firstAvailability(in names: [String]) -> UInt64? {
         let ready = names.compactMap { queues[$0]?.ready.first?.enqueuedAt }.min()
         return [ready, nextVisibleTime(in: names)].compactMap { $0 }.min()
@@ -121,7 +123,8 @@ package struct MailboxCore: Sendable {
         Array(queues.keys).flatMap { queues[$0]?.removeAll(where: matches) ?? [] }
     }
 
-    /// The size at which `take` stops adding messages. It can always take one message, however large.
+    /// The total size in bytes at which `take` stops adding messages. The first message is taken regardless
+    /// of its size.
     package static let takenBytesMax = 4 << 20
 
     /// Dequeues messages across the given queues, by descending priority and then in arrival order (W31,
@@ -139,8 +142,8 @@ package struct MailboxCore: Sendable {
                 if next.map({ first.isBefore($0) }) ?? true { next = first }
             }
             guard let next, let message = queues[next.queue]?.popFirst() else { break }
-            // The 48 bytes approximate a message's overhead in the history entry. They also keep the message
-            // count below the limit of `HistoryEntry.decode`.
+            // Add 48 bytes for each message's overhead in the workflow history entry. This also keeps the
+            // message count below the limit in `HistoryEntry.decode`.
             bytes += 48 + message.queue.utf8.count + message.body.count + (message.requester?.count ?? 0)
             bytes += message.sender?.count ?? 0
             taken.append(message)

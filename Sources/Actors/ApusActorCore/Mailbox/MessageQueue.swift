@@ -7,11 +7,13 @@ struct MessageQueue: Sendable {
     private(set) var ready: Deque<QueuedMessage> = []
     /// Delayed messages, in the order in which they become ready.
     private(set) var delayed: Deque<QueuedMessage> = []
-    /// For each priority, the delivery position of the delayed message that most recently became available.
+    /// For each priority, the `deliveryPosition` of the last delayed message that became available. Delayed
+    /// messages that become available later are ordered after it.
     private var lastDeliveryPositions: [UInt8: UInt64] = [:]
-    /// A lower bound on the `availableAt` of all messages.
+    /// A lower bound on the `availableAt` of all messages, which lets `expire` skip its scan.
     private var earliestArrival = UInt64.max
-    /// Whether `ready` is also in the order of arrival, so that its expired messages are a prefix.
+    /// Whether `ready` is sorted by `availableAt`. If so, `expire` only needs to remove messages from the
+    /// front.
     private var isChronological = true
     /// The number of messages that searches have examined. Tests use it to detect full scans.
     private(set) var examinedCount = 0

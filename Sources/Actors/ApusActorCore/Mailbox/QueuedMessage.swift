@@ -6,11 +6,12 @@ package struct QueuedMessage: Hashable, Sendable {
     /// hash, version 4 the sender's request context, and version 5 the original number. A message is written
     /// in the oldest version that can represent it.
     package static let version: UInt8 = 5
-    /// The number of message numbers reserved for each log position. Deriving message numbers from the
-    /// position ensures that they never repeat at an address.
+    /// The size of the range of message numbers reserved for each log position. Deriving numbers from the log
+    /// position keeps them unique, even if the actor is destroyed and created again.
     package static let numbersPerRecord = 1 << 10
 
-    /// The arrival order across all of the actor's queues. It is also the storage identifier.
+    /// A number that increases in arrival order across all of the actor's queues. It is also the message's
+    /// storage ID.
     package var number: UInt64
     package var queue: String
     package var body: [UInt8]
@@ -33,13 +34,14 @@ package struct QueuedMessage: Hashable, Sendable {
 
     /// The original value of `visibleAt`, kept after the delay ends so that `encoded()` can still write it.
     private var originalVisibleAt: UInt64 = 0
-    /// For a message whose initial delay has ended, the message number after which it is delivered.
+    /// For a delayed message that has become available, its place in the delivery order: it follows undelayed
+    /// messages with numbers up to this value.
     private var deliveryPosition: UInt64?
 
     /// Identifies the message across moves to and from a dead-letter queue.
     package var firstNumber: UInt64 { originalNumber ?? number }
 
-    /// The highest message number in the records up to a position.
+    /// Returns the highest message number that records up to `position` can have assigned.
     package static func lastNumber(at position: LogPosition) -> UInt64 {
         (position.rawValue + 1) &* UInt64(numbersPerRecord)
     }
@@ -70,7 +72,7 @@ package struct QueuedMessage: Hashable, Sendable {
     ///   overtake. It is updated to this message's position.
     mutating func makeAvailable(after last: inout UInt64) {
         (originalVisibleAt, visibleAt) = (visibleAt, 0)
-        // A redelivered message returns to its original place.
+        // Assign no delivery position to a redelivered message, so that it is ordered by its original number.
         guard deliveryCount == 1 else { return }
         last = max(last, number)
         deliveryPosition = last

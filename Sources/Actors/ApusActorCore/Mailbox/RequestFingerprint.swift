@@ -10,16 +10,20 @@ package struct RequestFingerprint: Hashable, Sendable {
     /// The hash of the caller's identity; nil if the request did not carry one.
     package var callerHash: UInt64?
 
+    /// Creates the fingerprint of a request.
+    ///
     /// - Parameters:
-    ///   - names: the operation and its parameters, compared as bytes.
-    ///   - json: the body. Whitespace and the order of object members are ignored, because many encoders do
-    ///     not reproduce them when a client retries.
+    ///   - names: The operation and its parameters, compared as bytes.
+    ///   - json: The request body. Whitespace and the order of object members are ignored, because they can
+    ///     differ between retries.
+    ///   - caller: The caller's identity, if known.
     package init(names: [String], json: [UInt8], caller: String?) {
         requestHash = names.reduce(Self.hash(json: json)) { Self.combine($0, XXH64.hash(Array($1.utf8))) }
         self.callerHash = caller.map { XXH64.hash(Array($0.utf8)) }
     }
 
-    /// Whether the other request is a retry of this one. An unknown caller matches every caller.
+    /// Returns whether `other` is a retry of this request. Callers are compared only if both fingerprints
+    /// include one.
     package func matches(_ other: RequestFingerprint) -> Bool {
         requestHash == other.requestHash
             && (callerHash == nil || other.callerHash == nil || callerHash == other.callerHash)

@@ -3,17 +3,18 @@ import ApusBase
 /// Computes the occurrences of an expression. All times are in seconds since 1970.
 ///
 /// When clocks go back, a repeated local time fires only the first time. When clocks go forward, a skipped
-/// local time fires at the transition. An expression that matches every hour follows elapsed time instead.
+/// local time fires at the transition. These rules do not apply to an expression that matches every hour,
+/// which fires in each hour that actually elapses.
 extension CronExpression {
-    /// The longest possible gap between occurrences: 29 February on a given weekday, across a year such as
-    /// 2100.
+    /// The search limit, in seconds. It covers the longest gap between occurrences: 29 February on a given
+    /// weekday, when a non-leap century year such as 2100 intervenes.
     private static let gapMax = 41 * 366 * 86_400
     /// An upper bound on any historical change of a UTC offset.
     private static let shiftMax = 25 * 3600
 
     /// Returns the first occurrence after `time`.
     package func next(after time: Int, in zone: some ZoneRules) -> Int? {
-        // Occurrences fall on whole minutes.
+        // Round up to the next whole minute after `time`.
         let earliest = (time >= 0 ? time / 60 : (time - 59) / 60) * 60 + 60
         var start = earliest - Self.shiftMax
         /// The latest local time reached before `start`.
@@ -40,7 +41,8 @@ extension CronExpression {
 
     /// Returns the last occurrence that is after `earlier` and no later than `time`.
     package func last(through time: Int, after earlier: Int, in zone: some ZoneRules) -> Int? {
-        // The occurrence is usually recent, so start with a small window.
+        // Search the last hour first, because the occurrence is usually recent, and widen the window until
+        // one is found.
         var span = 3600
         while true {
             let from = max(earlier, time - span)

@@ -6,11 +6,11 @@ import ApusBase
 /// also accept the forms of `RelativeDay`. If both day fields are restricted, a date matches when either
 /// does.
 package struct CronExpression: Hashable, Sendable {
-    /// The expression as it was written, with single spaces.
+    /// The original text of the expression, with whitespace collapsed to single spaces.
     package let text: String
     /// Whether the expression uses syntax that nodes before format version 3 cannot parse.
     package let isExtended: Bool
-    // One bit for each matching value.
+    // Bit `n` is set if minute or hour `n` matches.
     let minutes: UInt64
     let hours: UInt64
     private let monthDays: CronField.Values
@@ -68,7 +68,8 @@ package struct CronExpression: Hashable, Sendable {
 
     /// Whether the expression matches any real date. For example, 30 February never matches.
     private var matchesSomeDate: Bool {
-        // In 28 years, every month starts on every day of the week, in both leap years and other years.
+        // Checking 28 years is enough, because they contain every combination of date and weekday, including
+        // leap days.
         (2000..<2028).contains { year in
             (1...12).contains { month in
                 matchesMonth(month)
@@ -79,7 +80,8 @@ package struct CronExpression: Hashable, Sendable {
         }
     }
 
-    /// Whether the expression follows elapsed hours instead of the local time of day.
+    /// Whether the hour field matches all 24 hours. Such an expression needs no adjustment for daylight
+    /// saving time.
     var isHourly: Bool { hours == (1 << 24) - 1 }
 
     func matchesMonth(_ month: Int) -> Bool { months.contains(month) }

@@ -38,7 +38,6 @@ package struct Schedule: Hashable, Sendable {
     package var rule: ScheduleRule
     package var missedPolicy: MissedTimes
     package var overlap: OverlappingTimes
-    /// The next due time.
     package var nextDueTime: Timestamp
 
     package init(
@@ -97,15 +96,15 @@ package struct Schedule: Hashable, Sendable {
 
 /// One execution of a schedule.
 package struct Firing: Hashable, Sendable {
-    /// The newest format version. Version 2 adds no fields, and indicates that `keyIncludesWorkID` is set on
-    /// a running firing.
+    /// The newest encoding version. Version 2 has the same fields as version 1, and is written when
+    /// `keyIncludesWorkID` is true.
     package static let version: UInt8 = 2
     /// The maximum size of a stored output. Larger outputs are dropped.
     package static let outputBytesMax = 1 << 10
     private static let textBytesMax = 1 << 10
 
     package enum Outcome: Hashable, Sendable {
-        /// The action has begun, and its end is not recorded.
+        /// The action has started, and no outcome has been recorded yet.
         case running
         /// The action succeeded. `output` is its JSON result, or nil if that was too large to store.
         case completed(output: [UInt8]?)
@@ -129,7 +128,8 @@ package struct Firing: Hashable, Sendable {
     /// version 3, so that their keys do not change.
     package var keyIncludesWorkID = false
 
-    /// Bytes that distinguish this firing from another that reuses its number after a restore.
+    /// The schedule name, due time and input hash, for use in the idempotency key. They keep the key unique
+    /// if firing numbers are reused after a restore. Nil unless `keyIncludesWorkID` is set.
     package var workID: [UInt8]? {
         guard keyIncludesWorkID else { return nil }
         var writer = ByteWriter(capacity: 48)

@@ -5,7 +5,8 @@ extension ScheduleRule {
     /// How far before a stored due time to search for an occurrence after a time zone's rules change.
     private static let correctionMax = Duration.seconds(3 * 3600)
 
-    /// Whether the zone has no file on this system, so that Foundation's possibly outdated rules apply.
+    /// Whether the system has no zoneinfo file for the time zone, so Foundation's built-in rules are used.
+    /// Those rules may be outdated.
     package var usesBuiltInZone: Bool { timeZone.flatMap(ZoneDatabase.system.rules) is FoundationZone }
 
     /// Rejects an ambiguous abbreviation such as `BST`, which Foundation interprets as Bangladesh time.
@@ -26,18 +27,19 @@ extension ScheduleRule {
         return !expression.isExtended && (name == "UTC" || FoundationZone(name) != nil)
     }
 
-    /// Recomputes a due time that may have been computed with other rules for the time zone.
-    /// - Parameter fired: the due time of the schedule's last firing, which must not be repeated.
-    /// - Returns: the same local date and time under the current rules.
+    /// Returns `due` adjusted to the time zone's current rules, keeping its local date and time. `fired` is
+    /// the due time of the schedule's last firing, which must not be repeated.
     fileprivate func correctedDueTime(_ due: Timestamp, now: Timestamp, fired: Timestamp?) -> Timestamp {
         guard let timeZone, let rules = ZoneDatabase.system.rules(for: timeZone), !(rules is FixedOffset)
         else { return due }
         let fired = fired ?? Timestamp(rawValue: 0)
         let lowerBound = max(now, fired, due.minus(Self.correctionMax + .microseconds(1)))
-        // An occurrence before `due` can exist only if the zone's rules changed after `due` was computed.
+        // Use an earlier occurrence if there is one. That is possible only if the zone's rules changed after
+        // `due` was computed.
         if let first = next(after: lowerBound), first < due { return first }
         guard let later = next(after: due.minus(.microseconds(1))), later != due else { return due }
-        // A zone that moves across the date line changes by a whole day.
+        // `due` is no longer an occurrence, so choose the nearest one. Look back up to a day, because a zone
+        // that crosses the date line shifts by that much.
         let reach = min(later.since(due), .seconds(86_400)) + .microseconds(1)
         let start = max(due.minus(reach), fired)
         let earlier = last(through: due, from: start)

@@ -24,7 +24,7 @@ package struct ScheduleTable: Sendable {
     /// The firings that this activation has started and not yet ended.
     private var activeFirings: Set<UInt64> = []
 
-    /// The invocations that the deployed code cannot run, mapped to the reason.
+    /// The invocations that the deployed code cannot run, each with a message that explains why.
     private var blockedInvocations: [Invocation: String] = [:]
 
     /// An action and its input.
@@ -46,8 +46,8 @@ package struct ScheduleTable: Sendable {
         case tooMany
     }
 
-    /// Checks that adding the schedule would not exceed the limit. `others` contains the UTF-8 names that the
-    /// same turn adds before it.
+    /// Throws if adding `schedule` would exceed `schedulesMax`. `others` contains the UTF-8 names of the
+    /// schedules that the same turn has already added.
     package func checkCapacity(_ schedule: Schedule, besides others: Set<[UInt8]>) throws(Rejection) {
         let names = others.filter { schedules[[0] + $0] == nil && !$0.elementsEqual(schedule.name.utf8) }
         guard schedules[Self.id(schedule.name)] != nil || schedules.count + names.count < Self.schedulesMax
@@ -92,7 +92,8 @@ package struct ScheduleTable: Sendable {
         return changes
     }
 
-    /// Stores the due times of a schedule as firings that have not run yet.
+    /// Converts a schedule's overdue occurrences to stored firings that `processNextDue` runs later, so that
+    /// they survive the schedule's replacement.
     private mutating func queueDueFirings(
         of name: String, at now: Timestamp, includingWorkID: Bool
     ) -> [Change] {
@@ -117,7 +118,8 @@ package struct ScheduleTable: Sendable {
         return [firstInterruptedFiring?.dueTime, next].compactMap { $0 }.min()
     }
 
-    /// The wake time to store, for use after hibernation or a restart.
+    /// The time at which the actor must be woken if it hibernates or its node restarts. Running firings count
+    /// as due, so that they are repeated after a crash.
     package var wakeTime: Timestamp? {
         let open = firings.first(where: isRunnable)?.dueTime
         let next = schedules.values.filter { blockedInvocations[$0.invocation] == nil }.map(\.nextDueTime)
@@ -129,7 +131,8 @@ package struct ScheduleTable: Sendable {
         firing.outcome == .running && blockedInvocations[firing.invocation] == nil
     }
 
-    /// The first firing that must be repeated, because its outcome was not recorded.
+    /// The oldest firing that has no recorded outcome and is not running in this activation. It must be run
+    /// again.
     private var firstInterruptedFiring: Firing? {
         firings.first { isRunnable($0) && !activeFirings.contains($0.number) }
     }
@@ -150,7 +153,7 @@ package struct ScheduleTable: Sendable {
 
     /// The result of processing a due time.
     package enum DueResult: Sendable {
-        /// Run the action, and store the changes in its record.
+        /// Run the firing's action, and write the changes in the same record as the action's turn.
         case fire(Firing, [Change])
         /// The due time was skipped. Store the changes.
         case pass([Change])
@@ -234,7 +237,7 @@ package struct ScheduleTable: Sendable {
         schedules.values.map(\.invocation) + firings.filter { $0.outcome == .running }.map(\.invocation)
     }
 
-    /// Why a schedule cannot fire; nil if none is blocked.
+    /// The reason why the deployed code cannot run one of the pending invocations, or nil if none is blocked.
     package var blockedReason: String? {
         blockedInvocations.isEmpty ? nil : pendingInvocations.compactMap { blockedInvocations[$0] }.min()
     }
@@ -245,7 +248,8 @@ package struct ScheduleTable: Sendable {
         [firstInterruptedFiring?.invocation, firstDue(at: now)?.invocation].compactMap { $0 }
     }
 
-    /// Keeps an invocation from firing in this activation. Its schedules stay stored and due.
+    /// Prevents an invocation from firing until the actor is next activated. Its schedules remain stored and
+    /// keep their due times.
     package mutating func block(_ invocation: Invocation, because reason: String) {
         blockedInvocations[invocation] = reason
     }
@@ -257,7 +261,7 @@ package struct ScheduleTable: Sendable {
         }
     }
 
-    /// Replaces action names in memory.
+    /// Maps the action name of every schedule and firing through `name`. The stored items are not changed.
     package mutating func renameActions(_ name: (String) -> String) {
         for (id, schedule) in schedules { schedules[id]?.action = name(schedule.action) }
         for index in firings.indices { firings[index].action = name(firings[index].action) }

@@ -16,9 +16,9 @@ public struct StreamContents<Value: Sendable>: Sendable {
             case abandoned(StreamAbandonment)
         }
 
-        /// The identifier of the attempt in the stream's events.
+        /// The attempt's ID, which matches the `attempt` value in `StreamEvent.Kind`.
         public var id: Int
-        /// The step's path in its run.
+        /// The path that identifies the step within its workflow run.
         public var step: String
         /// The number of the attempt within its step, starting at 1.
         public var number: Int

@@ -1,31 +1,33 @@
 import ApusProtocol
 
-/// The position of one reader. It holds no events, so a slow reader costs no memory.
+/// One reader's position in a durable stream. It buffers no events, so a slow reader uses no additional
+/// memory.
 package struct StreamCursor: Sendable {
     /// The offset of the last event delivered to the reader.
     package private(set) var offset: StreamOffset
-    /// The last index that was examined.
+    /// The index of the last event that was delivered or skipped.
     private var index: UInt64
     private let streamNumber: UInt64
 
     /// The maximum number of events in one read from the state store.
     private static let pageEventsMax: UInt64 = 128
 
-    /// - Returns: nil if the reader has already received the final event.
+    /// Creates a cursor at `position`. Returns nil if the reader has already received the final event.
     /// - Throws: `stream.expired` if the stream does not contain the position.
     package init?(at position: StreamPosition, in log: StreamLog, _ fetch: StreamLog.Fetch) throws {
         guard let offset = try log.resolve(position, fetch) else { return nil }
         (self.offset, index, streamNumber) = (offset, offset.index, log.header.number)
     }
 
-    /// Delivers committed events while the reader has credit.
-    /// - Returns: whether the final event was delivered.
+    /// Delivers committed events while the reader has flow-control credit.
+    /// - Returns: Whether the final event was delivered.
     /// - Throws: `stream.expired` if the next event was deleted.
     package mutating func advance(
         in log: StreamLog, _ fetch: StreamLog.Fetch, hasCredit: () -> Bool, deliver: (StreamEntry) -> Void
     ) throws -> Bool {
         guard log.header.number == streamNumber else { throw log.expiredError }
-        // Pages start small and grow, because a few large values can use up all the credit.
+        // Read a few events first and double the count each time. A large first read would be wasted if a few
+        // large values used up the reader's credit.
         var count: UInt64 = 4
         while index < log.committedOffset.index, hasCredit() {
             guard index >= log.oldestReadableIndex else { throw log.expiredError }

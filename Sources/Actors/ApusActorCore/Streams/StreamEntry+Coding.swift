@@ -8,7 +8,7 @@ extension StreamEntry {
     /// The abandonment reasons, indexed by their stored codes. Do not reorder them.
     private static let reasons: [StreamAbandonment] = [.failed, .interrupted, .cancelled, .rewound]
 
-    /// Creates the event that follows an offset, and its stored form.
+    /// Creates the event that follows `previous`, and returns it with its binary encoding.
     package static func encode(_ kind: Kind, after previous: StreamOffset) -> (StreamEntry, bytes: [UInt8]) {
         var writer = ByteWriter(capacity: 64)
         writer.byte(version)

@@ -16,7 +16,7 @@ public struct StreamEvent<Value: Sendable>: Sendable {
         case end(StreamEnd)
     }
 
-    /// The position after which a reader resumes once it has processed this event.
+    /// The event's position in the stream. Pass it to `StreamPosition.after(_:)` to resume after this event.
     public var offset: StreamOffset
     /// The event's type and content.
     public var kind: Kind

@@ -24,10 +24,10 @@ package struct StreamHeader: Hashable, Sendable {
         case finished = 1
         /// The stream ended with the run. Writes fail, but the stream continues if the run resumes.
         case endedWithRun = 2
-        /// The stream has ended, and the next write starts it afresh.
+        /// The stream has ended. The next write reopens it as a new, empty stream.
         case replaceable = 3
-        /// The stream was finished, and then a step that wrote to it was rewound. The next write continues
-        /// the stream, unless a turn opens it first.
+        /// The stream was finished, and then a step that wrote to it was rewound. The next write appends to
+        /// the existing events, unless a turn first reopens the stream as empty.
         case rewound = 4
     }
 
@@ -48,9 +48,9 @@ package struct StreamHeader: Hashable, Sendable {
     package var last: StreamOffset
     package var endedAt: UInt64 = 0
     var segments: [Segment] = []
-    /// The identifier of the latest attempt.
+    /// The last attempt ID assigned in this stream.
     var attemptCount = 0
-    /// The attempts that have started and not ended.
+    /// The IDs of the step attempts that have written to this stream and are still running.
     package var runningAttempts: [Int] = []
 
     init(_ settings: StreamSettings, number: UInt64, start: StreamOffset) {

@@ -1,10 +1,10 @@
 import ApusBase
 import ApusProtocol
 
-/// One stream: its header, and the recent events that the state store may not have yet.
+/// The in-memory state of one durable stream: its header, and the recent events that the state store may not
+/// have yet.
 ///
-/// Reading is a function of this value and the state store, so it works the same for an actor that is in
-/// memory and for a hibernated actor.
+/// Reads need only this value and the state store, so they also work while the actor is hibernated.
 package struct StreamLog: Sendable {
     /// Reads the `ItemSpace.stream` items in an inclusive range of identifiers.
     package typealias Fetch = (_ from: [UInt8], _ through: [UInt8]) throws -> [(id: [UInt8], body: [UInt8])]
@@ -13,10 +13,11 @@ package struct StreamLog: Sendable {
     /// The offset of the last committed event. External readers never receive events beyond it.
     package internal(set) var committedOffset: StreamOffset
     private var recentEntries: [StreamEntry] = []
-    /// The index of `header.last` in the stored header.
+    /// The value of `header.last.index` when the header was last written to storage.
     private var storedIndex: UInt64
 
-    /// The header is rewritten after this many values, which bounds the work of `load`.
+    /// The maximum number of values appended between header writes. It limits the number of events that
+    /// `load` must scan.
     private static let checkpointInterval: UInt64 = 128
     /// The overhead added to each event's stored size when enforcing the size limit.
     private static let eventOverheadBytes = 16
@@ -27,7 +28,8 @@ package struct StreamLog: Sendable {
         (self.header, committedOffset, storedIndex) = (header, header.last, header.last.index)
     }
 
-    /// Reads a stream from the state store, including the values after the stored header.
+    /// Loads a stream from its stored header, and updates the header with any events that were written after
+    /// it.
     package static func load(_ header: StreamHeader, _ fetch: Fetch) throws -> StreamLog {
         var log = StreamLog(header)
         guard header.state == .open else { return log }
@@ -115,7 +117,8 @@ package struct StreamLog: Sendable {
         return entries
     }
 
-    /// Whether the event is a final event that no longer applies, because the run has resumed.
+    /// Returns whether `entry` is an `end` event that readers must skip, because the run resumed and
+    /// continued the stream.
     package func isSuperseded(_ entry: StreamEntry) -> Bool {
         entry.isEnd && entry.offset.index > header.start.index
             && (header.state == .open || entry.offset.index < header.last.index)
@@ -147,8 +150,8 @@ package struct StreamLog: Sendable {
         }
     }
 
-    /// Returns everything after an offset, committed or not, for the actor's own code.
-    /// - Parameter offset: nil for the beginning.
+    /// Returns the events after `offset`, or from the beginning if `offset` is nil. Includes uncommitted
+    /// events, so only the actor's own code may use the result.
     package func contents(after offset: StreamOffset?, _ fetch: Fetch) throws -> StreamContents<[UInt8]> {
         var from = offset ?? header.start
         let isTruncated = from.index < header.oldest.index

@@ -63,7 +63,8 @@ public enum StreamPosition: Hashable, Sendable, LosslessStringConvertible {
     case beginning
     /// The oldest event that the stream retains.
     case oldest
-    /// The next event, or the final event of a stream that has ended.
+    /// The next event to be written. If the stream has already ended, the reader receives only its final
+    /// event.
     case latest
     /// The event after this offset.
     case after(StreamOffset)

@@ -19,7 +19,7 @@ package enum StreamChange: Sendable {
 /// Each method changes the streams in memory and collects the operations that store the change. The host
 /// takes those operations for its next record, and reports when that record is committed and applied.
 package struct StreamRegistry: Sendable {
-    /// An attempt of a step.
+    /// Identifies the step attempt that writes to a stream, by step path and attempt number.
     package struct Writer: Hashable, Sendable {
         package var step: String
         package var number: Int
@@ -30,7 +30,7 @@ package struct StreamRegistry: Sendable {
         }
     }
 
-    /// The last offset of each stream that a record changes.
+    /// The last offset that one record writes to each stream, keyed by stream name.
     package typealias Marks = [ExactString: StreamOffset]
 
     /// The maximum number of streams per actor. At the limit, a new stream evicts the stream that ended
@@ -38,7 +38,7 @@ package struct StreamRegistry: Sendable {
     package static let streamsMax = 256
     package static let nameBytesMax = 128
     package static let valueBytesMax = 256 << 10
-    /// The largest `bytesMax` of a stream.
+    /// The maximum allowed value of `StreamSettings.bytesMax`.
     package static let streamBytesMax = 64 << 20
     /// The maximum length of a failure message, in Unicode scalars.
     private static let messageLengthMax = 1_024
@@ -113,7 +113,8 @@ package struct StreamRegistry: Sendable {
             case .finish(let settings, let end):
                 if [nil, .rewound].contains(streams[name]?.header.state) { openForWrite(settings) }
                 finish(name, end, as: .finished, at: now)
-                // An explicit end is final even if the stream has already ended with the run.
+                // If the stream already ended with the run, mark it as finished so that it stays closed when
+                // the run resumes.
                 if streams[name]?.header.state == .endedWithRun { setState(.finished, of: name) }
             }
         }
@@ -160,7 +161,8 @@ package struct StreamRegistry: Sendable {
     ) throws(ActorError) {
         let name = settings.name
         if let attempt = writers[writer]?[name] {
-            // The stream ended while the attempt ran, and may have been opened again for another writer.
+            // Reject the value if the stream ended while this attempt was running, even if it has since been
+            // reopened.
             guard streams[name]?.header.runningAttempts.contains(attempt) == true else {
                 throw .streamEnded(name)
             }
@@ -177,8 +179,8 @@ package struct StreamRegistry: Sendable {
         append(.value(value, attempt: attempt), to: name)
     }
 
-    /// Ends an attempt in every stream to which it has written.
-    /// - Parameter reason: nil if the attempt succeeded.
+    /// Appends a `completed` event to every stream that the attempt wrote to, or an `abandoned` event if
+    /// `reason` is not nil.
     package mutating func end(_ writer: Writer, _ reason: StreamAbandonment?) {
         for (name, attempt) in (writers.removeValue(forKey: writer) ?? [:]).sorted(by: { $0.key < $1.key }) {
             end(attempt, in: name.text, reason)
@@ -199,7 +201,7 @@ package struct StreamRegistry: Sendable {
         for name in streams.keys.sorted().map(\.text) { finish(name, end, as: .endedWithRun, at: now) }
     }
 
-    /// Ends the open streams, because the run starts over. The next write starts each stream afresh.
+    /// Cancels the open streams when the run is restarted. The next write to any stream reopens it as empty.
     package mutating func restart(at now: UInt64) {
         for name in streams.keys.sorted().map(\.text) {
             finish(name, .cancelled, as: .replaceable, at: now)
@@ -207,8 +209,9 @@ package struct StreamRegistry: Sendable {
         }
     }
 
-    /// Continues the streams of a run that is recovered or rewound, and abandons the rewound attempts.
-    /// - Parameter paths: the operations that will run again. Steps inside them run again too.
+    /// Reopens the streams of a run that is recovered or rewound, and marks the attempts of rewound steps as
+    /// abandoned. `paths` lists the workflow operations that will run again, which includes the steps nested
+    /// in them.
     package mutating func resume(_ fetch: StreamLog.Fetch, discarding paths: Set<String>) throws {
         func isRewound(_ step: String) -> Bool {
             paths.contains(step)

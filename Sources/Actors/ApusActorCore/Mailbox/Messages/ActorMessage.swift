@@ -23,8 +23,8 @@ package struct ActorMessage: Hashable, Sendable {
 
     package var sender: ActorAddress
     package var target: ActorAddress
-    /// The identifier of the actor that made the request, which distinguishes it from later actors at the
-    /// same address. For a response, this is the target.
+    /// The ID of the actor that made the request: the sender of a request, or the target of a response. It
+    /// distinguishes that actor from a later actor at the same address.
     package var actorID: ActorID
     package var content: Content
     /// The encoded `TraceContext` of the operation that sent the message.
@@ -32,10 +32,11 @@ package struct ActorMessage: Hashable, Sendable {
     /// A hash of the calling operation and its input. Unlike the message number, it stays the same when a
     /// restored run repeats the call.
     package var workHash: UInt64?
-    /// Whether this call has no response. If it fails, it is returned like an undeliverable message.
+    /// Whether the caller expects no response. If a one-way call fails, the sender receives a `returned`
+    /// message.
     package var isOneWay: Bool = false
-    /// Whether the sender's own program lacks the target's kind, so that waiting for a deploy is pointless.
-    /// Such a message is encoded as the byte 5, followed by its usual encoding.
+    /// Whether the target's kind is not registered on the sending node, so delivery should not wait for a
+    /// deployment to add it. Encoded as a prefix byte 5 before the usual encoding.
     package var hasUnregisteredTarget: Bool = false
 
     package init(sender: ActorAddress, target: ActorAddress, actorID: ActorID, content: Content) {

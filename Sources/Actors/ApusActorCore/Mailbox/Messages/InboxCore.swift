@@ -41,14 +41,15 @@ package struct InboxCore: Sendable {
     }
 
     package func decision(for batch: MessageBatch) -> BatchDecision {
-        // The acknowledged number is ahead only if a forced promotion lost committed records here. The source
-        // has deleted those messages, so skip them.
+        // Also skip messages that the source considers acknowledged, because it has deleted them. This
+        // matters only if a forced promotion lost this partition's committed records.
         let done = max(lastApplied(from: batch.source, batch.flow), batch.lastAcknowledged)
         guard batch.firstNumber <= done + 1, batch.lastNumber > done else { return .nothing }
         return .perform(from: Int(done + 1 - batch.firstNumber))
     }
 
-    /// Returns the number of messages that this partition acknowledged and then lost.
+    /// Returns the number of messages that this partition acknowledged but no longer has a record of, because
+    /// of data loss.
     package func lostCount(before batch: MessageBatch) -> UInt64 {
         let done = lastApplied(from: batch.source, batch.flow)
         return batch.lastAcknowledged > done ? batch.lastAcknowledged - done : 0

@@ -1,13 +1,14 @@
 import ApusBase
 
-/// The direction of a message stream. Responses have their own stream to avoid deadlock: they must not wait
-/// behind a message whose queue stays full until the response arrives.
+/// The category of a message stream between two partitions. Responses use their own stream to avoid deadlock:
+/// a response must not wait behind a message whose queue stays full until that response arrives.
 package enum MessageFlow: UInt8, CaseIterable, Comparable, Sendable {
     /// Sent messages and calls.
     case request = 1
     /// Responses and returned messages.
     case answer = 2
-    /// Requests to limits, which must not wait behind a full queue. Requires format version 4.
+    /// `LimitMessage` requests. They use their own stream so that a full actor queue cannot delay them.
+    /// Requires format version 4.
     case limit = 3
 
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
@@ -18,7 +19,8 @@ package enum MessageFlow: UInt8, CaseIterable, Comparable, Sendable {
 package struct MessageBatch: Hashable, Sendable {
     package static let version: UInt8 = 1
     package static let messagesMax = 256
-    /// The target size. A batch ends with the message that reaches it.
+    /// The size in bytes at which no more messages are added to a batch. The last message can take the batch
+    /// past this size.
     package static let targetByteCount = 1 << 20
 
     package var source: PartitionID

@@ -33,7 +33,7 @@ package struct OutboxCore: Sendable {
     package static let bytesMax = 8 << 20
     /// The timeout after which a batch is resent, in microseconds.
     package static let resendTimeoutMicros: UInt64 = 10_000_000
-    /// The minimum and maximum retry delay. It doubles with each failure.
+    /// The range of the retry delay, in microseconds. The delay doubles with each failure.
     package static let retryMicros: ClosedRange<UInt64> = 20_000...5_000_000
 
     private struct Entry: Sendable {
@@ -156,7 +156,8 @@ package struct OutboxCore: Sendable {
             guard var state = streams[stream] else { continue }
             if let attempt = state.attempt {
                 guard attempt.until <= now else { continue }
-                // The attempt timed out, although the batch may have arrived.
+                // The attempt timed out, so resend the batch. The destination ignores any messages that it
+                // has already applied.
                 state.attempt = nil
             } else if state.retryAt > now {
                 continue
@@ -185,9 +186,9 @@ package struct OutboxCore: Sendable {
         return shipments
     }
 
-    /// Handles the result of a batch.
-    /// - Returns: the number of messages that the destination received but this partition has no record of.
-    ///   It is nonzero only if a forced promotion lost committed records.
+    /// Handles the destination's response to a batch.
+    /// - Returns: The number of messages that the destination acknowledged beyond the last message in this
+    ///   outbox. It is nonzero only if a forced promotion lost committed records.
     package mutating func handleResult(
         _ result: BatchResult, of stream: Stream, attempt: UInt64, now: UInt64
     ) -> UInt64 {
@@ -202,7 +203,7 @@ package struct OutboxCore: Sendable {
             return 0
         }
         let lost = through > state.lastNumber ? through - state.lastNumber : 0
-        // A late acknowledgement is still valid.
+        // Remove the acknowledged messages even if the response belongs to an earlier attempt.
         if through > state.lastAcknowledged {
             let arrived = Int(min(UInt64(state.entries.count), through - state.lastAcknowledged))
             for entry in state.entries.prefix(arrived) { state.bytes -= entry.message.byteCount }
@@ -220,7 +221,8 @@ package struct OutboxCore: Sendable {
         return lost
     }
 
-    /// Makes a destination's pending messages due immediately, because it is available again.
+    /// Clears the backoff and any attempt in flight for `destination`, so that the next `takeBatches` resends
+    /// its messages. Called when the destination becomes available again.
     package mutating func retry(to destination: PartitionID) {
         for flow in MessageFlow.allCases {
             let stream = Stream(destination: destination, flow: flow)
@@ -259,7 +261,8 @@ package struct OutboxCore: Sendable {
         return operations
     }
 
-    /// Returns an item's identifier. A stream's items are contiguous, starting with its watermark (number 0).
+    /// Returns the storage ID of message `number` in a stream. Number 0 is reserved for the stream's last
+    /// acknowledged number.
     private static func id(_ stream: Stream, _ number: UInt64) -> [UInt8] {
         MessageFlow.id(stream.flow, stream.destination) + TurnOperation.itemID(number)
     }

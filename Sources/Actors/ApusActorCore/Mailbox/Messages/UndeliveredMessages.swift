@@ -4,10 +4,10 @@ import ApusBase
 package struct UndeliveredMessage: Hashable, Sendable {
     package static let version: UInt8 = 1
 
-    /// Precedes the action's name in `queue` if the message was a one-way call.
+    /// The prefix that marks `queue` as the action name of a one-way call instead of a queue name.
     package static let actionPrefix: String = "apus:action:"
 
-    /// Returns the queue, action or operation that a stored `queue` refers to.
+    /// Converts a stored `queue` value for display: a noun ("queue", "action" or "operation") and a name.
     package static func destination(_ queue: String) -> (noun: String, name: String) {
         if queue == actionPrefix + "apus:start" { return ("operation", "create") }
         if queue == actionPrefix + "apus:destroy" { return ("operation", "destroy") }
