@@ -12,15 +12,16 @@ actor RunCountCache {
     private struct PartitionCounts {
         var position: LogPosition
         var runs: [String: [String: Int]] = [:]
-        /// By kind and reason, the number of actors that need attention.
+        /// The number of actors that need attention, by kind and reason.
         var attention: [String: [String: Double]] = [:]
-        /// By kind and queue, the time at which the oldest message became available.
+        /// The time at which the oldest queued message became available, by kind and queue.
         var oldestMessages: [String: [String: UInt64]] = [:]
     }
 
     /// A result is cached for this multiple of the time it took to compute, which bounds CPU usage.
     private static let cacheDurationFactor = 50
-    /// A scrape waits for a new count only if the last one took less than this. Otherwise it gets old values.
+    /// If the previous refresh took at least this long, a metrics request returns cached values instead of
+    /// waiting.
     private static let waitLimit = Duration.seconds(1)
 
     private var countsByPartition: [PartitionID: PartitionCounts] = [:]

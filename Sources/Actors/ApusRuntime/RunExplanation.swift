@@ -9,7 +9,8 @@ enum RunExplanation {
         return parking == nil && !run.status.hasEnded ? status + details(run.diagnosis) : status
     }
 
-    /// Names the last error of a step that is retried, every wait, and every failed branch.
+    /// Returns sentences that describe the last error of a retrying step, the current waits and the failed
+    /// branches.
     private static func details(_ diagnosis: RunDiagnosis) -> String {
         func more(_ count: UInt64) -> [String] { count > 0 ? ["and \(count) more"] : [] }
         var text = ""

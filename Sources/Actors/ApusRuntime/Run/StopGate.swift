@@ -31,7 +31,8 @@ struct StopGate {
     /// Resumes the blocked operations of a fork once it is waiting for its stop message.
     func unblock(_ fork: Node) {
         remove(fork)
-        // Each operation checks the gate again, because forks can be nested.
+        // Resume all blocked operations. Each checks the gate again, because an enclosing fork may still be
+        // blocked.
         run.steps.beginHeld()
         for ticket in exchange(&run.state.stopGate.waitingTickets, with: []) {
             run.waits.end(ticket)?.onDeadline()

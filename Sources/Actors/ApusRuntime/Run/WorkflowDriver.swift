@@ -37,7 +37,7 @@ final class WorkflowDriver: RunDriver {
     func inputDigest(in branch: Node) -> InputDigest { run.state.positions.position(of: branch).inputDigest }
 
     func stall(_ reason: String, in scope: Node) {
-        // No wait is needed, because the workflow's next operation reaches the shard after this job.
+        // Do not wait for the stall. The shard runs this job before the workflow's next operation.
         run.host.onShard { [run] in if run.isOpen(scope) { run.stall(reason) } }
     }
 

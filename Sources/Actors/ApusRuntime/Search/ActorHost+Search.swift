@@ -44,7 +44,7 @@ extension ActorHost: ActorSearching {
         return result
     }
 
-    /// Describes the first matches, except for those that were destroyed since.
+    /// Builds a result page from the matching positions. Omits actors that were destroyed after they matched.
     private func page(
         of positions: [SearchPosition], _ search: ActorSearch
     ) async throws(ActorError) -> SearchResult {

@@ -3,7 +3,8 @@ import ApusActorCore
 import ApusBase
 import ApusStorage
 
-/// Finds the actors that need attention for one reason.
+/// Finds the actors that need an operator's attention for a given reason, such as dead letters or an open
+/// approval.
 struct AttentionFilter: Sendable {
     let reason: AttentionReason
     let kinds: [String: any ActorKindDefinition]

@@ -9,10 +9,11 @@ import Synchronization
 
 /// Derives the search attributes of actors that were stored before their kind declared them.
 ///
-/// The backfill visits each partition that the node starts to serve. It decodes states away from the shards
-/// and wakes no actor, so no hook runs. It needs no cursor: the index shows which actors are left.
+/// The backfill processes each partition that the node starts serving. It decodes states on a background
+/// thread without waking actors, so no hooks run. It stores no progress, because the index shows which actors
+/// remain.
 struct AttributeBackfill {
-    /// The attributes of one stored state.
+    /// The attributes derived from one actor's stored state.
     private struct DerivedAttributes: Sendable {
         var actor: StoredActor
         /// The encoded `AttributeRecord`, or nil if the kind no longer declares attributes.
@@ -25,10 +26,10 @@ struct AttributeBackfill {
     /// The number of traps after which a kind's backfill stops, because each trap leaks a thread. Actors that
     /// trapped are marked, so that the next process can skip them.
     private static let trapsMax: Int = 500
-    /// The number of traps that one hang counts as, because a hung thread also consumes CPU time.
+    /// A hang counts as this many traps toward the limits, because a hung thread also consumes CPU time.
     private static let hangWeight: Int = 200
-    /// The number of repeated traps after which marked actors are skipped. Until then they are retried, in
-    /// case the code was fixed.
+    /// Actors that trapped in an earlier backfill are retried, in case the code was fixed. After this many
+    /// trap again, the rest are skipped.
     private static let repeatedTrapsMax: Int = 3
 
     private let shards: [Shard]
@@ -103,7 +104,8 @@ struct AttributeBackfill {
                     if isRepeated { repeatedTrapCounts[kind.name, default: 0] += weight }
                     countTrap(of: blamed.actor.address, weight: weight)
                 }
-                // Waiting for the state store keeps the backfill from building up a backlog.
+                // Write the batch and wait until it is applied, so that the backfill cannot build up a
+                // backlog.
                 let isWritten = try await PartitionVisit.run(in: [partition], of: shards) { owned in
                     if owned.isServing { for derived in batch.derived { Self.write(derived, to: owned) } }
                     return owned.isServing
@@ -138,7 +140,7 @@ struct AttributeBackfill {
         var (loaded, count, bytes) = ([(actor: StoredActor, count: Int)](), 0, 0)
         for id in actors.prefix(Self.actorsPerBatch) where bytes < Self.bytesPerBatch {
             count += 1
-            // A parked actor runs no code. It is indexed when it is released.
+            // Skip parked actors, whose code must not run. They are indexed when they are released.
             guard let actor = try store.actor(id, in: partition), !actor.isTombstone,
                 (try? actor.runRecord())?.parking == nil
             else { continue }
@@ -148,7 +150,7 @@ struct AttributeBackfill {
         let progress = Progress()
         let work: @Sendable () -> Bool = { [loaded] in
             for (actor, _) in loaded {
-                // An actor whose state does not decode is parked when it is next used.
+                // Skip a state that cannot be decoded. Its actor is parked when it is next loaded.
                 let derived = try? DerivedAttributes(
                     actor: actor, record: kind.attributes(ofState: actor.state))
                 progress.results.withLock { $0.append(derived) }
@@ -190,7 +192,8 @@ struct AttributeBackfill {
                 if actor.parts.attributes.refresh(actor, hasNewState: isSafe) { actor.record([]) {} }
             }
         }
-        // If the state has changed since it was read, that turn has stored the attributes.
+        // Skip an actor whose state has changed since it was read. The turn that changed it stored newer
+        // attributes.
         guard owned.isServing, let stored = try? owned.shard.store.actor(id, in: owned.id),
             stored.state == derived.actor.state, !stored.isTombstone
         else { return }

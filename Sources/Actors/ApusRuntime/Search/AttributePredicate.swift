@@ -2,7 +2,7 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 
-/// The conditions of a filter on one attribute of one kind, with their values in the attribute's type.
+/// A search condition on one attribute of one kind, with its values parsed as the attribute's type.
 struct AttributePredicate {
     private enum Rule {
         /// Matches any of the values. If `orNone` is true, it also matches an actor that has no value.
@@ -71,13 +71,14 @@ struct AttributePredicate {
         }
     }
 
-    /// For a test of equality, the ranges that contain all matches. Each is ordered by key.
+    /// The index ranges of an equality condition, one per value and each ordered by actor key. Nil for other
+    /// conditions, and if actors without a value also match.
     var equalRanges: [IndexRange]? {
         guard case .anyOf(let values, orNone: false) = rule else { return nil }
         return values.map { .attribute(name, is: $0, of: kind) }
     }
 
-    /// For a comparison, the range that contains all matches. It is ordered by value.
+    /// The index range of a comparison or prefix condition, ordered by value. Nil for an equality condition.
     var valueRange: IndexRange? { if case .within(let range) = rule { range } else { nil } }
 }
 

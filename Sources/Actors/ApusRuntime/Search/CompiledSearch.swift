@@ -1,7 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// A search that was checked against the attributes of a node's kinds.
+/// A search that has been validated against the node's attribute schemas and compiled into one filter per
+/// kind.
 struct CompiledSearch {
     let search: ActorSearch
     /// Whether the result depends on search attributes.
@@ -25,7 +26,8 @@ struct CompiledSearch {
         {
             throw .validation("cannot sort by attribute \"\(name)\", which has several values", field: "sort")
         }
-        // Two kinds may have attributes of the same name and different types.
+        // Kinds can declare the same attribute with different types, so report a type mismatch only if no
+        // kind can match.
         var mismatch: ActorError?
         for (kind, schema) in selected.sorted(by: { $0.key < $1.key }) {
             do { filters[kind] = .some(try KindFilter(search, kind: kind, schema)) } catch {
@@ -48,7 +50,7 @@ struct CompiledSearch {
     /// The filter for a kind; nil if no actor of the kind can match.
     mutating func filter(for kind: String) -> KindFilter? {
         if let known = filters[kind] { return known }
-        // The store may have actors of a kind that this program no longer declares.
+        // The kind may be stored but no longer declared by the program. Match it with an empty schema.
         let isSelected = search.filter.kinds.isEmpty || search.filter.kinds.contains(kind)
         let filter = isSelected ? try? KindFilter(search, kind: kind, AttributeSchema([])) : nil
         filters[kind] = .some(filter)
@@ -65,7 +67,7 @@ extension ActorSearch {
         return names
     }
 
-    /// Whether the counts by kind and status are enough for the result.
+    /// Whether the search can be answered from the index's counts by kind and status, without reading actors.
     var needsOnlyCounts: Bool {
         var plain = ActorFilter(statuses: filter.statuses)
         plain.kinds = filter.kinds

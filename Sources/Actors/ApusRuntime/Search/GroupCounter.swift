@@ -3,7 +3,7 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// Counts the matches of a search by their groups.
+/// Counts the actors that match a search, in total and per group.
 struct GroupCounter {
     private let groupings: [ActorGrouping]
     /// Whether each group reports its oldest run as an example, which it does when grouping by step or error.

@@ -17,7 +17,7 @@ struct IndexSearch {
     private(set) var page: PageCollector
     private(set) var counter: GroupCounter?
     private(set) var unindexedCount = 0
-    /// The actors of the current partition that were tested already.
+    /// The actors of the current partition that were already checked against the filter, to avoid duplicates.
     private var testedActors: Set<ActorID> = []
 
     init(_ compiled: CompiledSearch, attention: AttentionFilter? = nil) {
@@ -90,8 +90,8 @@ struct IndexSearch {
         if let ordered, filter.isNarrowest(page.sort.field, among: selections, statuses: statuses) {
             return try scan(ordered, index, filter)
         }
-        // Reading all m candidates costs m entries. An ordered scan skips about total / m entries for each
-        // match, and needs few matches from each partition. So the two cost the same near √total.
+        // Read all candidates if there are few, and otherwise scan in sort order. Reading m candidates costs
+        // m entries, while a scan reads about total / m entries per match, so they break even near √total.
         let few = Int(Double(2 * total).squareRoot()) + 8
         for ranges in selections where selections.count > 1 || ordered.map({ $0 != ranges }) == true {
             let lists = try index.postings(in: ranges, isDescending: false, limit: few + 1)
@@ -104,7 +104,7 @@ struct IndexSearch {
         try collectMatches(lists.joined().map(\.actor), index, filter)
     }
 
-    /// Drops the actors whose keys already exclude them from the page.
+    /// Returns the actors in the posting lists. When sorting by key, omits those that fall outside the page.
     private func candidates(_ lists: [[Posting]], in ranges: [IndexRange], _ kind: String) -> [ActorID] {
         guard counter == nil, page.sort.field == .key else { return lists.joined().map(\.actor) }
         let window = page.window(of: kind)
@@ -126,7 +126,8 @@ struct IndexSearch {
             var window = page.window(of: filter.kind)
             rest = rest.map { $0.clipped(from: window.lower, to: window.upper) }
             let lists = try index.postings(in: rest, isDescending: isDescending, limit: limit)
-            // The order is complete only up to the end of the first list that was cut off.
+            // Merge the lists only up to the earliest point at which one was truncated. Postings beyond it
+            // may be missing.
             let horizon = lists.filter { $0.count == limit }.compactMap(\.last?.suffix).min(by: precedes)
             var pending = lists.joined().filter { posting in
                 horizon.map { !precedes($0, posting.suffix) } ?? true

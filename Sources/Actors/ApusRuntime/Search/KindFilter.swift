@@ -106,7 +106,7 @@ struct KindFilter {
         return all
     }
 
-    /// The ranges that contain all matches in the order of a sort field.
+    /// Returns index ranges that contain all matches and are sorted by `field`.
     func ranges(orderedBy field: ActorSort.Field, statuses: [String]) -> [IndexRange] {
         switch field {
         case .key:
@@ -119,8 +119,8 @@ struct KindFilter {
         }
     }
 
-    /// Whether an ordered scan has no more candidates than any selection. The `since` index is split by
-    /// status, so it filters by both status and time.
+    /// Whether scanning in `field` order reads no more candidates than any of the `selections`. This is
+    /// possible only for `since`, whose index is split by status and so filters by both status and time.
     func isNarrowest(_ field: ActorSort.Field, among selections: [[IndexRange]], statuses: [String]) -> Bool {
         guard field == .since, !restrictsKeys else { return false }
         return selections.allSatisfy([sinceRanges(statuses), statusRanges(statuses)].contains)
@@ -153,7 +153,7 @@ struct KindFilter {
     }
 }
 
-/// The text of a search box, which may be the start of a key, an attribute's value, a step or an error.
+/// A free-text query. It matches a key prefix, an attribute value, a step name or part of an error.
 private struct FreeText {
     let ranges: [IndexRange]
     private let text: String

@@ -27,7 +27,7 @@ struct PageCollector {
             let middle = (low + high) / 2
             if sort.precedes(positions[middle], position) { low = middle + 1 } else { high = middle }
         }
-        // An actor that was destroyed and created again during the search has two entries.
+        // Ignore a duplicate, which occurs if an actor is destroyed and recreated during the search.
         guard low == positions.count || positions[low] != position else { return }
         positions.insert(position, at: low)
         if positions.count > capacity { positions.removeLast() }

@@ -2,12 +2,14 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 
-/// Runs work on the shards of partitions, and waits until the state store has applied all of their records.
+/// Runs a closure for each partition on that partition's shard, and waits until the state store has applied
+/// the partition's records.
 enum PartitionVisit {
     /// Bounds the wait, because the state store cannot apply records while another program locks its file.
     private static let timeout = Duration.seconds(30)
 
-    /// Finishes the stream when the last callback is released, even if an ended epoch dropped it uncalled.
+    /// Finishes the result stream on deallocation, so that the caller stops waiting if an epoch ends and
+    /// drops its callback.
     private final class ResultSink<Value: Sendable>: Sendable {
         let stream: AsyncStream<(PartitionID, Value)>.Continuation
 

@@ -2,7 +2,7 @@ import ApusBase
 import ApusProtocol
 
 extension Shard {
-    /// Performs a search for an actor's code, in all partitions of the cluster.
+    /// Performs a cluster-wide search on behalf of user code.
     func search(_ search: ActorSearch) async throws -> SearchResult {
         let (service, now) = await executor.run { (self.courier.service(), self.reading.wall.rawValue) }
         guard let service else { throw ActorError.stopping }

@@ -45,7 +45,7 @@ extension ListFirings: ActorReader {
 }
 
 extension ListQueues: ActorReader {
-    /// Includes queues that the deployed code no longer declares, as long as they contain messages.
+    /// Lists the declared queues, plus any undeclared queues that still contain messages.
     func read(_ actor: DescribedActor) throws -> Output {
         let (declared, mailbox) = (try actor.kind.queues, try actor.mailbox())
         let queues = Set(declared.keys).union(mailbox.counts.map(\.queue)).sorted().map { name in

@@ -17,7 +17,7 @@ final class GracefulStop {
         if onStepsEnded != nil, workingActors.haveFinished(among: { live.values }) { stopWaitingForSteps() }
     }
 
-    /// The longest time that a running step has requested to finish.
+    /// The longest grace period that any running step has requested.
     var requestedDelay: Duration { workingActors.requestedDelay }
 
     func stopWaitingForSteps() { exchange(&onStepsEnded, with: nil)?() }
@@ -28,7 +28,7 @@ final class GracefulStop {
         for actor in shard.liveActors.values.sorted(by: { $0.address < $1.address })
         where actor.lifecycle.isActive {
             actor.deactivation.recordWaits()
-            // A turn in progress is still recorded if it finishes before the store closes.
+            // Let a running turn finish first. It is still recorded if it ends before the store closes.
             actor.whenOutsideTurn { actor.run.close() }
             actor.parts.stop(with: .stopping, actor)
         }

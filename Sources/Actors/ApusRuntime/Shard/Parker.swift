@@ -57,7 +57,8 @@ final class Parker: @unchecked Sendable {
         #else
         clock_gettime(CLOCK_REALTIME, &limit)
         #endif
-        // The caller's clock includes system suspend and this one does not, so wake regularly to recheck.
+        // Wait at most 10 seconds, because this clock stops during system suspend while the caller's deadline
+        // does not.
         let wait = min(micros, 10_000_000)
         limit.tv_sec += Int(wait / 1_000_000)
         limit.tv_nsec += Int(wait % 1_000_000) * 1_000
@@ -113,7 +114,7 @@ enum Thread {
                 start.body()
                 return nil
             }, context.toOpaque())
-        // The host cannot work without threads, and a crash loses no acknowledged data.
+        // Crash, because the host cannot work without threads. No acknowledged data is lost.
         precondition(result == 0, "cannot create a thread: error \(result)")
         #if os(Linux)
         pthread_detach(thread)

@@ -65,10 +65,10 @@ final class ScheduleReview: @unchecked Sendable {
 
     private func listActors(in partition: PartitionID) {
         guard let owned = shard.partitions[partition], owned.isServing else { return }
-        // If the state store cannot be read, each actor still corrects its schedules when it wakes.
+        // Ignore a read error. Each actor still corrects its own schedules when it wakes.
         let stored = (try? shard.store.wakeTimes(in: partition))?.map(\.id) ?? []
         let ids = stored.filter { owned.actors[$0] == nil } + owned.actors.sortedActors.map(\.id)
-        // Reversed, because the earliest timers are the most urgent and are taken from the end.
+        // Reverse the list, so that popping from the end reviews the earliest timers first.
         actors = ids.reversed().map { Shard.TimerKey(partition: partition, actor: $0) }
     }
 

@@ -35,7 +35,7 @@ extension Shard {
         }
     }
 
-    /// Drops a waiting request whose caller is gone.
+    /// Drops a waiting request that its client has cancelled, for example by disconnecting.
     func abandon(_ token: RequestToken, in id: PartitionID) {
         guard let partition = partitions[id],
             let request = partition.openRequests.entry(where: { $0.token == token })
@@ -49,7 +49,7 @@ extension Shard {
             || actor.turnSite != nil && request.definition.activation != .never
     }
 
-    /// - Parameter loaded: The target, if it is in memory.
+    /// Dispatches a request by its operation. `loaded` is the target actor if it is in memory.
     private func route(_ request: ShardRequest, to loaded: LiveActor?, in partition: OwnedPartition) throws {
         let address = request.request.target
         if address.isLimit { return try partition.limiter.perform(request) }
@@ -128,7 +128,7 @@ extension Shard {
             actor = try partition.actors.create(
                 address, input: nil, for: request.request.operation, replacing: tombstone)
         }
-        // `onWake` may have destroyed the actor.
+        // Requeue the request if `onWake` has destroyed the actor.
         if actor.lifecycle.isLeaving { actor.slot.queue.block(request) } else { actor.perform(request) }
     }
 
@@ -197,14 +197,14 @@ extension Shard {
         replyToRead(request, with: .success(.document(Payload(encoding: try read(actor)))), at: position)
     }
 
-    /// Waits for the end of a run, whose actor need not stay in memory.
+    /// Replies to the request when the run ends. The actor can hibernate in the meantime.
     private func awaitRun(_ request: ShardRequest, _ partition: OwnedPartition) throws {
         let address = request.request.target
         let run = try lookUp(address, in: partition).runRecord()
         if let run, run.status.hasEnded { return replyToRead(request, with: run.outcome(of: address)) }
         partition.actors.slot(at: address)?.queue.expire(at: reading.monotonic)
         let queue = partition.actors.makeSlot(at: address).queue
-        // A call from a run was accepted earlier, and cannot be rejected now.
+        // Exempt calls from other runs from the waiter limit, because they were already accepted.
         guard request.isStoredCall || queue.runWaiters.count < settings.waitersMax else {
             throw ActorError.overloaded
         }
@@ -216,7 +216,7 @@ extension Shard {
     func replyToRead(
         _ request: ShardRequest, with result: Result<ActorReply, ActorError>, at position: LogPosition? = nil
     ) {
-        // A request loses its partition reference once it has been replied to.
+        // Do nothing if the request already has a reply, which clears `ownedPartition`.
         guard let partition = request.ownedPartition else { return }
         let position = position ?? partition.position
         store.confirmRead(partition.id) { [self] isConfirmed in

@@ -41,7 +41,7 @@ extension Shard {
     private func performCommand(
         _ actor: LiveActor, _ steering: Steering, _ request: ShardRequest, _ violation: SteeringOutcome?
     ) {
-        // `onWake` may have destroyed the actor.
+        // Requeue the command if `onWake` has destroyed the actor.
         guard !actor.lifecycle.isLeaving else { return actor.slot.queue.block(request) }
         if steering.command.abandonsSteps, actor.run.deferCommandIfReplaying() {
             return actor.slot.queue.block(request)

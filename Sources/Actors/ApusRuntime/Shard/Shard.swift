@@ -38,7 +38,7 @@ final class Shard: @unchecked Sendable {
     var sendRequest: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> Void = {
         $1(.failure(.stopping))
     }
-    /// The origin of the work that is running now.
+    /// The request or message that the shard is currently processing, if any.
     var caller: TurnCaller?
     var counters = HostCounters()
     /// Limits the log lines about failing steps, of which there may be thousands at once.
@@ -131,7 +131,7 @@ final class Shard: @unchecked Sendable {
         return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }
 
-    /// Wakes the shard after an overdue timer is scheduled, which a manual clock would not do.
+    /// Makes the shard check for overdue timers. Needed only with a manual clock.
     func checkTimersSoon() { if !time.clock.isRealTime { executor.wakeUp() } }
 
     /// Collects one batch of timers per round, so that mass wakes do not starve requests.
@@ -191,7 +191,7 @@ final class Shard: @unchecked Sendable {
         return record.position
     }
 
-    /// Appends an oversized record that `RecordAdmission` has admitted.
+    /// Splits an oversized record into several records that commit together, and appends them.
     private func appendInParts(_ body: TurnBody, to partition: OwnedPartition) -> LogPosition {
         guard let records = try? SplitRecord.records(replacing: body) else {
             // Unreachable: admission decoded the same bytes. Crashing is safer than acknowledging them.
@@ -251,7 +251,8 @@ final class ShardRound {
 final class ShardTime {
     let clock: any HostClock
     let startedAt: Timestamp
-    /// The current reading. Wall clock jumps are smoothed, so no partition's time is behind it.
+    /// The clock reading for the current round, with wall clock jumps smoothed out. Partition time is never
+    /// earlier than this.
     private(set) var reading: ClockReading
     private var steadyClock: SteadyClock
 

@@ -33,8 +33,8 @@ struct WatchedShard {
 
 /// Detects trapped and blocked threads. `ShardWatchdog` polls each executor from the watchdog thread.
 extension ShardExecutor {
-    /// The maximum number of detached threads. At the limit, further blocking code blocks the shard until a
-    /// thread returns.
+    /// The maximum number of detached threads. At the limit, user code that blocks also stalls the shard
+    /// until a detached thread returns.
     static let detachedThreadsMax = 512
     /// The number of trapped threads at which the process exits, because only a restart frees their memory.
     static let trapsMax = 1_024
@@ -56,7 +56,7 @@ extension ShardExecutor {
     func pollForBlockedThreads(_ now: UInt64) -> Bool {
         checkDetachedThreads(now)
         let number = ownerCounter.load(ordering: .acquiring)
-        // The first poll has no baseline.
+        // Treat the first poll as progress, because there is no earlier observation to compare with.
         let isUnchanged =
             number == watchdogState.ownerCounter && progress == watchdogState.progress
             && watchdogState.unchangedSince != 0
@@ -105,7 +105,7 @@ extension ShardExecutor {
             return false
         }
         guard let spare = spareThreads.withLock({ $0.popLast() }) else {
-            // The new spare thread will be ready at the next poll.
+            // No spare thread is available. Start one, and detach at the next poll.
             Thread.start(name: name) { [self] in runThread(SpareThread(hasOwnership: false)) }
             return true
         }
@@ -156,7 +156,8 @@ extension ShardExecutor {
                     detachedThreads[number]?.lowerPriority()
                     lost.append((detached, .held(limit)))
                 } else {
-                    // A turn keeps its priority, because its thread will run the shard again afterwards.
+                    // Lower the priority of a long job, but not of a turn, whose thread takes over the shard
+                    // again.
                     if !detached.isTurn, held > Self.normalPriorityMicrosMax {
                         detachedThreads[number]?.lowerPriority()
                     }
@@ -222,8 +223,9 @@ extension ShardExecutor {
         }
     }
 
-    /// Abandons the detached threads that run jobs of this code, typically after a timeout.
-    /// - Returns: the number of abandoned threads of the same actor; 0 if they are victims of a deadlock.
+    /// Abandons the detached threads that are running jobs of `userCode`, typically after a timeout.
+    /// - Returns: The total number of abandoned threads for that actor, or 0 if a process-wide deadlock,
+    ///   rather than the actor, is blocking them.
     func abandonThreads(_ userCode: any UserCode) -> Int {
         detachedThreads.withLock { detachedThreads in
             for (number, detached) in detachedThreads where detached.userCode === userCode && !detached.isTurn

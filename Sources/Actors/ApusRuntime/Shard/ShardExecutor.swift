@@ -82,7 +82,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// The maximum number of work items between two flushes.
     static let itemsPerRoundMax = 512
 
-    /// Starts the thread.
+    /// Starts the executor's thread, and registers the executor with the watchdog.
     func start(name: String, _ roundHooks: RoundHooks, _ reports: WatchdogHooks) {
         self.roundHooks = roundHooks
         self.name = name
@@ -218,7 +218,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         var caller: UserCodeCall?
     }
 
-    /// Switches to runtime code, in which the thread cannot be detached. Fails if it is not the owner.
+    /// Switches from user code to runtime code, where the watchdog cannot detach the thread. The result's
+    /// `ownsExecutor` is false if the calling thread does not own the executor.
     func enterRuntime() -> Entry {
         guard let thread = apus_guest_current(), thread.pointee.shard == UnsafeRawPointer(identity) else {
             return Entry(ownsExecutor: false)
@@ -382,11 +383,13 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         startedWorkCount.store(startedWorkCount.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
         switch work {
         case .job(let job, let visit?):
-            // The job may finish its task, which could release the last references to these objects.
+            // Retain the user code and its actor, because finishing the task could release their last
+            // references.
             let (actor, other) = visit.retainOwners()
             defer { actor.release() }
             let isStillOwner = run(visit) { job.runSynchronously(on: visit.userCode.asUnownedTaskExecutor()) }
-            // Wait for the watchdog, which holds this lock until it has retained the objects itself.
+            // If this thread was detached, take the lock to wait until the watchdog has retained these
+            // objects.
             if !isStillOwner { detachedThreads.withLock { _ in } }
             guard let other else { return isStillOwner }
             guard isStillOwner else {

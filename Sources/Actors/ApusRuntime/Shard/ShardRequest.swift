@@ -15,17 +15,17 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     /// Whether this is a call from another actor that the partition stores until it completes.
     let isStoredCall: Bool
     private var replyHandler: (@Sendable (Result<ActorReply, ActorError>) -> Void)?
-    /// The partition, in the epoch in which the request started; nil after the reply.
+    /// The partition that is processing the request. Set by `begin(in:)`, and cleared after the reply.
     private(set) var ownedPartition: OwnedPartition?
     var openSetIndex: Int?
     /// The due time of a scheduled action; nil for all other requests.
     var scheduledAt: Timestamp?
     /// The parent run that starts or cancels the actor's run with this request.
     var parent: ParentLink?
-    /// The actor whose stored call this request performs.
+    /// The calling actor, if this request is a stored call.
     var sender: ActorAddress?
-    /// Identifies a stored call or a schedule firing in the action's idempotency key. The request identity is
-    /// unsuitable, because it is a counter that a restore rewinds.
+    /// A unique ID for a stored call or schedule firing, from which the action's idempotency key is derived.
+    /// The request identity cannot be used, because its counter is reused after a restore.
     var workID: [UInt8]?
 
     init(
@@ -61,7 +61,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         owned.openRequests.insert(self)
     }
 
-    /// Unregisters the request. The caller must reply if the epoch ends, and `Shard.abandon` cannot find it.
+    /// Removes the request from the partition's open requests. `Shard.abandon` can then no longer find it,
+    /// and the caller becomes responsible for replying if the epoch ends.
     func leaveOpenSet() { ownedPartition?.openRequests.remove(self) }
 
     /// Sends the reply. Later calls have no effect.

@@ -69,7 +69,7 @@ struct StateUpdater {
                     if let owned = shard.partitions[partition], owned.isServing { owned.actors.wake(id) }
                 }
             }
-            // Waiting for the state store keeps the update from building up a backlog.
+            // Wait until the batch is applied, so that the update cannot build up a backlog.
             _ = try await PartitionVisit.run(in: [partition], of: shards) { _ in }
             for id in outdated {
                 shard.executor.post {

@@ -8,12 +8,12 @@ struct TimerPacing {
     static let batchMicros: UInt64 = 500
 
     private(set) var batchSize: Int = Self.batchSizes.upperBound
-    /// When the previous batch ended; nil if it left no timer due.
+    /// When the previous batch ended, if more timers were still due at that time. Otherwise nil.
     private var backlogSince: UInt64?
 
     /// Adjusts the batch size after `count` timers have fired.
     mutating func didFire(_ count: Int, from start: UInt64, to end: UInt64, hasBacklog: Bool) {
-        // A backlog may use a third of the shard's time, so that long rounds cannot starve timers.
+        // Let overdue timers use up to a third of the shard's time, so that long rounds cannot starve them.
         let otherWork = start - min(start, backlogSince ?? start)
         let (budget, elapsed) = (max(Self.batchMicros, otherWork / 2), end - min(end, start))
         backlogSince = hasBacklog ? end : nil

@@ -32,7 +32,8 @@ final class ActorDirectory {
     /// The actors that have a schedule or a message that the deployed code cannot handle.
     var incompatibleActors: [ActorID: Parking] = [:]
 
-    /// The status that this process reports for an actor instead of the stored status.
+    /// Returns the parked or stalled status of an actor whose data the deployed code cannot handle. This
+    /// status is not stored.
     func statusOverride(of id: ActorID) -> Parking? { unreadableActors[id] ?? incompatibleActors[id] }
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
@@ -42,7 +43,7 @@ final class ActorDirectory {
     subscript(address: ActorAddress) -> LiveActor? { slots[address]?.actor }
     subscript(id: ActorID) -> LiveActor? { slotsByID[id]?.actor }
 
-    /// The actors in memory, in a fixed order, because user code can observe it.
+    /// The actors in memory, sorted by ID so that user code observes a deterministic order.
     var sortedActors: [LiveActor] { slotsByID.sorted { $0.key < $1.key }.compactMap(\.value.actor) }
     var allSlots: [ActorSlot] { Array(slots.values) }
 
@@ -142,10 +143,10 @@ final class ActorDirectory {
             creating: address, kind: try shard.kind(address), input: input, shard: shard, in: partition)
         occupySlot(with: actor)
         do {
-            // A rejected request must not leave an actor behind.
+            // Validate the input first, so that an invalid request does not create the actor.
             if let operation { try actor.validateInput(operation) }
             try actor.activation.create(by: request, replacing: tombstone)
-            // The epoch may have ended while its code ran.
+            // The epoch may have ended while the creation hooks ran.
             if partition.hasEnded { throw ActorError.moved }
         } catch {
             discard(actor)
@@ -154,7 +155,8 @@ final class ActorDirectory {
         if !failedCreations.isEmpty { failedCreations[address] = nil }
         add(created: actor, replacing: tombstone)
         switch operation {
-        // The run's first operation shares the commit of the message. Its effects wait for that commit (W4).
+        // For a message, start the run now so that its first operation shares the message's commit. Side
+        // effects still wait for that commit (W4).
         case .send, .request: actor.run.start()
         default: actor.whenCommitted { actor.run.start() }
         }
@@ -191,7 +193,7 @@ final class ActorDirectory {
 
     // MARK: Unloading
 
-    /// Removes a leaving actor from memory as soon as the state store has its last record.
+    /// Removes a deactivating actor from memory once the state store has applied its last record.
     func unload(_ actor: LiveActor) {
         guard actor.lifecycle.beginUnloading() else { return }
         guard shard.store.appliedPosition(of: partition.id) < actor.lastPosition else { return remove(actor) }
@@ -239,7 +241,7 @@ final class ActorDirectory {
         vacateSlot(of: actor)
     }
 
-    /// Ends an activation, and passes its waiting requests on to the next one.
+    /// Ends an activation, and requeues its waiting requests for the actor's next activation.
     private func vacateSlot(of actor: LiveActor) {
         let slot = actor.slot
         guard exchange(&slot.actor, with: nil) != nil else { return }

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// One address of a partition: its actor, the actor's lifecycle, and the work that waits for the address.
+/// The in-memory entry for one actor address: the actor, its lifecycle and its queue of waiting work.
 ///
 /// Each activation has its own slot, so code that outlives an activation cannot affect the next one. A vacant
 /// slot exists only while requests wait for an actor that is not in memory.

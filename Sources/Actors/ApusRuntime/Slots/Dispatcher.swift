@@ -7,7 +7,7 @@ final class Dispatcher {
     private unowned let partition: OwnedPartition
     /// Addresses whose queues wait until the partition is served, in order of arrival.
     private var suspendedAddresses: [ActorAddress] = []
-    /// An upper bound for the number of entries in those queues.
+    /// An upper bound on the total number of entries queued at `suspendedAddresses`.
     private var suspendedCount = 0
     private var jobCount = 0
 
@@ -32,16 +32,16 @@ final class Dispatcher {
         return true
     }
 
-    /// Retries the requests that found the actor busy.
+    /// Retries the requests that were queued because the actor was busy.
     func unblock(_ slot: ActorSlot) { if slot.queue.unblock() { drain(slot.address) } }
 
-    /// Repeats a request that has already started, ahead of all others.
+    /// Puts a request that has already started back at the front of its actor's queue.
     func retry(_ request: ShardRequest) {
         let address = request.request.target
         if partition.actors.makeSlot(at: address).queue.prepend(request) { drain(address) }
     }
 
-    /// Starts the queues that waited for the partition.
+    /// Starts draining the queues that filled up while the partition was not serving.
     func resume() {
         suspendedCount = 0
         for address in exchange(&suspendedAddresses, with: []) { drain(address) }

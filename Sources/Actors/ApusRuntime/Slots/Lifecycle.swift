@@ -17,13 +17,13 @@ enum Lifecycle: Equatable {
         indirect case commandOnly(ActorError?)
     }
 
-    /// The work that follows the end of the activation.
+    /// The action to take after the actor is unloaded.
     enum Departure {
         /// The next request or timer loads the actor again.
         case unload
         /// The actor is loaded again immediately, from its last record.
         case reload
-        /// The actor is no longer parked, so the calls that waited for it resume.
+        /// The actor was unparked, so the calls that were suspended while it was parked are retried.
         case release
         case releaseAndReload
 
@@ -32,9 +32,9 @@ enum Lifecycle: Equatable {
     }
 
     case active(CodeAccess)
-    /// Waits for its last record to commit and for its tasks to end. New requests wait.
+    /// The actor is waiting for its last record to commit and for its tasks to end. New requests are queued.
     case leaving(CodeAccess, Departure)
-    /// Waits for the state store to apply its last record.
+    /// The actor is waiting for the state store to apply its last record.
     case unloading(CodeAccess, Departure)
     case unloaded(CodeAccess)
     /// The epoch ended, or the actor could not be created or loaded. Nothing more is recorded.
@@ -68,14 +68,16 @@ enum Lifecycle: Equatable {
         }
     }
 
-    /// Whether `rejection` is set. Every record checks this, so the common case copies no error.
+    /// Whether `rejection` is set. The fast path avoids copying the error, because this runs for every
+    /// record.
     var rejectsCode: Bool { if case .active(.enabled) = self { false } else { rejection != nil } }
     var isCommandOnly: Bool { if case .commandOnly = codeAccess { true } else { false } }
 
     // MARK: Transitions
 
-    /// Starts to end the activation, or changes the departure of an activation that is already ending.
-    /// - Parameter next: nil keeps an earlier departure.
+    /// Begins deactivation. If it is already in progress, updates the action that follows it.
+    /// - Parameter next: The action to take after the unload. If nil, an action chosen earlier is kept, and
+    ///   the default is `.unload`.
     mutating func leave(_ next: Departure? = nil) {
         switch self {
         case .active(let code): self = .leaving(code, next ?? .unload)

@@ -50,10 +50,11 @@ final class LiveActors {
 struct WorkingActors {
     private var busySlots: [ActorSlot] = []
 
-    /// The longest time that a running step of these actors has requested to finish.
+    /// The longest grace period that any running step of these actors has requested.
     var requestedDelay: Duration { busySlots.reduce(.zero) { max($0, $1.actor?.run.handoverDelay ?? .zero) } }
 
-    /// Returns whether all work has finished. Rescans the group only after the known busy actors finish.
+    /// Returns whether no actor in `group` is running user code. To stay cheap, it calls `group` again only
+    /// after the actors that were busy have finished.
     mutating func haveFinished(among group: () -> [LiveActor]) -> Bool {
         busySlots.removeAll { $0.actor?.isRunningUserCode != true }
         if busySlots.isEmpty { busySlots = group().filter(\.isRunningUserCode).map(\.slot) }

@@ -26,26 +26,28 @@ final class WaitQueue {
         var timeout: UInt64?
     }
 
-    /// Requests that found the actor busy. All of them arrived before the entries of `readyEntries`.
+    /// Requests that arrived while the actor was busy. They are all older than those in `readyEntries`.
     private var blockedRequests: [ShardRequest] = []
     /// Entries that start as soon as the partition is served.
     private var readyEntries = Deque<Entry>()
-    /// Whether the dispatcher is taking entries. New requests must then queue behind them.
+    /// Whether `Dispatcher` is draining `readyEntries`. If so, new requests must be queued to preserve their
+    /// order.
     private(set) var isDraining = false
     /// The senders that await replies, allocated on first use.
     private var senders: WaitingSenders?
     private(set) var runWaiters: [ShardRequest] = []
     /// A lower bound on the deadlines of the queued requests, which lets `expire` return early.
     private var earliestDeadline = UInt64.max
-    /// Work of this activation that continues after the current turn, ahead of all requests.
+    /// Closures to run when the current turn ends, before any queued request.
     var afterTurn = Deque<() -> Void>()
-    /// Work that continues when this activation has ended.
+    /// Closures to run after the actor is unloaded.
     var afterUnload: [() -> Void] = []
 
     var hasBlockedRequests: Bool { !blockedRequests.isEmpty }
     var senderCount: Int { senders?.count ?? 0 }
     var readyCount: Int { readyEntries.count }
-    /// Whether the address needs a slot even without an actor.
+    /// Whether any request is waiting, in which case the slot must be kept even if the actor is not in
+    /// memory.
     var isInUse: Bool { isDraining || hasBlockedRequests || senderCount > 0 || !runWaiters.isEmpty }
 
     // MARK: Requests that have not started
@@ -145,7 +147,7 @@ final class WaitQueue {
         earliestDeadline = min(earliestDeadline, request.deadline ?? .max)
     }
 
-    /// Drops a request whose caller is gone. A request that is running is not in the queue, and continues.
+    /// Removes a request that its client has cancelled. Has no effect if the request is already running.
     func cancel(_ request: ShardRequest) {
         let isSender = senders?.take(request) != nil
         if isSender || !take(where: { $0 === request }).isEmpty { request.abandon() }

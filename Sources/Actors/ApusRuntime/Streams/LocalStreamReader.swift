@@ -2,7 +2,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 
-/// A reader of a durable stream for code on the node itself. Releasing it ends its request.
+/// Reads a durable stream from code that runs on a node. Deallocating the reader ends its read request.
 final class LocalStreamReader {
     private let channel: ReplyChannel
     /// The buffered reply parts. The channel's credit bounds their number.

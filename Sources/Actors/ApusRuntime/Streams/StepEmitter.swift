@@ -18,7 +18,8 @@ struct StepEmitter {
             return call.failAtEpochEnd()
         }
         guard host.formatVersion >= .v3 else {
-            // A retry would repeat the effect only to fail again, so the run waits for the upgrade.
+            // Stall the run until the upgrade. Retrying the step would repeat its side effects and fail
+            // again.
             let error = ActorError.upgradePending("writing to a stream", needs: .v3)
             runner.run.execution.stall(error.stallReason, cause: error)
             return call.failAtEpochEnd()
@@ -35,7 +36,8 @@ struct StepEmitter {
         }
     }
 
-    /// Performs a blob request on behalf of an attempt, which holds the blobs that it writes.
+    /// Performs a blob request for a step attempt. Blobs that it writes stay unpublished until the attempt
+    /// succeeds.
     func perform(
         _ request: BlobRequest, at address: ActorAddress?, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Payload>
@@ -56,14 +58,14 @@ struct StepEmitter {
         BlobService.perform(.write(write), at: nil, for: actor, call)
     }
 
-    /// Ends the current attempt in the streams, and publishes or deletes its blobs. The record that stores
-    /// the attempt's outcome must follow.
-    /// - Parameter reason: nil if the attempt succeeded.
+    /// Closes the current attempt's stream output, and publishes or deletes its blobs. The caller must then
+    /// record the attempt's outcome.
+    /// - Parameter reason: Why the output is abandoned, or nil if the attempt succeeded.
     func end(_ step: StepExecution, _ reason: StreamAbandonment?) {
         step.lastStreamClosedAttempt = step.attempt
         if let writer = step.streamWriter.take() { host.streams.end(writer, reason, host) }
-        // While a node stops, the result of an interrupted attempt can still be recorded. Its blobs therefore
-        // stay until the step is aborted, or until the next activation.
+        // Keep the blobs of an interrupted attempt, because its result can still be recorded while the node
+        // stops. Otherwise they are deleted when the step is aborted, or at the next activation.
         guard reason != .interrupted else { return }
         guard exchange(&step.holdsBlobs, with: false), let actor = host as? LiveActor else { return }
         host.addToCommit(actor.parts.blobs.release(heldBy: "\(step.ticket)", publishing: reason == nil, host))

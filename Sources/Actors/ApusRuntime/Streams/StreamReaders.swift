@@ -85,7 +85,8 @@ final class StreamReaders {
     /// Ends the readers of an actor whose destruction is committed.
     func didDestroy(_ address: ActorAddress, _ registry: StreamRegistry) {
         for reader in (readers.removeValue(forKey: address) ?? [:]).values {
-            // A reader that is behind misses the events that are no longer in memory.
+            // The stored events are deleted, so a reader can receive only the events that are still in
+            // memory.
             let fetch: StreamLog.Fetch = { _, _ in throw ActorError.destroyed(address) }
             if let log = registry.streams[reader.streamRequest.name] {
                 if reader.cursor == nil { reader.cursor = try? StreamCursor(at: .beginning, in: log, fetch) }
@@ -112,7 +113,7 @@ final class StreamReaders {
 
     private func advance(_ some: [Reader], of address: ActorAddress) {
         guard !partition.hasEnded else { return }
-        // `didDestroy` ends these readers when the destruction is committed.
+        // If the actor is being destroyed, skip its started readers. `didDestroy` ends them after the commit.
         let isBeingDestroyed = partition.actors[address]?.run.record.status == .destroyed
         let source = Result { try self.source(of: address) }
         for reader in some where !isBeingDestroyed || reader.output.progress == .none {
@@ -132,7 +133,7 @@ final class StreamReaders {
             if reader.cursor != nil { throw ActorError.streamExpired(streamRequest.name) }
             if case .after = streamRequest.position { throw ActorError.unknownOffset(in: streamRequest.name) }
             guard streamRequest.waitsForCreation else { throw ActorError.streamNotFound(streamRequest.name) }
-            // Every event of a stream that is created from now on is new to this reader.
+            // The stream does not exist yet, so `latest` must include its first event.
             if streamRequest.position == .latest { reader.streamRequest.position = .oldest }
             reader.request.yield(.opened)
             guard let end = try source.runEnd() else { return false }
@@ -195,7 +196,8 @@ extension StreamOffset {
 }
 
 extension StreamEnd {
-    /// The end of the streams of a run that has ended. Readers do not learn the run's error.
+    /// Converts a run's final status to the reason that its streams ended. The run's error is not exposed to
+    /// readers.
     init(_ status: StoredRunStatus) {
         self = status == .completed ? .finished : status == .failed ? .failed("the run failed") : .cancelled
     }

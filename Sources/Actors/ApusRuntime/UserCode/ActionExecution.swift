@@ -24,7 +24,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         let own =
             work ?? action.identity?.encoded
             ?? TurnOperation.itemID(action.number) + TurnOperation.itemID(action.deadline.rawValue)
-        // Omit the actor ID for stored calls and firings, because it can change when a restore repeats them.
+        // Omit the actor ID for stored calls and schedule firings, so that their keys stay the same after a
+        // restore changes the ID.
         let id = work == nil ? actor.id : .partition
         let run = LiveActor.runName(actor.shard.store.identity, actor.address, id)
         idempotencyKey = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
@@ -114,7 +115,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         }
     }
 
-    /// Binds a write to this request, so that a retry of the request finds the blob.
+    /// Derives a blob write's fingerprint from the action's idempotency key, so that a retried action reuses
+    /// the stored blob.
     private func withStableID(_ request: BlobRequest) -> BlobRequest {
         guard case .write(var write) = request else { return request }
         write.origin = .trusted
@@ -136,7 +138,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     @concurrent func call(_ outgoing: OutgoingCall, within timeout: Duration?) async throws -> [UInt8]? {
         let reply: ActorReply = try await onShard { [actor, action] call in
             guard !actor.lifecycle.isLost, !action.hasEnded else { return call.failAtEpochEnd() }
-            // A stream has no deadline, so each of its calls gets the full timeout.
+            // A streaming action has no overall deadline, so each of its calls gets the full action timeout.
             let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
             let (now, deadline) = (actor.now.rawValue, limit.rawValue)
             if let timeout {
@@ -181,7 +183,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
         actor.logger.critical("\(reason)")
-        // The action may have timed out while its trap was being symbolized.
+        // Count a trap as a strike even if the action timed out while the trap was being symbolized.
         guard !action.hasEnded || loss.isTrap else { return }
         if !action.hasEnded { owner.fail(action, .codeTrapped, actor) }
         actor.whenOutsideTurn { self.actor.faults.addStrike(reason) }

@@ -28,7 +28,7 @@ final class GuardedCall<Value: Sendable>: Sendable {
         completionSignal.unpark()
     }
 
-    /// Polls for a trap, because a signal handler cannot signal a condition variable.
+    /// Waits for the result. It polls for traps, because a signal handler cannot signal a condition variable.
     private func wait(_ micros: Int64) -> Value? {
         let deadline = SystemClock.uptimeMicros + UInt64(clamping: micros)
         while true {

@@ -17,7 +17,7 @@ final class HookRunner: Sendable {
     }
 
     private struct HookCall: Sendable {
-        /// The caller or event that is blocked if its calls repeatedly trap or hang.
+        /// Identifies the caller or event. A source whose calls repeatedly trap or hang is rejected.
         var source: String?
         var work: Work
         var reply: @Sendable (ActorError?) -> Void
@@ -49,7 +49,8 @@ final class HookRunner: Sendable {
                 guard (try? await Task.sleep(for: runner.timeout)) != nil else { return }
                 finish(runner.failure, because: "took longer than \(runner.timeout)")
             }
-            // The task cannot have finished: its first job waits for this thread.
+            // This cannot race with the task's completion, because its first job runs later on this same
+            // thread.
             tasks.withLock { $0? = [timer, decision] }
         }
 
@@ -64,7 +65,7 @@ final class HookRunner: Sendable {
             if let problem { runner.logger.error("\(runner.name) \(problem)") }
             hookCall.reply(rejection)
             tasks.first?.cancel()
-            // Cancellation handlers are user code, which must not run on the caller's thread.
+            // Cancel on another thread, because cancellation handlers are user code and may block or trap.
             if problem != nil, let decision = tasks.last { Canceller.shared.cancel(decision) }
         }
     }
@@ -101,7 +102,8 @@ final class HookRunner: Sendable {
     private static let abandonedPerSourceMax = 3
     private static let abandonedThreadsMax = 32
     private static let tickMicros: UInt64 = 20_000
-    /// The time limit of one call. It is counted in ticks, so that a process pause causes no timeout.
+    /// The time limit of one call, in watchdog ticks. Counting ticks avoids false timeouts if the process is
+    /// paused.
     private let ticksMax: Int
 
     private let name: String

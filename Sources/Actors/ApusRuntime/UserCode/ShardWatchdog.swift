@@ -48,8 +48,8 @@ final class ShardWatchdog: Sendable {
     /// The exit status after a deadlock: `EX_SOFTWARE` of sysexits(3).
     private static let deadlockStatus: Int32 = 70
 
-    /// Exits once every shard has committed its records, which include the trap. If a shard is itself
-    /// blocked, the deadline of `apus_guests_declare_deadlock` ends the process.
+    /// Exits the process once every shard has committed its records, including the strike for the trap. If a
+    /// shard is blocked, the deadline set by `apus_guests_declare_deadlock` ends the process instead.
     private static func exitWhenCommitted(_ executors: ArraySlice<ShardExecutor>) {
         guard let executor = executors.first else { _exit(deadlockStatus) }
         executor.post {

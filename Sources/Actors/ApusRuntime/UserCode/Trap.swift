@@ -49,7 +49,8 @@ struct Trap: Sendable {
     func symbolized(by symbolizer: Symbolizer = .shared) -> Trap {
         guard !addresses.isEmpty else { return self }
         var trap = self
-        // After a fatal trap, the process has five seconds to record it.
+        // Use a shorter deadline for a fatal trap, which must be recorded within the five seconds before the
+        // process exits.
         let deadline = SystemClock.uptimeMicros + (isFatal ? 2_000_000 : 5_000_000)
         guard let frames = symbolizer.frames(at: addresses, deadline: deadline), !frames.isEmpty else {
             trap.sourceLocation =
@@ -76,7 +77,7 @@ struct Trap: Sendable {
 
     private static let symbolizingCount = Atomic<Int>(0)
 
-    /// Whether a trap has yet to be reported.
+    /// Whether any trap is still being symbolized, and so has not been reported yet.
     static var isSymbolizing: Bool { symbolizingCount.load(ordering: .acquiring) > 0 }
 
     private static func isUserCode(_ frame: SourceFrame) -> Bool {

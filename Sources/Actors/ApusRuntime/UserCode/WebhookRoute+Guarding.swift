@@ -5,7 +5,8 @@ import Logging
 import Synchronization
 
 extension WebhookRoute {
-    /// The webhooks of all kinds. A trap or an endless loop in a handler fails only its request.
+    /// Returns the webhook routes of all kinds, wrapped so that a trap or hang in a handler fails only its
+    /// request.
     package static func all(of kinds: [any ActorKindDefinition], logger: Logger) throws -> [WebhookRoute] {
         try kinds.flatMap { try $0.webhookRoutes() }.map { route in
             if route.scheme?.secrets.isEmpty == true {
@@ -19,18 +20,21 @@ extension WebhookRoute {
         let failure = ActorError(
             .internalError, "the webhook's handler failed; see the node's log for details")
         let runner = HookRunner(name: "the webhook \(path)", failure: failure, logger: logger)
-        // Decoding attachments can take seconds, which must neither count as a hang nor delay small events.
+        // Give large bodies their own runner and a longer limit, because decoding attachments can take
+        // seconds.
         let largeBodyRunner = HookRunner(
             name: "the webhook \(path)", failure: failure, logger: logger, timeout: .seconds(30),
             blockingLimit: .seconds(30))
-        // Anyone can send a verification request, so its traps must not disable the delivery of events.
+        // Give unauthenticated verification requests their own runner, so that their traps cannot block
+        // events.
         let verifier =
             handlesVerification
             ? HookRunner(name: "the verification of \(path)", failure: failure, logger: logger) : runner
         var route = self
         route.handle = { [handle] request in
             let outcome = Mutex<Outcome>((nil, nil))
-            // Only the event that keeps trapping is blocked, so other events are still delivered.
+            // Count traps per request content, so that an event that keeps trapping does not block other
+            // events.
             let isEvent = request.method == "POST"
             let source = String(XXH64.hash(isEvent ? request.body : Array(request.target.utf8)))
             let selected = !isEvent ? verifier : request.body.count > 1 << 20 ? largeBodyRunner : runner
