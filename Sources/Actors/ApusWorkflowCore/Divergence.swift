@@ -10,7 +10,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case unvisited([String])
         /// The recorded branches of a join or race differ from those in the code.
         case branches(recorded: [String], asked: [String])
-        /// The code removed a step whose attempt was interrupted, and continues with new work.
+        /// The code removed a step that has an interrupted attempt, and starts the new operation `successor`
+        /// instead.
         case attemptRemoved(successor: String)
         /// The code used one name twice in a scope.
         case nameReused
@@ -39,7 +40,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { message(isCodeUnchanged: false) }
 
-    /// The remedy for code that behaves differently in two executions.
+    /// The advice that error messages give for a nondeterministic workflow.
     package static let determinismAdvice: String = """
         the workflow is not deterministic: read `Date()`, `UUID()`, random numbers and `workflow.state` in \
         a step or a turn, and sort sets and dictionaries

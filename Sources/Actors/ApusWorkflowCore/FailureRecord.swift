@@ -18,13 +18,13 @@ package struct FailureRecord: Hashable, Sendable {
 
 /// The failure types that the engine itself records.
 extension FailureRecord {
-    /// The node abandoned a running attempt.
+    /// The node interrupted a running attempt, for example during a shutdown or handover.
     package static let interrupted = "Interrupted"
     /// An attempt exceeded its timeout.
     package static let timedOut = "TimedOut"
-    /// The effect succeeded and returned a value that cannot be stored.
+    /// The step's body succeeded, but its result cannot be stored.
     package static let unstorableResult = "UnstorableResult"
-    /// The effect succeeded, and the run is stalled until the step's commit turn can be stored.
+    /// The step's body succeeded, and the run is stalled until the step's commit turn can be stored.
     package static let commitPending = "commit pending"
 
     /// Whether the step's commit turn has yet to run.

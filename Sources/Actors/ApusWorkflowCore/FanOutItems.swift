@@ -12,11 +12,12 @@ package struct FanOutItems: Hashable, Sendable {
         var unorderedHash: UInt64
     }
 
-    /// Describes where changed items are, compared with the recorded items.
+    /// Whether items whose contents have changed are still in their recorded positions.
     enum Placement {
-        /// The members that have not changed distinguish the items, and each item is in its position.
+        /// The items are in their recorded order, as shown by unchanged members that tell them apart.
         case unchanged
-        /// A member that distinguishes the items has its recorded values in another order.
+        /// The items have moved: a member that is unique to each item has the same values in a different
+        /// order.
         case reordered
         case unknown
     }
@@ -25,15 +26,17 @@ package struct FanOutItems: Hashable, Sendable {
     private typealias Row = [UInt64: UInt64]
 
     private static let membersMax: Int = 1_024
-    /// The path of the index that `enumerated()` adds, which identifies a position and not an item.
+    /// The path hash of the `offset` member that `enumerated()` adds. It is ignored, because it reflects an
+    /// item's position rather than its identity.
     private static let offsetPath: UInt64 = XXH64.hash(Array(#""offset""#.utf8), seed: 0)
 
     /// Whether the items' IDs were hashed instead of the complete items.
     package let usesIDs: Bool
-    /// Hashes of the paths of the covered members; nil covers all members.
+    /// The path hashes of the JSON members that count toward an item's identity. If nil, all members count.
     private let members: Set<UInt64>?
     private let identities: [Identity]
-    /// A hash of each member's values in all items, by member path. It shows which members have changed.
+    /// For each member path, a combined hash of that member's values across all items. Used to find which
+    /// members have changed.
     private var columns: [UInt64: Identity] = [:]
 
     /// - Parameters:
@@ -50,13 +53,14 @@ package struct FanOutItems: Hashable, Sendable {
 
     var count: Int { identities.count }
 
-    /// Returns the index in `items` of each branch's item, or nil if these are not the recorded items.
+    /// Returns, for each recorded branch, the index of its item in `items`. Returns nil unless `items` is a
+    /// permutation of the recorded items.
     package func order(of items: [[UInt8]]) -> [Int]? {
         let matches = matches(in: items)
         return items.count == count && matches.count == count ? items.indices.compactMap { matches[$0] } : nil
     }
 
-    /// Returns the index in `items` of each recorded item that is still present, by branch.
+    /// Maps each branch index to the index of its item in `items`. Omits branches whose item is missing.
     func matches(in items: [[UInt8]]) -> [Int: Int] {
         var hasher = JSONHasher(coveredPaths: members)
         let found: [Identity] = items.map { hasher.identity(of: $0) }
@@ -85,7 +89,8 @@ package struct FanOutItems: Hashable, Sendable {
                 return .reordered
             }
         }
-        // A value can equal another item's earlier value by coincidence, but an ID cannot.
+        // An item matches at a different position. That proves a reordering only for IDs, because a changed
+        // value can equal another item's old value.
         if matches(in: items).contains(where: { $0.key != $0.value }) {
             return usesIDs ? .reordered : .unknown
         }
@@ -155,7 +160,7 @@ package struct FanOutItems: Hashable, Sendable {
 /// algorithm must not change.
 private struct JSONHasher {
     let coveredPaths: Set<UInt64>?
-    /// Hashes of the paths of all members so far.
+    /// The path hashes of all object members encountered so far.
     var seenPaths: Set<UInt64> = []
     /// The sum of the hashes of the scalar values at each path; nil to skip collecting them.
     var scalars: [UInt64: UInt64]?
@@ -175,7 +180,7 @@ private struct JSONHasher {
             return .init(exactHash: hash, unorderedHash: hash)
         }
         var (sum, count) = (FanOutItems.Identity(exactHash: 0, unorderedHash: 0), UInt64(0))
-        // Each round consumes the opening bracket, a comma or the closing bracket.
+        // Each iteration starts by consuming the opening bracket, a comma or the closing bracket.
         while let separator = json.popFirst(), !Self.isClosingBracket(separator) {
             if json.first.map(Self.isClosingBracket) == true { continue }
             var inner = path

@@ -1,19 +1,22 @@
 /// The recorded progress of a `forEach`. It decides whether a replay can continue with changed items.
 package struct FanOutReplay: Sendable {
     enum Progress: Sendable {
-        /// These branches may have had effects, and their code will execute again.
+        /// The indices of the branches that may already have had side effects, and so must keep their items
+        /// on replay.
         case started(Set<Int>)
-        /// No branch will execute again.
+        /// The `forEach` has finished. `hasDistinctResults` is true if its branches' outcomes differ, so that
+        /// their order matters.
         case finished(hasDistinctResults: Bool)
     }
 
     package let items: FanOutItems
     let progress: Progress
 
-    /// Returns the index of each branch's item, or nil if a branch could continue with another item.
+    /// Assigns the changed items to the branches. Returns the item index for each branch, or nil if a
+    /// branch's recorded work could be attributed to the wrong item.
     /// - Parameters:
-    ///   - identities: the JSON that identifies each current item.
-    ///   - values: the JSON of each whole item.
+    ///   - identities: The JSON that identifies each current item.
+    ///   - values: The complete JSON of each current item.
     package func order(ofChanged identities: [[UInt8]], values: [[UInt8]]) -> [Int]? {
         let positions = Array(identities.indices)
         let placement = items.placement(of: identities, values: values)
@@ -26,7 +29,7 @@ package struct FanOutReplay: Sendable {
             guard matches.count == branches.count, branches.allSatisfy({ $0 < positions.count }) else {
                 return nil
             }
-            // The other branches have had no effect, so they can take any of the remaining items.
+            // Assign the remaining items in order to the branches that have not started.
             var remaining = Set(positions).subtracting(matches.values).sorted().makeIterator()
             return positions.compactMap { matches[$0] ?? remaining.next() }
         }
@@ -48,7 +51,7 @@ extension WorkflowCore {
             let differ = branches.contains { $0.outcome != branches[0].outcome }
             return FanOutReplay(items: fanOut, progress: .finished(hasDistinctResults: differ))
         }
-        // A crash may have interrupted an attempt that has no entry yet.
+        // After a crash, treat every branch as started, because an interrupted attempt may have no entry.
         let started =
             crashCount(at: scope) > 0 || recordedOperation(at: fork) != nil
             ? Set(0..<fanOut.count) : Set(recordedBranches(of: fork).compactMap { Int($0) })

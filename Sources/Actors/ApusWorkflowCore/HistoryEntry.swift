@@ -77,7 +77,7 @@ package struct SentMessage: Hashable, Sendable {
 /// The state of a call to another actor.
 package enum CallState: Hashable, Sendable {
     case waiting
-    /// The reply, as the host records it.
+    /// The call received a reply, encoded as a `ReplyRecord`.
     case answered([UInt8])
     case timedOut
 }
@@ -91,9 +91,9 @@ package enum HistoryOperation: Hashable, Sendable {
     case step(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
     case turn(TurnState)
     case sleep(until: UInt64, done: Bool)
-    /// Waits for messages until the deadline; `taken` is nil while it waits and empty if it timed out.
+    /// A wait for messages. `taken` is nil while the wait is pending, and empty if it timed out.
     case next(deadline: UInt64?, taken: [TakenMessage]?)
-    /// The current iteration and its initial state. `result` is set once the loop has ended.
+    /// A loop, with its current iteration and that iteration's initial state. `result` is set once it ends.
     case loop(iteration: UInt64, state: [UInt8], result: [UInt8]?)
     case completion(message: UInt64)
     /// A call to another actor, which waits for the response until the deadline.

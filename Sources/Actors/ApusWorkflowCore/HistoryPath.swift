@@ -5,7 +5,8 @@ package enum PathComponent: Hashable, Sendable, CustomStringConvertible {
     case name(String)
     case iteration(UInt64)
 
-    /// Compares names as bytes, as storage and idempotency keys do.
+    /// Compares names by their UTF-8 bytes rather than by Unicode equivalence, to match storage and
+    /// idempotency keys.
     package static func == (left: Self, right: Self) -> Bool {
         switch (left, right) {
         case (.name(let name), .name(let other)): name == other && name.utf8.elementsEqual(other.utf8)

@@ -1,6 +1,7 @@
 /// Makes room in a full history by removing finished loop iterations, which are kept only for inspection.
 package enum HistoryTrimmer {
-    /// The number of entries after which trimming stops, which bounds the size of its record.
+    /// The approximate maximum number of entries removed at once, which bounds the size of the resulting
+    /// record.
     private static let removalsMax: Int = 25_000
 
     /// Removes the oldest iterations until the history is half full. A loop keeps its first iteration with a
@@ -16,7 +17,8 @@ package enum HistoryTrimmer {
                 finished.append((history.firstSequence(under: child), loop, number))
             }
         }
-        // An iteration precedes the iterations of its inner loops, which can begin with the same entry.
+        // Sort oldest first. An outer and an inner iteration can share their first entry, so break ties by
+        // depth.
         func depth(_ loop: WorkflowCore.Node) -> Int { history.items[Int(loop.index)].depth }
         finished.sort { ($0.sequence, depth($0.loop)) < ($1.sequence, depth($1.loop)) }
         let target = max(capacity / 2, capacity - removalsMax)

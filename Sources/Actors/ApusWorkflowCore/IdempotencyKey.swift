@@ -13,7 +13,7 @@ package enum StableNames {
         return high.hexadecimal(digits: 16) + low.hexadecimal(digits: 16)
     }
 
-    /// Returns the seed for a scope's random numbers, starting with number `count`.
+    /// Returns a deterministic random seed for `path` in a run. Each value of `count` gives a different seed.
     package static func seed(run: [UInt8], path: HistoryPath, count: UInt64) -> UInt64 {
         var writer = ByteWriter(capacity: run.count + 64)
         writer.raw(run)

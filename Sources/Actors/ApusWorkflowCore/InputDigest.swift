@@ -25,7 +25,8 @@ package struct InputDigest: Hashable, Sendable {
     var bytes: [UInt8] { withUnsafeBytes(of: rawValue.littleEndian) { Array($0) } }
 }
 
-/// Tracks the digest of each branch. Entries store it, so a replay restores it without pruned messages.
+/// Tracks the input digest of each branch. History entries store the digest, so that a replay can restore it
+/// after the messages themselves have been pruned.
 extension WorkflowCore {
     /// Returns the current digest of a branch.
     package func inputDigest(in branch: Node) -> InputDigest { progress(of: branch.index).inputDigest }
@@ -35,7 +36,8 @@ extension WorkflowCore {
         items[Int(node.index)].entry?.inputDigest ?? inputDigest(in: branch(of: node))
     }
 
-    /// Adds messages to the digest of the branch that is about to record them.
+    /// Mixes received messages into the digest of the branch that contains `node`. Call this before recording
+    /// them.
     package mutating func addToDigest(_ messages: [TakenMessage], at node: Node) {
         let digest = messages.reduce(inputDigest(in: branch(of: node))) { digest, message in
             digest.adding(InputDigest(rawValue: message.keyHash).bytes + message.queue.utf8).adding(
@@ -49,7 +51,7 @@ extension WorkflowCore {
         if inputDigest(in: branch(of: scope)) == old { setInputDigest(new, at: scope.index) }
     }
 
-    /// Adds the messages of finished branches to the digest of the code that continues after their fork.
+    /// Mixes the digests of a fork's finished branches into the digest of the enclosing branch.
     package mutating func addToDigest(branches: [Node], at fork: Node) {
         let before = inputDigest(in: branch(of: fork))
         let changed = branches.map(inputDigest(in:)).filter { $0 != before }

@@ -11,8 +11,8 @@ package struct ReopenedMessages {
         changedOperations = Dictionary(recovery.changedEntries.map { ($0.sequence, $0.operation) }) { $1 }
     }
 
-    /// Returns each message with the entry that records its completion or release. If the run has taken a
-    /// message several times, only the last time counts.
+    /// Returns the reopened messages, each with the entry that recorded its completion or release. For a
+    /// message that was delivered several times, only the last delivery is considered.
     package func all(where isIncluded: (TakenMessage) -> Bool) -> [(TakenMessage, completion: HistoryEntry)] {
         var last: [UInt64: (message: TakenMessage, sequence: UInt64, node: Int, index: Int)] = [:]
         for (node, item) in history.items.enumerated() {
@@ -47,8 +47,8 @@ package struct ReopenedMessages {
         return (history.isFork(item.parent) || isLastOperation(scope)) && continues(in: item.parent)
     }
 
-    /// Returns whether no later operation follows `scope`. One follows if the workflow caught the scope's
-    /// error and continued.
+    /// Returns whether `scope` is the last operation in its parent. It is not if the workflow caught the
+    /// scope's error and continued.
     private func isLastOperation(_ scope: Int32) -> Bool {
         let began = history.firstSequence(under: scope)
         return history.items[Int(history.items[Int(scope)].parent)].children.values.allSatisfy {
@@ -57,7 +57,7 @@ package struct ReopenedMessages {
         }
     }
 
-    /// The operation of a node after the recovery.
+    /// Returns a node's operation as it will be after the recovery, or nil if it will have no entry.
     private func operation(of index: Int32) -> HistoryOperation? {
         guard let entry = history.items[Int(index)].entry, !deletedSequences.contains(entry.sequence) else {
             return nil

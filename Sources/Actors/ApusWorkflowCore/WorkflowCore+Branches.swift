@@ -2,7 +2,8 @@
 extension WorkflowCore {
     /// The replay state of a branch, or of the run's top-level code.
     struct Progress: Sendable {
-        /// The time of the last entry that the code has passed, in microseconds since 1970.
+        /// The timestamp of the last history entry that the branch has replayed or recorded, in microseconds
+        /// since 1970.
         var replayTime: UInt64
         var inputDigest = InputDigest.empty
         /// The number of consecutive crashes without progress (W13).
@@ -131,7 +132,8 @@ extension WorkflowCore {
         rootProgress.crashCount > 0 || branches.values.contains { $0.crashCount > 0 }
     }
 
-    /// Clears the crash count of a branch that has returned, because the crash happened elsewhere.
+    /// Clears the crash count of a branch that returned during replay, and so had no step running at the
+    /// crash.
     package mutating func recordEnd(of branch: Node) { branches[branch.index]?.crashCount = 0 }
 
     /// Returns whether the run has made progress since `time`. Attempts of unfinished steps do not count.

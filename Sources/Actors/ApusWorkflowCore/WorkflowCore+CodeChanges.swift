@@ -1,4 +1,4 @@
-/// Replay of histories that earlier code recorded.
+/// Support for replaying a history that an earlier version of the workflow recorded.
 extension WorkflowCore {
     /// Returns whether the run passed this point under older code that had no operation with this name.
     package func hasPassed(_ name: String, in scope: Node) -> Bool {
@@ -55,8 +55,8 @@ extension WorkflowCore {
         return state == .started || entry.operation.isOutcomeUnknown ? entry.path : nil
     }
 
-    /// Rejects new work that directly follows a removed step with an interrupted attempt. That work may be
-    /// the same effect under another idempotency key.
+    /// Throws if a new operation directly follows a removed step that has an interrupted attempt. The
+    /// operation may repeat that step's side effect under a different idempotency key.
     mutating func checkSuccessor(
         _ component: PathComponent, kind: OperationKind, in scope: Node
     ) throws(Divergence) {

@@ -50,7 +50,8 @@ extension HistoryOperation {
         }
     }
 
-    /// Whether the last attempt of a step or a compensation may have had its effect without a stored result.
+    /// Whether the last attempt of a step or compensation may have taken effect even though no result was
+    /// stored.
     package var isOutcomeUnknown: Bool {
         switch self {
         case .step(let state, _, let failures, _), .rollback(let state, _, let failures, _):

@@ -36,11 +36,12 @@ package struct RunRecovery: Hashable, Sendable {
 
 /// The reason why a failed run cannot be recovered.
 package enum RecoveryRejection: Error, Hashable, Sendable, CustomStringConvertible {
-    /// These steps were already compensated.
+    /// The steps at these paths were already compensated.
     case undone([HistoryPath])
-    /// The step's effect succeeded, and only its commit turn failed.
+    /// The step's body succeeded and only its commit turn failed, so a retry would repeat its side effects.
     case effectSucceeded(HistoryPath)
-    /// A branch requeued a message, and another part of the run has since received it.
+    /// The branch at this path requeued the message with this number, and another part of the run has since
+    /// received it.
     case messageTaken(UInt64, HistoryPath)
 
     package var description: String {
@@ -127,7 +128,8 @@ extension WorkflowCore {
         }
         switch entry.operation {
         case .step(.failed(let failure, _), _, let failures, _):
-            // `failures` lists failed attempts, so a different failure came from the commit turn.
+            // If the step's error differs from that of its last failed attempt, the body succeeded and the
+            // commit turn failed.
             guard failures.last?.failure == failure.withoutValue else { throw .effectSucceeded(entry.path) }
             search.recovery.retry(entry, at: search.time, failures)
             search.recovery.reopenedPaths.append(entry.path)
@@ -203,8 +205,8 @@ extension WorkflowCore {
         return nil
     }
 
-    /// Returns whether a compensation ran without a failure of the whole run, ignoring `deleted` entries.
-    /// Either the code caught the failure, or a join or race interrupted the step.
+    /// Returns whether a compensation belongs to a failure that the workflow caught, or to a step that a join
+    /// or race interrupted, rather than to a rollback of the whole run. Entries in `deleted` are ignored.
     func isCaught(_ index: Int32, besides deleted: Set<UInt64>) -> Bool {
         let wasInterrupted = belongsToUnfinishedStep(index)
         var index = items[Int(index)].parent
@@ -230,8 +232,8 @@ extension WorkflowCore {
         return counts
     }
 
-    /// Returns to a resumed branch the messages that it requeued when it was cancelled. Throws if another
-    /// part of the run has received one of them since.
+    /// Reassigns to a resumed branch the messages that were requeued when it was cancelled. Throws if another
+    /// part of the run has since received any of them.
     private func reclaimMessages(
         in scope: Int32, _ search: inout RecoverySearch, _ isQueued: (UInt64) -> Bool
     ) throws(RecoveryRejection) {

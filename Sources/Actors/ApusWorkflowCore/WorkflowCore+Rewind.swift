@@ -16,9 +16,10 @@ package struct RunRewind: Hashable, Sendable {
 /// The reason why a run cannot be rewound to an operation.
 package enum RewindRejection: Error, Hashable, Sendable, CustomStringConvertible {
     case notFound(String, known: [HistoryPath])
-    /// The iteration's initial state is no longer recorded.
+    /// The target is in a finished iteration of `loop` whose initial state is no longer recorded.
     case iterationFinished(HistoryPath, loop: HistoryPath)
-    /// The join or race cancelled some branches, whose messages may have been delivered elsewhere.
+    /// The target is in a join or race that cancelled some branches, whose messages may have been delivered
+    /// elsewhere.
     case branchesCancelled(HistoryPath, fork: HistoryPath)
     /// A step before the target was compensated.
     case undone(HistoryPath)
@@ -94,7 +95,7 @@ extension WorkflowCore {
         guard index > 0 else { return false }
         switch items[Int(index)].entry?.operation {
         case .join, .race: return true
-        // In a sequential scope, only the last child can lack an entry. Branches never have one.
+        // Several children without entries must be branches, because a sequential scope has at most one.
         case nil: return items[Int(index)].children.values.count { items[Int($0)].entry == nil } > 1
         default: return false
         }
@@ -122,7 +123,7 @@ extension WorkflowCore {
             guard case .iteration(let number) = items[Int(child)].component else { return }
             guard number != current || result != nil else { return }
             if number == 0 {
-                // The code supplies the initial state of the first iteration.
+                // Delete the loop's entry. The first iteration takes its initial state from the code.
                 rewind.recovery.deletedSequences.insert(entry.sequence)
                 return
             }
@@ -164,7 +165,7 @@ extension WorkflowCore {
             for (number, message) in messages.enumerated() where !isQueued(message.number) {
                 var message = message
                 let completion = items[index].children[.iteration(UInt64(number))]
-                // The sender of a completed message already has its response.
+                // Drop the requester of a completed message, because it has already received its response.
                 if completion.flatMap({ items[Int($0)].entry }) != nil { message.requester = nil }
                 if let other = returned[message.firstNumber],
                     (other.number, other.deliveryCount) < (message.number, message.deliveryCount)

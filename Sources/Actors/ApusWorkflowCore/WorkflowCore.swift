@@ -39,7 +39,8 @@ package struct WorkflowCore: Sendable {
     /// The progress of the branches started in the current execution, by node index.
     var branches: [Int32: Progress] = [:]
     var enteredBranchCount = 0
-    /// The interrupted step that the code has just skipped with `removed`, by scope.
+    /// For each scope, the path of an interrupted step that was just skipped with `removed`. See
+    /// `checkSuccessor`.
     var removedAttempts: [Node: HistoryPath] = [:]
     package private(set) var nextSequence: UInt64 = 1
     /// The node indexes of pending compensations, by sequence number.
@@ -132,7 +133,7 @@ package struct WorkflowCore: Sendable {
                 items[Int(parent)].unvisitedChildCount -= 1
                 unvisitedEntryCount -= 1
             }
-            // A scope's entry is newer than its contents, so the caller advances the time past it later.
+            // Do not advance the replay time for a scope yet, because its entry is newer than its contents.
             if !kind.isScope { advancePast(entry, at: child) }
             return (node, entry.operation)
         }
@@ -187,7 +188,8 @@ package struct WorkflowCore: Sendable {
         items[index].entry = entry
         indexCall(operation, node.index)
         indexRollback(entry, node.index)
-        // A response may arrive before the replay reaches its call.
+        // Advance the replay time only for a visited node. A response can arrive before replay reaches its
+        // call.
         if items[index].isVisited { advancePast(time, at: node.index) }
         resetCrashCount(at: node.index)
         return entry
@@ -208,8 +210,8 @@ package struct WorkflowCore: Sendable {
         waitingCalls[call] = state == .waiting ? index : nil
     }
 
-    /// Returns the messages received directly in a scope, in order, each with its `next` operation and its
-    /// index there.
+    /// Returns the messages received directly in a scope, in order. Each is paired with the `next` operation
+    /// that received it and its index in that operation's batch.
     package func takenMessages(in scope: Node) -> [(next: Node, index: Int, message: TakenMessage)] {
         let taken = items[Int(scope.index)].children.values.compactMap { child in
             guard let entry = items[Int(child)].entry, case .next(_, let messages?) = entry.operation
@@ -289,7 +291,8 @@ package struct WorkflowCore: Sendable {
 
     /// Leaves a scope, and checks that the code has visited all of its entries (W7).
     package mutating func leave(_ scope: Node) throws(Divergence) {
-        // This branch has finished, so any crash happened in another branch.
+        // If the scope is a branch, clear its crash count, because a finished branch cannot have caused the
+        // crash.
         branches[scope.index]?.crashCount = 0
         guard items[Int(scope.index)].unvisitedChildCount == 0 else {
             throw Divergence(path: path(of: scope), reason: .unvisited(unvisitedNames(under: scope.index)))
@@ -365,7 +368,7 @@ package struct WorkflowCore: Sendable {
 
     private mutating func insert(_ component: PathComponent, under parent: Int32, visited: Bool) -> Int32 {
         if items.count == 1 {
-            // Skip the smallest capacities, which most runs outgrow at once.
+            // Reserve capacity at the first insertion, to avoid several small reallocations.
             items.reserveCapacity(6)
             items[0].children.reserveCapacity(6)
         }

@@ -2,7 +2,7 @@ import ApusBase
 
 /// An operation of an unfinished join or race that has no history entry yet.
 ///
-/// Open operations only describe a run to operators. Replay never reads them.
+/// These values are used only to show a run's progress to operators. Replay never reads them.
 package struct ActiveOperation: Hashable, Sendable {
     package enum Kind: UInt8, Sendable {
         case join = 1, race, branch, step, rollback, next, wait
@@ -14,7 +14,7 @@ package struct ActiveOperation: Hashable, Sendable {
 
     /// The maximum number of branches, steps or waits that are listed for a run.
     static let countMax = 64
-    /// The approximate size limit of a run's list, which is part of its stored record.
+    /// The approximate maximum size of a run's list of active operations, which is stored in its run record.
     static let listBytesMax = 4 << 10
 
     package var path: HistoryPath

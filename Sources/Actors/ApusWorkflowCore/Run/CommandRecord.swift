@@ -6,7 +6,8 @@ package struct CommandRecord: Hashable, Sendable {
     package static let countMax = 16
     /// The maximum UTF-8 length of `requester` and `command`. Longer values are truncated.
     package static let textBytesMax = 500
-    /// The limit for the outcome, which can list the idempotency keys of interrupted steps.
+    /// The maximum UTF-8 length of `outcome`. It is large because it can list interrupted steps' idempotency
+    /// keys.
     package static let outcomeBytesMax = 32 << 10
 
     /// When the command was performed, in microseconds since 1970.
@@ -55,7 +56,7 @@ extension RunRecord {
         if recentCommands.count > CommandRecord.countMax {
             recentCommands.removeFirst(recentCommands.count - CommandRecord.countMax)
         }
-        // The record is rewritten whenever the run's status changes, so it must stay small.
+        // Limit the total size, because the run record is rewritten whenever the status changes.
         while recentCommands.reduce(0, { $0 + $1.outcome.utf8.count }) > 2 * CommandRecord.outcomeBytesMax {
             recentCommands.removeFirst()
         }

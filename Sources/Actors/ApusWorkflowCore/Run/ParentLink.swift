@@ -35,7 +35,8 @@ package struct ParentLink: Hashable, Sendable {
     }
 }
 
-/// A call from a parent run to a child run. Its outcome depends on the child's `ParentLink`.
+/// A request from a parent run to start or cancel a child run. The receiver compares `parent` with the
+/// child's stored `ParentLink` to detect duplicates and unrelated runs.
 package struct ChildCall: Hashable, Sendable {
     /// The action name under which the call is sent.
     package static let action = "apus:child"
@@ -44,7 +45,7 @@ package struct ChildCall: Hashable, Sendable {
     package enum Request: Hashable, Sendable {
         /// Creates the child, or restarts it if an earlier execution of the same operation created it.
         case start(input: [UInt8])
-        /// Cancels the run with a rollback, if this parent started it.
+        /// Cancels and rolls back the child run, but only if this parent started it.
         case cancel
     }
 

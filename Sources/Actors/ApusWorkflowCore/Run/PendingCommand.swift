@@ -6,14 +6,14 @@ import ApusBase
 /// command is about to discard.
 package struct PendingCommand: Hashable, Sendable {
     package enum Action: Hashable, Sendable {
-        /// The path of the operation to rewind to.
+        /// Rewinds the run to the operation with the given path.
         case rewind(to: String)
-        /// The new input as JSON; nil keeps the current input.
+        /// Restarts the run with the given JSON input, or with its current input if `input` is nil.
         case restart(input: [UInt8]?)
     }
 
     package var action: Action
-    /// The sequence numbers of the compensations that run first.
+    /// The sequence numbers of the compensations that must run before the command.
     package var rollbacks: Set<UInt64>
 
     package init(_ action: Action, after rollbacks: Set<UInt64>) {
@@ -21,7 +21,6 @@ package struct PendingCommand: Hashable, Sendable {
         self.rollbacks = rollbacks
     }
 
-    /// The name of the command.
     package var name: String { if case .rewind = action { "rewind" } else { "restart" } }
 
     func write(to writer: inout ByteWriter) {

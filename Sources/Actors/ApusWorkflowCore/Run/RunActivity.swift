@@ -1,6 +1,6 @@
 import ApusBase
 
-/// A run's main activity, which determines its status, and a diagnosis of all its activities.
+/// Derives a run's reported status and diagnosis from its running steps and pending waits.
 struct RunActivity {
     private enum ActiveBranch {
         case attempt(StepProgress)

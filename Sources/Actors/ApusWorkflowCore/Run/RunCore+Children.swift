@@ -10,7 +10,7 @@ extension RunCore {
         isChanged = true
     }
 
-    /// Unregisters an expected child after its start call failed to start it.
+    /// Reverts `expect(child:)` if the call did not start the child.
     package mutating func stopExpecting(child: String) {
         guard let place = record.startingChildren.firstIndex(of: child) else { return }
         record.startingChildren.remove(at: place)
@@ -66,7 +66,8 @@ extension RunCore {
 }
 
 extension RunRecord {
-    /// Copies the linked children from a newer record of this run, so that they are cancelled when it ends.
+    /// Copies the linked children from a newer record into this restored record, so that children started
+    /// after the backup are also cancelled when the run ends.
     package mutating func expectChildren(of later: RunRecord) {
         let known = Set(children + startingChildren)
         let linked = Set(later.children.suffix(later.linkedChildCount) + later.startingChildren)

@@ -20,8 +20,8 @@ extension RunCore {
     /// Prevents the actor's code from running until `unpark` is called.
     package mutating func park(_ parking: Parking) { (record.parking, isChanged) = (parking, true) }
 
-    /// Clears the parking and the strikes, and schedules a replay. A stalled run then checks whether its code
-    /// now matches its history.
+    /// Unparks the actor, clears its strikes and schedules a replay, in which a stalled run rechecks its code
+    /// against its history.
     package mutating func unpark() {
         (record.parking, record.strikes, isChanged) = (nil, [], true)
         scheduleReplay()

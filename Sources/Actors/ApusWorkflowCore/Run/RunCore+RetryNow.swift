@@ -2,7 +2,7 @@ import ApusBase
 
 /// Lets an operator skip the backoff delay of steps that are waiting to retry.
 extension RunCore {
-    /// Whether `skipRetryDelays` would change anything.
+    /// Whether any step or compensation is waiting for a retry that is due after `time`.
     package func hasDelayedRetries(at time: Timestamp) -> Bool {
         var history = history
         return !history.advanceRetries(to: time.rawValue, onlyRollbacks: record.failure != nil).isEmpty
@@ -29,7 +29,7 @@ extension WorkflowCore {
         var open: [Int32] = [0]
         while let index = open.popLast() {
             let item = items[Int(index)]
-            // A step in a branch that has lost its race never gets another attempt.
+            // Skip cancelled branches, whose steps are never retried.
             let cancelled = item.entry?.operation.cancelledBranches.map(PathComponent.name) ?? []
             open += item.children.filter { !cancelled.contains($0.key) }.values
             guard let old = item.entry, !onlyRollbacks || old.operation.kind == .rollback,

@@ -13,7 +13,7 @@ extension RunCore {
         case perform
         /// The cancellation must compensate steps first.
         case compensateFirst
-        /// The command changes nothing, for this reason.
+        /// The command has no effect. The string explains why.
         case noChange(String)
         /// A step that cannot be retried is running, and must not be interrupted.
         case stepInProgress(step: HistoryPath)
@@ -43,7 +43,8 @@ extension RunCore {
     private func cancelDecision(rollback: Bool) -> CommandDecision {
         let status = record.status
         guard !status.hasEnded else { return .noChange("the run is already \(status.name)") }
-        // A run that is paused or stalled during its rollback can still be cancelled without compensation.
+        // Ignore a cancellation during a rollback, unless it skips compensation and the run is paused or
+        // stalled.
         if record.pendingCommand == nil, let failure = rollbackCause ?? record.failure,
             rollback || !status.isSuspended
         {

@@ -2,8 +2,8 @@ import ApusBase
 
 /// Step attempts: starting them, retrying failures, and accounting for crashes (W11 to W17).
 extension RunCore {
-    /// The host's next action for a step. It is indirect because entries are large, and the common case has
-    /// none.
+    /// The host's next action for a step. The host must store any history entry that a case carries. The enum
+    /// is indirect because entries are large and the common case has none.
     package indirect enum StepDecision: Hashable, Sendable {
         /// Start an attempt with `beginAttempt`.
         case attempt
@@ -11,20 +11,22 @@ extension RunCore {
         case attemptAfter(HistoryEntry)
         /// Wait for the retry delay. The step's ticket is in `waits`.
         case wait(HistoryEntry?)
-        /// Wait until the partition's ownership is settled, and then call `releaseHeldSteps`.
+        /// Defer the attempt during a partition handover. Call `releaseHeldSteps` if the handover is
+        /// cancelled.
         case hold(HistoryEntry?)
         /// Wait for the step's limit and for node capacity, and then call `admit`.
         case queue(HistoryEntry?)
         /// The step failed permanently. Call `end`.
         case fail(FailureRecord, timedOut: Bool)
-        /// Quarantine the run, because the process crashes whenever the step runs.
+        /// Quarantine the run with the given reason, because the process keeps crashing during this step.
         case quarantine(String, HistoryEntry)
     }
 
     /// The number of consecutive crashes during one step, without any progress of the run, after which the
     /// run is quarantined (W13).
     static let stepCrashesMax = 10
-    /// The crash limit that applies while other branches of the run make progress.
+    /// The higher crash limit that replaces `stepCrashesMax` while other branches of the run are making
+    /// progress.
     static let branchCrashesMax = HistoryEntry.failuresMax
     /// The failure type recorded for a crash. It is not the name of a Swift type.
     package static let crashFailureType = "ProcessDied"
@@ -82,7 +84,7 @@ extension RunCore {
         return begin(ticket, isHeld: isHeld, at: time)
     }
 
-    /// Continues a step after `StepDecision.queue`, because its attempt may begin.
+    /// Returns the next action for a queued step that has obtained its limit slot and node capacity.
     package mutating func admit(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         steps[ticket]?.needsPermit = false
         return begin(ticket, isHeld: false, at: time)
@@ -101,7 +103,8 @@ extension RunCore {
             return .queue(step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil)
         }
         if step.recordsStart {
-            // The effect must not run twice, or must be compensated even if the process crashes during it.
+            // Record the start first, so that a crash cannot hide an attempt that must not be repeated, must
+            // be compensated, or belongs to a renamed step.
             step.startedAt = time.rawValue
             step.phase = .committing
             steps[ticket] = step
@@ -118,8 +121,8 @@ extension RunCore {
     /// Records that the process exited while the step may have been running. Regardless of the cause, this is
     /// an attempt that does not count against the retry limit (W13).
     ///
-    /// Only one crash is added: any earlier process that reached the step has already recorded the crash
-    /// before it.
+    /// Only the latest crash is added, because each earlier process that reached the step recorded its
+    /// predecessor's.
     /// - Returns: `.quarantine` after too many crashes, or nil if the step may be retried.
     private mutating func recordCrash(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
@@ -167,7 +170,7 @@ extension RunCore {
         return recordOperation(step.operation(state), at: step.node, time)
     }
 
-    /// Starts the held steps, because this node keeps the partition.
+    /// Returns the next action for each held step, for example after a handover is cancelled.
     package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, move: StepDecision)] {
         heldStepCount = 0
         return steps.filter { $0.value.phase == .held }.map(\.key).sorted().compactMap { ticket in
@@ -271,7 +274,8 @@ extension RunCore {
         guard !isClosed else { return [] }
         let isCrashUncounted = history.hasUncountedCrash && !hasReplayedAllBranches
         let entries = interruptSteps(under: .root, at: time, isFinal: isFinal)
-        // Steps that the replay has not reached yet count the crash in the run's next execution (W13).
+        // If the replay has not reached every branch, keep the crash count, so that the next execution can
+        // attribute the crash to the remaining steps (W13).
         let crashes = isCrashUncounted ? max(1, record.crashWakeCount) : 0
         if crashes != record.crashWakeCount { (record.crashWakeCount, isChanged) = (crashes, true) }
         return entries
@@ -330,7 +334,8 @@ extension RunCore {
             if step.isSingleAttempt { return step.operation(.started) }
             step.interruptions += 1
         case .held, .committing:
-            // The history records a started attempt, but the effect did not run.
+            // If the attempt's start is recorded but its body never ran, reset the entry so that it can run
+            // later.
             guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else {
                 return nil
             }

@@ -12,14 +12,15 @@ package struct RunCore: ~Copyable, Sendable {
     /// Identifies a pending step or wait in the current execution.
     package typealias Ticket = UInt64
 
-    /// A point at which the code is suspended, using no resource other than memory.
+    /// A suspended operation that waits for a time, a message, a response or a resource.
     package struct Wait: Hashable, Sendable {
         package enum Goal: Hashable, Sendable {
             case sleep
             /// The next attempt of the step with the same ticket.
             case retry
             case message(queues: [String], limit: Int)
-            /// A response from another actor. With `needsRun`, only that actor's run can produce it.
+            /// A response from the actor `target`. `needsRun` is true if it comes from that actor's run
+            /// rather than from an action.
             case answer(target: String, needsRun: Bool = false)
             /// Outbox capacity for a message to another actor.
             case room(target: String)
@@ -50,7 +51,7 @@ package struct RunCore: ~Copyable, Sendable {
     package internal(set) var waits: [Ticket: Wait] = [:]
     /// The unfinished joins and races.
     package private(set) var forks: [Node: Fork] = [:]
-    /// The number of steps that wait for the partition's ownership to be settled.
+    /// The number of steps in the `held` phase.
     var heldStepCount = 0
     /// Whether a replay is pending for a reason other than a crash.
     private var needsReplay: Bool
@@ -123,7 +124,7 @@ package struct RunCore: ~Copyable, Sendable {
             record.status = .running
             return
         }
-        // The replay only registers the compensations of completed steps, and starts nothing new.
+        // During a rollback, replay only to register compensations, and start no new operations.
         (rollbackCause, record.status) = (record.failure, .rollingBack)
         history.restrictToReplay()
     }
@@ -231,7 +232,8 @@ package struct RunCore: ~Copyable, Sendable {
         return over
     }
 
-    /// The number of active branches. Code that waits for a join or race is not counted itself.
+    /// The number of concurrently executing branches. A branch that awaits a join or race is replaced by its
+    /// running children in this count.
     private var activeBranchCount: Int { forks.values.reduce(1) { $0 + $1.runningCount - 1 } }
 
     /// Whether every active branch is suspended in a wait.
@@ -262,7 +264,7 @@ package struct RunCore: ~Copyable, Sendable {
         if record.parking != nil || record.status.hasEnded || record.status == .paused { return .never }
         if needsReplay { return .atOnce }
         if record.status == .stalled { return isQuarantined ? .never : .nextStart }
-        // A closed execution has no waits left, but an earlier record stored its wake time.
+        // Keep the stored wake time, because a closed execution no longer has the waits that determine it.
         if isClosed { return stored }
         if isWaiting {
             guard let next = nextEventTime(visible: visible) else { return .never }
@@ -341,7 +343,7 @@ extension RunCore {
         (record.crashWakeCount, record.pendingCommand) = (0, nil)
     }
 
-    /// Postpones a rewind or a restart: the code replays the history to compensate the interrupted steps.
+    /// Defers a rewind or a restart until the steps that it interrupted have been compensated.
     package mutating func postpone(_ command: PendingCommand, _ why: String, at time: Timestamp) {
         transition(to: .rollingBack, at: time, failure: FailureRecord(type: command.name, message: why))
         (record.crashWakeCount, record.pendingCommand) = (0, command)

@@ -19,7 +19,7 @@ package struct RunDiagnosis: Hashable, Sendable {
     package var step = ""
     /// The last error of `step` or, if it has none, the error of a failed branch.
     package var error: FailureRecord?
-    /// The running steps and the waits, if there are several.
+    /// Descriptions of the running steps and pending waits. Empty unless there is more than one.
     package var waits: [String] = []
     package var omittedWaitCount: UInt64 = 0
     package var failedBranches: [FailedBranch] = []
@@ -43,7 +43,7 @@ package struct RunDiagnosis: Hashable, Sendable {
         let latest = failed.sorted {
             ($0.entry.recordedAt, $0.entry.sequence) > ($1.entry.recordedAt, $1.entry.sequence)
         }
-        // The errors of steps, joins and races all quote the path of the failed step.
+        // Find the failed step by its path, which the error messages of steps, joins and races all quote.
         let message = failure.message.prefix(bytes: 16 << 10)
         let origin = latest.prefix(Self.countMax).first { message.contains("step \"\($0.entry.path)\"") }
         guard let origin else { return }
@@ -83,7 +83,7 @@ package struct RunDiagnosis: Hashable, Sendable {
 }
 
 extension FailureRecord {
-    /// The type and the beginning of the message.
+    /// A copy whose type and message are truncated to `RunDiagnosis.textBytesMax`.
     var abridged: FailureRecord {
         FailureRecord(
             type: type.prefix(bytes: RunDiagnosis.textBytesMax),

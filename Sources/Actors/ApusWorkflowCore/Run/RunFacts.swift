@@ -18,7 +18,7 @@ package struct RunFacts: Hashable, Sendable {
 
     package init(status: String, since: UInt64) { (self.status, self.statusChangedAt) = (status, since) }
 
-    /// The facts of a parked actor, whatever its run was doing.
+    /// Creates the search properties of a parked actor, which do not depend on its run's status.
     package init(_ parking: Parking) {
         self.init(status: parking.statusName, since: parking.parkedAt)
         let type =
@@ -42,7 +42,7 @@ package struct RunFacts: Hashable, Sendable {
     private static func error(of run: RunRecord) -> FailureRecord? {
         if run.status == .stalled { return FailureRecord(type: "Stalled", message: run.detail).abridged }
         if let error = run.diagnosis.error { return error }
-        // A cancellation, a rewind and a restart are stored as failures while the run rolls back.
+        // Ignore the placeholder failure that a cancellation, rewind or restart stores during its rollback.
         guard let failure = run.failure, !failure.isCancellation, run.pendingCommand == nil else {
             return nil
         }

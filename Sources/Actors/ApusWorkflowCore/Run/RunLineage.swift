@@ -5,7 +5,7 @@ package struct RunLineage: Hashable, Sendable {
     /// A summary of the run before the last restart.
     package struct PreviousRun: Hashable, Sendable {
         package var status: StoredRunStatus
-        /// Microseconds since 1970.
+        /// When the previous run started, in microseconds since 1970.
         package var startedAt: UInt64
         package var endedAt: UInt64
         package var failure: FailureRecord?
@@ -17,7 +17,6 @@ package struct RunLineage: Hashable, Sendable {
     /// The maximum number of rewinds that a run can track.
     package static let rewindsMax = 64
 
-    /// The number of restarts.
     package var restartCount: UInt64 = 0
     /// The sequence number of the current run's first entry. Earlier entries belong to the previous run.
     package var firstSequence: UInt64 = 1
@@ -42,9 +41,9 @@ package struct RunLineage: Hashable, Sendable {
     /// The lowest sequence number that a new entry may have.
     package var nextSequence: UInt64 { max(firstSequence, rewinds.last ?? 0) }
 
-    /// Returns the number of rewinds before an operation started. External services must see a step repeated
-    /// after a rewind as a new step.
-    /// - Parameter sequence: the sequence number of the operation's entry, or nil if it has none yet.
+    /// Returns the number of rewinds that preceded an operation. It is part of the idempotency key, so that
+    /// external services treat a step repeated after a rewind as a new request.
+    /// - Parameter sequence: The sequence number of the operation's entry, or nil if it has none yet.
     package func generation(of sequence: UInt64?) -> Int {
         guard let sequence else { return rewinds.count }
         return rewinds.count { $0 <= sequence }

@@ -1,6 +1,7 @@
 import ApusBase
 
-/// The addresses of a run's parent and callers. The run's history has the outgoing links.
+/// The addresses of a run's parent and callers. The actors that the run itself calls are found in its
+/// history.
 package struct RunLinks: Hashable, Sendable {
     /// The maximum number of callers. Later callers are not recorded, so that a popular actor does not keep
     /// rewriting its run record.

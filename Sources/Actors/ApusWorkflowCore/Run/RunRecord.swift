@@ -54,7 +54,7 @@ package struct RunRecord: Hashable, Sendable {
     /// The number of trailing elements of `children` that store a `ParentLink` to this run. The other
     /// children were started before format version 3.
     package var linkedChildCount = 0
-    /// Children whose start has been requested but not confirmed. Each may turn out to exist already.
+    /// Children whose start call is still pending. One that turns out to exist already is not adopted.
     package var startingChildren: [String] = []
     private static let childrenMax = 10_000
     /// The operation of another run that started this one.

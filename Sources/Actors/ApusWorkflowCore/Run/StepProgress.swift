@@ -5,9 +5,10 @@ package struct StepProgress: Hashable, Sendable {
     enum Phase: Hashable, Sendable {
         /// The next attempt is ready to start, or is waiting for its retry delay.
         case due
-        /// The next attempt starts when the partition's ownership is settled.
+        /// The next attempt is deferred, for example during a handover, until `RunCore.releaseHeldSteps` is
+        /// called.
         case held
-        /// The next attempt begins when a record is durable.
+        /// The next attempt starts once the actor's pending records are committed.
         case committing
         case running
     }
@@ -53,7 +54,7 @@ package struct StepProgress: Hashable, Sendable {
             .rollback(let state, let attempts, let failures, let startedAt):
             (self.attempts, self.failures, self.startedAt) = (attempts, failures, startedAt)
             if case .retrying(let time, let cutOff) = state { (retryAt, interruptions) = (time, cutOff) }
-            // For a retryable step, `recordCrash` counts the interrupted attempt.
+            // Subtract the interrupted attempt of a retryable step, because `recordCrash` counts it again.
             if state == .started, !isSingleAttempt { self.attempts -= min(1, attempts) }
         default: break
         }

@@ -1,7 +1,7 @@
-/// A dictionary by ticket that stores one entry inline.
+/// A dictionary keyed by ticket that stores one entry inline.
 ///
-/// Most runs execute one step at a time. They need no hashing and no separate allocation, which would
-/// usually be a cache miss after a commit.
+/// Most runs execute one step at a time. For them, this avoids hashing and a heap allocation, which would
+/// usually cause a cache miss after each commit.
 @usableFromInline package struct TicketTable<Value> {
     @usableFromInline package typealias Entry = (key: UInt64, value: Value)
 
