@@ -1,5 +1,4 @@
 extension Raft {
-    /// An input to the Raft state machine.
     package enum Event: Sendable {
         /// Advances logical time. The driver chooses the interval.
         case tick

@@ -1,5 +1,4 @@
 extension Raft {
-    /// The effects that the driver must perform after an event.
     package struct Output: Hashable, Sendable {
         /// The changes to persist in one transaction. The driver must perform writes in `number` order and
         /// report each with `Event.persisted`.

@@ -7,7 +7,6 @@ extension Raft {
         /// The interval between the leader's heartbeats.
         package var heartbeatTicks = 1
 
-        /// The maximum size of a command.
         package var commandBytesMax = 1 << 20
         /// The maximum total size of uncommitted entries. Further proposals are rejected.
         package var uncommittedBytesMax = 8 << 20
@@ -18,7 +17,6 @@ extension Raft {
 
         /// The maximum size of a snapshot that is created or received.
         package var snapshotBytesMax = 256 << 20
-        /// The maximum size of a snapshot chunk.
         package var snapshotChunkBytes = 256 << 10
         /// Compaction is requested once this many bytes of entries have been applied since the last snapshot.
         package var compactionBytes = 4 << 20

@@ -34,7 +34,6 @@ extension Raft {
         /// The sequence number, which starts at 1 after each restart.
         package var number: UInt64
         package var hardState: HardState?
-        /// A snapshot that replaces the stored one.
         package var snapshot: Snapshot?
         /// Entries from this index on are removed, before `entries` are added.
         package var removeFrom: Index?

@@ -35,7 +35,6 @@ extension Raft {
 
     /// One entry of the replicated log.
     package struct Entry: Hashable, Sendable {
-        /// The content of an entry.
         package enum Payload: Hashable, Sendable {
             /// A leader's first entry in its term. Committing it also commits all earlier entries.
             case noop
@@ -66,7 +65,6 @@ extension Raft {
         }
     }
 
-    /// A replica's current role.
     package enum Role: Hashable, Sendable {
         case follower
         /// The replica is running a pre-vote, which checks whether it could win an election before it

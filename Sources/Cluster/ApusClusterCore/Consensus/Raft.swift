@@ -103,7 +103,6 @@ package struct Raft: Sendable {
     /// Returns the term of an entry, or nil if the entry is compacted or does not exist.
     package func term(at index: Index) -> Term? { log.term(at: index) }
 
-    /// Processes an event and returns the effects to perform.
     package mutating func handle(_ event: Event) -> Output {
         guard fault == nil else { return faultOutput() }
         switch event {
@@ -119,7 +118,6 @@ package struct Raft: Sendable {
         return finishEvent()
     }
 
-    /// Completes the current event and collects its output.
     private mutating func finishEvent() -> Output {
         if role == .leader, fault == nil { advanceLeader() }
         emitCommitted()
