@@ -4,7 +4,7 @@ import ApusRuntime
 import Testing
 import WorkflowTrials
 
-/// Two nodes with the same identity simulate one node before and after a restore.
+/// Each test simulates a restore by repeating its scenario on a new node with the same identity.
 @Suite("Idempotency keys of asynchronous actions after a restore")
 struct ActionKeyTests {
     struct PaymentActor: DurableActor {

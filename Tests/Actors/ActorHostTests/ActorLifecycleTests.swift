@@ -34,7 +34,6 @@ private struct HookRecordingActor: DurableActor {
     }
 }
 
-/// An actor with an `onDestroy` hook.
 private struct DestroyHookActor: DurableActor {
     struct State: DurableState {
         var isKept = false
@@ -252,7 +251,7 @@ struct ActorLifecycleTests {
             seen.append(try await node.errorCode("mortal", "a", .destroy))
             seen.append(try await node.errorCode("mortal", "a", end))
             node.crash()
-            // The failed turn changed nothing.
+            // Check that the rejected `end` action did not increment the counter.
             seen.append(try await node.call("mortal", "a", "said"))
             _ = try await node.call("mortal", "a", "keep", "false")
             seen.append(try await node.errorCode("mortal", "a", .destroy))

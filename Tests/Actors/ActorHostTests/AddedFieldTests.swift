@@ -110,7 +110,8 @@ struct AddedFieldTests {
             try PayloadCoding.decode(AllFieldTypes.self, from: Array("{}".utf8)) == expectedForEmptyObject)
     }
 
-    /// A missing optional decodes as nil regardless of its default, because nil is stored by omission.
+    /// The value that `{}` decodes to. `link` is nil despite its default, because the encoder omits nil
+    /// values and a missing optional therefore means nil.
     private var expectedForEmptyObject: AllFieldTypes {
         var value = AllFieldTypes()
         value.link = nil

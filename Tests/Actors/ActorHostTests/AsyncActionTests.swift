@@ -6,7 +6,7 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
-/// Gates that actions wait at until the test opens them.
+/// Named barriers that suspend an action until the test calls `allow` with the same name.
 private final class Gates: Sendable {
     private let openGates = Mutex<Set<String>>([])
     private let reachedGates = Mutex<[String]>([])

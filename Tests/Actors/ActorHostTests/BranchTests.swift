@@ -99,7 +99,7 @@ struct BranchTests {
         #expect(effects.map(\.name) == ["1", "2", "3"])
     }
 
-    /// The auction example.
+    /// A workflow that races a bid against a 24-hour timeout, and stores the bid or 0 in `count`.
     static let auction: LabActor.Script = { workflow, log in
         let amount = try await workflow.race(
             "bid-or-expire",

@@ -14,7 +14,7 @@ private struct Assembly: DurableActor {
         try await workflow.start("begin-frame", \Factory.supplier, "frame", input: .init(part: "frame"))
         try await workflow.start(
             "begin-wheel", \Factory.supplier, "wheel", input: .init(part: "wheel"), endOfParent: .cancels)
-        // The test has already created this supplier.
+        // The test creates the "bell" supplier beforehand, so this call finds an existing actor.
         try await workflow.start("begin-bell", \Factory.supplier, "bell", endOfParent: .cancels)
         try await workflow.start("begin-note", \Factory.note, "n")
         try await workflow.awaitRun("note", \Factory.note, "n")

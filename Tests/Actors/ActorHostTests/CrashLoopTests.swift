@@ -236,7 +236,7 @@ struct CrashLoopTests {
                     try Task.checkCancellation()
                     await Task.yield()
                 }
-                // Attempts 7 to 9 use exactly the two retries of the policy.
+                // Fail attempts 7 and 8, so that the step needs both of its retries to succeed.
                 if number < 9 { throw Oops("attempt \(number)") }
             }
         } _: { node in

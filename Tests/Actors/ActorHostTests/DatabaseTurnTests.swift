@@ -148,7 +148,7 @@ struct DatabaseTurnTests {
             _ = try await node.call("shelf", "b", "add", Self.bookJSON("Ulysses", 1))
             let failed = try await node.errorCode(
                 "shelf", "a", .action("addAndFail", input: Payload(Self.bookJSON("Lost", 1))))
-            // Violates a CHECK constraint, so the state change is rolled back too.
+            // This call violates a CHECK constraint, which must also roll back the turn's state change.
             _ = try await node.errorCode(
                 "shelf", "a", .action("add", input: Payload(Self.bookJSON("Emma", 95))))
             for _ in 0..<2 { try await node.send("shelf", "a", "orders", #""Emma""#) }

@@ -216,7 +216,8 @@ struct DeliveryTests {
         node.host.abandon()
     }
 
-    /// Starts the run of "a" after filling the outbox to the partition of "e", which is not served.
+    /// Fills the outbox from actor "a" to the unserved partition of actor "e", then sends the message that
+    /// the run of "a" is waiting for.
     private func startWithFullOutbox(_ node: Node) async throws {
         node.takeOwnership(try node.partition("a"))
         for _ in 0..<4 { _ = try await node.callAction("a", "spread", 1_024) }

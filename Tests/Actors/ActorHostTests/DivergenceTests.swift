@@ -100,7 +100,8 @@ struct DivergenceTests {
         }
         let changed = Change(
             name: change.name, code: Self.wrappedInLoop(change.code), expectedPhrases: expectedPhrases)
-        // An error also exits the loop, so the unvisited entries are detected at the end of the run.
+        // A thrown error exits the loop, so that case reports its unvisited history entries at the end of the
+        // run and needs different expected phrases.
         let error = change.name == "an error before its time"
         try await check(
             error

@@ -4,7 +4,7 @@ import ApusRuntime
 import Testing
 import WorkflowTrials
 
-/// Work that became due while the node was down must run in due-time order after the restart.
+/// Tests that work that became due while the node was down runs after the restart, earliest first.
 @Suite("Downtime")
 struct DowntimeTests {
     @Test("W42: the earlier sleep wins a race, even if its branch has further operations")

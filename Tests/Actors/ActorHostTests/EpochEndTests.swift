@@ -33,7 +33,7 @@ struct EpochEndTests {
         #expect(try await node.perform(.getOrCreate(input: nil)) == "created")
         await node.waitUntil { node.effectCount("long") == 1 }
         node.store.standDown(node.partition)
-        // The run's code ends immediately, although the step's body is still running.
+        // Losing ownership must make the workflow function exit, even though its step is still running.
         #expect(await node.waitUntil { node.effectCount("left") == 1 })
         #expect(node.effectCount("done") == 0)
         let end = node.store.base.logEnd(of: node.partition)
@@ -64,7 +64,7 @@ struct EpochEndTests {
                 try await workflow.step("second") { log.record("second") }
             } catch {
                 log.record("caught")
-                // Any further operation must be rejected.
+                // Attempt a turn after the epoch has ended. The host must reject it.
                 try await workflow.turn("late") { $0.state.notes.append("late") }
             }
         }
@@ -330,7 +330,7 @@ struct EpochEndTests {
     }
 }
 
-/// An actor with an action of three turns.
+/// An actor whose asynchronous action runs three turns, and logs whether each one succeeded.
 private struct SlowActor: DurableActor {
     struct Kinds: Registry {
         let slow: SlowActor

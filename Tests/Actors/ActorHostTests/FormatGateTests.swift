@@ -6,11 +6,11 @@ import ApusStorage
 import Testing
 import WorkflowTrials
 
-/// The host writes only formats that the cluster's version allows.
+/// Tests that the host writes only storage formats that the cluster's format version allows.
 @Suite struct FormatGateTests {
     private static let upgradePendingCode = "cluster.upgrade_pending"
 
-    /// Checks the stored data against the limits of the decoders of release 0.1.
+    /// Checks that the store contains only item spaces and encodings that release 0.1 can decode.
     private static func expectVersion1(_ node: HarnessNode<Warehouse>) {
         let store = node.store
         #expect(store.usedSpaces.allSatisfy { $0.rawValue <= 10 })

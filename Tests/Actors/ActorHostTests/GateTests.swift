@@ -55,7 +55,8 @@ struct GateTests {
             await node.settle()
         }
         #expect(node.arrivals.all.count == 2)
-        // A notification now would include the second change, which is not committed yet.
+        // Commit only the first change. The observer must not be notified yet, because it would see the
+        // uncommitted second change.
         node.store.releaseDurable(1)
         await node.settle()
         #expect(node.arrivals.all.dropFirst(2) == ["one: 1"])

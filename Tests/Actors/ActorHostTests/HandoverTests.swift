@@ -30,7 +30,8 @@ private struct GatedRegistry: Registry {
     let doorkeeper = GatedActor()
 }
 
-/// An actor that counts a ring ten seconds after its creation, while its only step is still running.
+/// An actor whose scheduled `ring` action fires ten seconds after creation, while its only step is still
+/// running.
 private struct Bell: DurableActor {
     struct State: DurableState { var rings = 0 }
     struct Actions: Declarations {
@@ -50,7 +51,7 @@ private struct BellRegistry: Registry {
     let bell = Bell()
 }
 
-/// A partition is handed over between steps, so that a planned change of owner interrupts nothing.
+/// Tests that a planned change of partition owner waits for running steps instead of interrupting them.
 @Suite("Partition handover") struct HandoverTests {
     private final class Switch: Sendable {
         private let flag = Atomic<Bool>(false)
@@ -188,7 +189,7 @@ private struct BellRegistry: Registry {
         // The actor cannot unload until the state store has applied its change.
         let done = Self.beginHandover(node)
         #expect(await node.waitUntil { done.isOn })
-        // The deadline ends the test if the shard requeues the requests forever.
+        // Give each request a deadline, so that the test cannot hang if the shard keeps requeuing it.
         for number in 2...6 { try node.submit("\(number)", .add(), timeLeftMillis: 1_000) }
         node.host.handOver(node.partition, Self.epoch, .cancel)
         await node.settle()

@@ -57,7 +57,7 @@ final class HeldStore: HostStore {
         for mark in marks { notify?([mark]) }
     }
 
-    /// Reports all held commits as one event, as a slow sync does.
+    /// Sends all delayed commit notifications in one batch, as after a slow fsync, and stops delaying.
     func releaseDurableAtOnce() {
         let (marks, notify) = state.withLock { held in
             held.holdsDurable = false

@@ -9,7 +9,7 @@ struct IncompatibleValueTests {
     struct Change: Sendable, CustomTestStringConvertible {
         var name: String
         var earlierScript: Earlier.Order.Script
-        /// The code of an incompatible release.
+        /// The workflow of a later release, whose types cannot decode the stored values.
         var laterScript: Later.Order.Script
         var expectedPhrases: [String]
         var testDescription: String { name }

@@ -55,7 +55,8 @@ struct InterruptedAttemptTests {
         let seen = try await runLive { workflow, log in
             try await workflow.step("work") { log.record("work") }
         } _: { node in
-            // The restarted node pauses the run itself, because a command would race with the second attempt.
+            // Pause the run through a setting that takes effect at restart. A pause command would race with
+            // the second attempt.
             node.configure { $0.pausedKinds = ["lab"] }
             node.effects.onEffect("work") { [weak node] in
                 if node?.effects.entries.count == 1 { node?.crash() }

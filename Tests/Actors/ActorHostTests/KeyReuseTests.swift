@@ -6,7 +6,7 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
-/// An idempotency key identifies one request of one caller.
+/// Tests that an idempotency key cannot be reused for a different request or by a different caller.
 @Suite struct KeyReuseTests {
     private typealias Operation = ActorRequest.Operation
     private static let keyReusedCode = "request.idempotency_key_reused"
@@ -108,7 +108,8 @@ import WorkflowTrials
             node.crash()
             #expect(try await add(as: "bob") == .failure(.idempotencyKeyReused))
             #expect(try await add(as: "ada") == .success(.output(Payload("1"))))
-            // An older node forwards the retry without the caller.
+            // Accept a retry without a caller, because older nodes omit that field when they forward
+            // requests.
             #expect(try await add(as: nil) == .success(.output(Payload("1"))))
             return true
         }

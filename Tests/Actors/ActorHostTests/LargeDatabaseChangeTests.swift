@@ -47,8 +47,8 @@ extension HarnessNode {
         try deploy(Archives(migrations))
     }
 
-    /// Returns the sum of the rows, the result of SQLite's integrity check, and the number of stored items
-    /// that are not pages.
+    /// Returns the sum of column `n`, the result of SQLite's integrity check, and the number of leftover
+    /// items in the actor's page storage.
     fileprivate func inspect(_ key: String = "a") async throws -> [String] {
         let total = try await call("archive", key, "total")
         let integrity = try await sendDatabaseRequest(.query, #"{"sql":"PRAGMA integrity_check"}"#, key: key)

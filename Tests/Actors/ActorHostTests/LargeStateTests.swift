@@ -65,7 +65,7 @@ struct LargeStateTests {
             _ = try await node.call("album", "a", "look", "1")
             let before = node.store.recordBytes
             for round in 0..<20 { _ = try await node.call("album", "a", "look", "\(round * 20)") }
-            // The full state is about 17,000 bytes.
+            // The average record must be much smaller than the full state, which is about 17,000 bytes.
             #expect((node.store.recordBytes - before) / 20 < 700)
             for round in 0..<600 { _ = try await node.call("album", "a", "look", "\(round % 400)") }
             let state = try await node.describe("album", "a").state

@@ -12,7 +12,8 @@ import WorkflowTrials
 /// actors "c" and "e" share a partition, and "a" is in another.
 @Suite("Messages between actors")
 struct MessageTests {
-    /// Runs `body` in the actor "a". All other actors record the numbers that they receive.
+    /// Returns a workflow that runs `body` in actor "a". All other actors record the numbers that they
+    /// receive.
     static func script(
         _ body: @escaping @Sendable (inout Workflow<LabActor>) async throws -> Void
     ) -> LabActor.Script {
@@ -251,11 +252,12 @@ struct MessageTests {
         let script = Self.script { workflow in
             _ = try await workflow.call("first", \Lab.lab, "e") { $0.add(4) }
         }
-        // Each of the two callers adds 4 once.
+        // The caller is created twice, and each of its runs must add 4 exactly once.
         try await inAllModes(expecting: "8", script) { node in
             try await node.create()
             try await node.waitFor("e was called") {
-                // A message that arrived before its partition was served is resent after a delay.
+                // Advance time to trigger a resend, in case the message arrived before its partition was
+                // served.
                 node.clock.advance(by: .milliseconds(50))
                 return try await node.call("lab", "e", "count") == "4"
             }
@@ -328,7 +330,8 @@ struct MessageTests {
             }
         }
         try await runLive(script) { node in
-            // From format version 4, the messages would wait for their kind instead of returning.
+            // Use format version 3. In later versions, messages wait until their target's kind is deployed
+            // instead of returning to the sender.
             node.store.formatVersion = .v3
             try await node.create()
             try await node.waitFor("the queue is full") {

@@ -22,7 +22,8 @@ struct MovingNode: Sendable {
     let log = EffectLog()
     let host: ActorHost
     let replies = Replies()
-    /// The partition of the actor "a" of the node's first kind.
+    /// The partition that contains the default test actor, which has the key "a" and the first registered
+    /// kind.
     let partition: PartitionID
 
     init(
@@ -49,7 +50,7 @@ struct MovingNode: Sendable {
         ActorAddress(kind: try ActorKind(kind), key: try ActorKey([key]))
     }
 
-    /// Returns a key in a different partition from "a".
+    /// Returns an actor key that hashes to a partition other than `partition`.
     func otherKey() throws -> String {
         for number in 0..<1_000 {
             let key = "other\(number)"
@@ -69,7 +70,8 @@ struct MovingNode: Sendable {
         return host.submit(request) { [replies] in replies.note("\(name): \(Self.text($0))") }
     }
 
-    /// Waits for the reply, and for any work that the request has triggered, such as starting a run.
+    /// Submits a request and returns the reply as text. Also waits for work that the request triggers, such
+    /// as starting a run.
     func perform(
         _ operation: ActorRequest.Operation, key: String = "a", kind: String = "lab",
         as identity: RequestIdentity? = nil

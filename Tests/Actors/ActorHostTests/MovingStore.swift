@@ -12,7 +12,6 @@ final class MovingStore: HostStore {
 
     private struct Partition {
         var epoch: Epoch?
-        /// The most recent epoch.
         var lastEpoch = Epoch(rawValue: 0)
         /// Records that are appended but not committed.
         var tail: [SealedRecord] = []
@@ -46,7 +45,7 @@ final class MovingStore: HostStore {
 
     func holdCommits() { lockedState.withLock { $0.holdsCommits = true } }
 
-    /// Commits the pending records, and commits later ones immediately.
+    /// Commits the pending records, and stops delaying new commits.
     func resumeCommits() {
         let partitions = lockedState.withLock { live in
             live.holdsCommits = false
@@ -65,7 +64,6 @@ final class MovingStore: HostStore {
     var pendingConfirmationCount: Int { lockedState.withLock { $0.pendingConfirmations.count } }
     var applyRequests: [PartitionID] { lockedState.withLock { $0.applyRequests } }
 
-    /// The number of uncommitted records in a partition.
     func uncommittedCount(_ partition: PartitionID) -> Int {
         lockedState.withLock { $0.partitions[partition]?.tail.count ?? 0 }
     }
@@ -105,7 +103,7 @@ final class MovingStore: HostStore {
         notify?([.standDown(partition, epoch)])
     }
 
-    /// Commits the first `count` pending records, or all of them.
+    /// Commits the first `count` pending records. If `count` is nil, commits all of them.
     func commit(_ partition: PartitionID, _ count: Int? = nil) {
         eventLock.lock()
         defer { eventLock.unlock() }
@@ -156,7 +154,7 @@ final class MovingStore: HostStore {
         notify?([DurableMark(partition: partition, position: last.position)])
     }
 
-    /// Completes the pending read confirmations.
+    /// Responds to all pending `confirmRead` calls with `isConfirmed`.
     func completeConfirmations(_ isConfirmed: Bool) {
         let waiting = lockedState.withLock { live in
             defer { live.pendingConfirmations = [] }

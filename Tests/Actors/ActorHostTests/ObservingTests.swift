@@ -99,7 +99,8 @@ struct ObservingTests {
             #expect(observer.events.count == 1)
             try await observer.waitUntilConsistent("in the end")
             #expect(observer.events.map { $0.text.contains(#""more":true"#) } == [true, true, false])
-            // Compare in KiB, because a hibernated actor's description is one byte longer.
+            // Round down to KiB so that all test modes agree. A hibernated actor's description is one byte
+            // longer.
             return observer.events.map { $0.bytes.count >> 10 }
         }
         #expect(sizes.count == 3 && sizes.allSatisfy { $0 < 256 }, "\(sizes)")

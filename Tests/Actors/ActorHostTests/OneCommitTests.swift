@@ -30,7 +30,8 @@ struct OneCommitTests {
         try node.submit("read", .action("count", input: .null))
         await node.settle()
         #expect(inside.all == ["turned"] && node.arrivals.all.count == 1)
-        // The records of the message, the turn and the reply all wait for the same sync.
+        // The message, the turn and the reply each have a pending record. With a step, there is no reply yet,
+        // because the step waits for the commit.
         #expect(node.store.heldCommitCount == (hasStep ? 2 : 3))
         node.store.releaseDurable(hasStep ? nil : 3)
         #expect(await node.arrivals(4).count == 4)
@@ -52,7 +53,8 @@ struct OneCommitTests {
         node.store.holdDurable()
         try node.submit("asked", .request(queue: "asks", body: Payload(#""x""#), timeoutMillis: nil))
         await node.settle()
-        // The pending records are the creation, the message and, unless a step comes first, its receipt.
+        // Two pending records create the actor and enqueue the message. A third consumes the message, unless
+        // the workflow begins with a step.
         #expect(node.store.heldCommitCount == (beginsWithStep ? 2 : 3))
         #expect(inside.all.isEmpty && node.arrivals.all.isEmpty)
         node.store.releaseDurable()

@@ -139,7 +139,7 @@ struct TakeoverTests {
         #expect(node.replies.all == [])
         #expect(node.store.pendingConfirmationCount == 1)
         #expect(try await node.perform(.add()) == "6")
-        // The value was read before the last addition.
+        // The query returns 5, not 6, because it read the count before the last `add`.
         node.store.completeConfirmations(true)
         #expect(await node.replies(1) == ["count: 5"])
         node.store.setConfirmation(.yes)

@@ -6,7 +6,7 @@ import ApusStorage
 import Testing
 import WorkflowTrials
 
-/// Accounts whose code cannot decode the state of `Account`.
+/// A version of `Banking` whose account actor cannot decode the state that `Account` stores.
 private struct OtherBanking: Registry {
     let account = OtherAccount()
     let teller = Teller()
@@ -92,7 +92,7 @@ struct ParkingTests {
         let seen = try await WorkflowHarness<Banking> { _ in Banking() }.run(.hibernatedAtEveryWait) { node in
             let neighbour = try Self.colocatedKey(in: node.store.identity.ring)
             for key in ["a", "b", neighbour] { _ = try await node.call("account", key, "open", "100") }
-            // Only the account created below has the new state format.
+            // Deploy code that cannot decode the existing accounts, and create one account in the new format.
             try node.deploy(OtherBanking())
             _ = try await node.perform("account", "later", .getOrCreate(input: nil))
             var seen = [try await node.errorCode("account", "a", .action("balance", input: .null)) ?? ""]

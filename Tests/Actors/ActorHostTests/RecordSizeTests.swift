@@ -111,7 +111,8 @@ import WorkflowTrials
             filled.withLock { $0 = node.store.reopened(crashAfter: nil) }
         }
         let before = try #require(filled.withLock { $0 })
-        // The rewind has five parts: five records stage them, and five apply them.
+        // The rewind writes five staging records, then five records that apply them. Crash during staging,
+        // between the two phases, and during the second phase.
         for records in [4, 5, 7] {
             try await inWarehouse(script: Self.importer) { node in
                 node.replaceStore(by: before.reopened(crashAfter: records))

@@ -97,7 +97,8 @@ struct RefusedRequestTests {
                 ActorRequest.Operation.send(queue: "jobs", body: Payload(#""a""#)),
                 .request(queue: "asks", body: Payload(#""a""#), timeoutMillis: nil),
             ] { seen.append(try await node.errorCode("lab", "a", operation) ?? "accepted") }
-            // A turn still succeeds, and its sender stores the messages as undelivered.
+            // Turns that send to a finished run still succeed. The sending actor stores the messages as
+            // undelivered.
             _ = try await node.call("lab", "a", "post", #""own""#)
             _ = try await node.call("lab", "a", "tell", "5")
             try await node.waitFor("it comes back") {

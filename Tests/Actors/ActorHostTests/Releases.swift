@@ -1,7 +1,7 @@
 import Apus
 import WorkflowTrials
 
-/// The earlier of two releases of the kind `order`.
+/// The original version of the `order` actor. Tests upgrade from this version to `Later`.
 enum Earlier {
     struct Program: Registry {
         let order: Order
@@ -40,7 +40,7 @@ enum Earlier {
     }
 }
 
-/// The later release, which adds fields and renames an enum case.
+/// A newer version of the actor in `Earlier`, with added fields and a renamed enum case.
 enum Later {
     struct Program: Registry {
         let order: Order

@@ -79,7 +79,7 @@ struct ReplayTests {
             }
             try await workflow.step("two") { log.record("two") }
         }
-        // The creation is record 1. The crash loses the next record, which has the first step.
+        // Crash after record 1, which creates the actor, so that the result of step "one" is lost.
         for (key, names) in [("plain", ["one", "one", "two"]), ("ephemeral", ["one", "two", "one", "two"])] {
             let (_, effects, crashed) = try await WorkflowHarness { Lab($0, script) }.run(
                 .crashedAfter(records: 1)

@@ -3,7 +3,7 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
-/// These bytes must never change, because later releases read the replies that are stored on disk.
+/// Tests the exact encoding of stored replies. It must not change, because later releases read it from disk.
 @Suite("The stored form of replies")
 struct ReplyRecordTests {
     private static let replies: [(Result<ActorReply, ActorError>, [UInt8])] = [

@@ -45,7 +45,8 @@ struct RequestTests {
                 .session(session, sequence: 2, acknowledged: 1), .key("order-7"),
             ] {
                 for round in 0..<3 {
-                    // A key is bound to the request's body; a session's sequence number is not.
+                    // Vary the input only for session retries. An idempotency key rejects a retry with
+                    // different input.
                     let amount = identity == .key("order-7") ? 1 : round + 1
                     let reply = try await node.perform(
                         "lab", "a", .action("add", input: Payload("\(amount)")), as: identity)
@@ -82,7 +83,8 @@ struct RequestTests {
             seen.append(try await node.errorCode("lab", "a", spend, as: .key("t")) ?? "spent")
             seen.append(try await node.errorCode("lab", "a", spend, as: .key("t")) ?? "spent")
             seen.append(try await node.call("lab", "a", "count"))
-            // An error that user code did not throw is not stored, so the key stays usable.
+            // Only errors from user code are stored, so the idempotency key can be reused after a validation
+            // error.
             let bad = ActorRequest.Operation.action("spend", input: Payload("true"))
             seen.append(try await node.errorCode("lab", "a", bad, as: .key("u")) ?? "spent")
             let good = ActorRequest.Operation.action("spend", input: Payload("1"))

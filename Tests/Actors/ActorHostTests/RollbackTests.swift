@@ -134,7 +134,7 @@ struct RollbackTests {
                 log.record("undo partly")
             }
         } _: { node in
-            // The failure message has the attempt count, which depends on the crash point.
+            // Skip the failure message, because its attempt count depends on the crash point.
             Array(try await outcome(node).dropFirst(2))
         }
     }

@@ -192,7 +192,7 @@ struct SelectiveWaitTests {
             try await node.create()
             try await node.waitFor("b exists") { try await node.errorCode("lab", "b", .describe) == nil }
             node.clock.advance(by: .days(3))
-            // A request with a key makes the actor forget its expired keys.
+            // Send a request with an idempotency key, which makes the actor delete its expired keys.
             _ = try await node.perform("lab", "b", .action("add", input: Payload("0")), as: .key("sweep"))
             node.crash()
             try await node.send("lab", "b", "numbers", "1")

@@ -5,10 +5,10 @@ import ApusRuntime
 import Testing
 import WorkflowTrials
 
-/// Two nodes with the same identity and the same log simulate one node before and after a restore.
+/// Each test simulates a restore by repeating its scenario on a new node with the same identity.
 @Suite("Idempotency keys after a restore")
 struct StepKeyTests {
-    /// A workflow that receives messages directly, in a nested loop or in a race, and then runs a charge
+    /// A workflow that repeatedly receives an order in a race between two queues, and then runs a charge
     /// step.
     private static let checkout: LabActor.Script = { workflow, log in
         try await workflow.step("open") { log.record("open") }

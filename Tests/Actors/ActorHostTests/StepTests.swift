@@ -152,7 +152,7 @@ struct StepTests {
                     throw Oops("no \(StepAttempt.current?.number ?? 0)")
                 }
             } catch let failure as StepFailure {
-                // An attempt that a crash interrupted consumes no retry.
+                // Count only the step's own errors, because attempts interrupted by a crash consume no retry.
                 let own = failure.history.filter { $0.hasPrefix("Oops") }.count
                 let text = ["\(own)", failure.step, "\(failure.timedOut)"]
                 try await workflow.turn("note") { $0.state.notes = text }

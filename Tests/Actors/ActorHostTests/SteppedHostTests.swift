@@ -31,7 +31,8 @@ import Darwin
         func write(_ diary: ExecutionLog, _ line: String) { diary.note(line) }
     }
 
-    /// Runs a workflow whose steps await tasks and actors of their own.
+    /// Runs a workflow with a task group, a Swift actor and retries on a manually stepped host, and returns
+    /// the order of execution.
     private func runWorkflow(seed: UInt64) throws -> ExecutionLog {
         let diary = ExecutionLog()
         let script: LabActor.Script = { workflow, _ in

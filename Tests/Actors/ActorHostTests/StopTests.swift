@@ -9,7 +9,7 @@ import TestAids
 import Testing
 import WorkflowTrials
 
-/// W11 W13: a graceful stop interrupts as little work as possible.
+/// W11 W13: tests how a graceful stop treats running steps and steps that have not started.
 @Suite("Steps during a graceful stop") struct StopTests {
     @Test("A stop lets running steps finish, and leaves later steps to the next process")
     func stopWaitsForRunningSteps() async throws {

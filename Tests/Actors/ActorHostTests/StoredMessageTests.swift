@@ -22,7 +22,8 @@ struct StoredMessageTests {
                 store.isCrashed || Self.status(address, in: store)?.count ?? 0 > 0
             }
             await first.settle()
-            // The client neither waits for the response nor retries.
+            // Submit once without waiting or retrying, so that only the stored message can wake the run
+            // later.
             first.submit(
                 ActorRequest(target: address, operation: .action("post", input: Payload(#""now""#)))
             ) { _ in }

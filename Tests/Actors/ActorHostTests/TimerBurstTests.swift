@@ -8,7 +8,8 @@ import WorkflowTrials
 @testable import ApusRuntime
 
 @Suite("Bursts of timers") struct TimerBurstTests {
-    /// A clock that the shard treats as real, and that only the simulated work of actors advances.
+    /// A manual clock that reports `isRealTime` to the shard. Actors advance it to simulate the time that
+    /// their work takes.
     private final class WorkClock: HostClock {
         let time: ManualClock = ManualClock()
         let wakes: Atomic<Int> = Atomic(0)
@@ -72,7 +73,8 @@ import WorkflowTrials
             if case .success = result { atReply.withLock { $0 = clock.wakeCount } }
         }
         settle()
-        // The action and its commit take a round each, with five timers. The new actor also calls `onWake`.
+        // Expect 11 wakes before the reply: five timers in the action's round, five in the commit's round,
+        // and one for the new actor.
         let wakes = atReply.withLock { $0 }
         #expect(wakes == before + 11)
         #expect(host.shards[0].counters.runsEnded == UInt64(count))

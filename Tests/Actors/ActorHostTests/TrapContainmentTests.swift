@@ -99,12 +99,12 @@ struct TrapContainmentTests {
         _ = try created.get()
         switch bug.place {
         case .action, .query, .asyncAction, .asyncActionTurn, .onDestroy, .decodedMessage:
-            // One hang or three traps quarantine the actor. Stop there, because another destroy would
-            // succeed.
+            // Send just enough requests to cause a quarantine: one hang or three traps. A further destroy
+            // request would succeed and delete the actor.
             for _ in 0..<(bug.deed.isHold ? 1 : 3) { _ = await node.send(node.faultyActor, request(bug)) }
         case .onWake:
             _ = try await node.send(node.faultyActor, .action("act", input: Payload("1"))).get()
-            // After its first hibernation, every wake fails.
+            // Call the actor until it has hibernated once, after which `onWake` fails.
             while case .success = await node.send(node.faultyActor, .action("act", input: Payload("1"))) {
                 try await Task.sleep(for: .milliseconds(100))
             }

@@ -24,10 +24,10 @@ private struct FaultInjectingActor: DurableActor {
         }
     }
 
-    /// The points at which the actor currently traps.
+    /// The names of the hooks, or "run", in which the actor should trap.
     static let trapPoints = Mutex<Set<String>>([])
     static let blockingPoints = Mutex<Set<String>>([])
-    /// The blocking points that the code has reached.
+    /// The members of `blockingPoints` at which the actor has blocked so far.
     static let reachedPoints = Mutex<Set<String>>([])
 
     static func set(traps: Set<String> = [], holds: Set<String> = []) {

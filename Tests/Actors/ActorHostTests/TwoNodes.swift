@@ -134,7 +134,6 @@ final class UnreliableCarrier: PartitionCarrier {
         lockedState.withLock { $0.host = host }
     }
 
-    /// The number of delivered batches.
     var deliveredCount: Int { lockedState.withLock { $0.deliveredCount } }
 
     func sendBatch(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {

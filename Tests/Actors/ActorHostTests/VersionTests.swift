@@ -135,7 +135,7 @@ struct VersionTests {
         #expect(end.status == "stalled" && end.reason.contains("version 2 of \"checks\""), "\(end)")
     }
 
-    // MARK: Before a deploy
+    // MARK: Compatibility checks before deployment
 
     struct Release: Sendable, CustomTestStringConvertible {
         var testDescription: String

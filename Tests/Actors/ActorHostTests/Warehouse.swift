@@ -6,7 +6,7 @@ import TestAids
 import Testing
 import WorkflowTrials
 
-/// Actors that write large records and newer formats on request.
+/// A registry of actors for testing record size limits and format versions.
 struct Warehouse: Registry {
     var depot: Depot
     var ledger = StockLedger()

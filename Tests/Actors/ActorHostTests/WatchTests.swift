@@ -8,7 +8,7 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
-/// A log handler that unblocks the waiting code when the expected message is logged.
+/// A log handler that signals a semaphore when a message starts with `expectedText`.
 private struct ReleasingLog: LogHandler {
     let lines: Lines
     var expectedText = "the effect of step"

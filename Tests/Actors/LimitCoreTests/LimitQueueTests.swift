@@ -75,8 +75,8 @@ private func demand(
     return demand
 }
 
-/// A reference model that keeps every grant. Its periods are below 64 s and its times are whole seconds, so
-/// the buckets of `LimitQueue` are exact.
+/// A reference implementation of `LimitQueue` that stores every grant instead of counting grants in time
+/// buckets. The two agree exactly because the tests use whole seconds and periods below 64 s.
 private struct Model {
     typealias Step = (number: UInt64, demand: LimitDemand)
     var declaredRule: LimitRule = LimitRule()

@@ -43,7 +43,7 @@ struct DeduplicationCoreTests {
                 core.record(
                     Self.request(sequence), .reply([UInt8(sequence)]), acknowledged: sequence - 1, at: 5))
         }
-        // 63 acknowledgements are one too few to trigger a trim.
+        // All replies are still stored: only 63 are acknowledged, and trimming starts at 64.
         for sequence in UInt64(1)...64 {
             #expect(core.check(Self.request(sequence)) == .known(.reply([UInt8(sequence)])))
         }
@@ -56,7 +56,7 @@ struct DeduplicationCoreTests {
             #expect(core.check(.session(SessionID(high: 1, low: 3), sequence: 1)) == .new)
         }
         #expect(table.items.count == 2)
-        // A client cannot acknowledge the request that it is sending.
+        // A request's reply must be kept even if its own acknowledgement number already covers it.
         table.perform(core.record(Self.request(66), .reply([]), acknowledged: .max, at: 6))
         #expect(core.check(Self.request(66)) == .known(.reply([])))
     }
@@ -120,7 +120,7 @@ struct DeduplicationCoreTests {
                     let key = "k\(Int.random(in: 0..<5, using: &random))"
                     table.perform(core.record(.key(key), outcome, at: time))
                 case 1:
-                    // A late completion, possibly of an acknowledged request.
+                    // Record a late outcome for an earlier request, which may already be acknowledged.
                     let sequence = UInt64.random(in: 1...next[place], using: &random)
                     table.perform(
                         core.record(.session(sessions[place], sequence: sequence), outcome, at: time))
@@ -223,7 +223,7 @@ struct DeduplicationCoreTests {
                 #expect(heir.check(identity) == core.check(identity))
             }
         }
-        // 100 bytes fit the new key and three requests, each with a 25-byte ID and a 5-byte value.
+        // The 100-byte limit leaves room for the key "new" and three session requests of 30 bytes each.
         let some = core.inheritedEntries(bytesMax: 100) { $0 }
         table = Table()
         table.perform(some.changes)

@@ -2,13 +2,13 @@ import ApusActorCore
 import ApusBase
 import Testing
 
-/// These bytes must never change: later releases read stored outboxes, and nodes of different releases
-/// exchange messages.
+/// Tests the exact encoding of messages. It must not change, because later releases read stored outboxes, and
+/// nodes of different releases exchange messages.
 @Suite("The stored form of messages between actors")
 struct MessageCodingTests {
     static let sender = address("k", "s")
     static let target = address("k", "t", "")
-    /// The version, sender, target and actor identifier.
+    /// The encoded header of every sample message: version, sender, target and actor ID.
     static let headerBytes: [UInt8] = [1, 1, 0x6B, 1, 1, 0x73, 1, 0x6B, 2, 1, 0x74, 0, 0xAC, 2]
 
     static func address(_ kind: String, _ key: String...) -> ActorAddress {

@@ -14,7 +14,8 @@ import Testing
             visibleAt: visibleAt, priority: priority)
     }
 
-    /// Runs 100 operations on a long queue, and returns the maximum number of messages that one examined.
+    /// Runs `operation` 100 times on a queue of `messages`, and returns the largest number of messages
+    /// examined by a single call.
     private func cost(
         among messages: [QueuedMessage], _ operation: (inout MessageQueue, UInt64) -> Void
     ) -> Int {

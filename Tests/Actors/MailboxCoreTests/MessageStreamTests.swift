@@ -33,7 +33,8 @@ struct MessageStreamTests {
     ) {
         var inbox = InboxCore()
         _ = inbox.markApplied(performed, from: Self.localPartition, .request)
-        // Other directions and partitions are independent streams.
+        // Advance a stream in the other direction and one from another partition. Neither may affect the
+        // decision.
         _ = inbox.markApplied(100, from: Self.localPartition, .answer)
         _ = inbox.markApplied(100, from: Self.remotePartition, .request)
         let verdict = inbox.decision(for: Self.batch(numbers, acknowledged: acknowledged))
@@ -117,12 +118,13 @@ struct MessageStreamTests {
         #expect(waits.last == 5_000_000)
         #expect(zip(waits, waits.dropFirst()).allSatisfy { $1 == min($0 * 2, 5_000_000) })
 
-        // The attempt gets no response.
+        // Let an attempt time out without a response. The same batch must be sent again.
         let silent = try next()
         now += OutboxCore.resendTimeoutMicros
         let again = try next()
         #expect(again.batch == silent.batch)
-        // A late failure of the first attempt is ignored, but its acknowledgement counts.
+        // Late results of the timed-out attempt: a failure is ignored, but an acknowledgement still removes
+        // the message from the outbox.
         _ = outbox.handleResult(.unavailable, of: Self.requestStream, attempt: silent.attempt, now: now)
         #expect(outbox.takeBatches(from: Self.localPartition, committed: .zero, now: now + 1).isEmpty)
         _ = outbox.handleResult(
@@ -136,7 +138,8 @@ struct MessageStreamTests {
         let last = try next()
         #expect(last.batch.firstNumber == 2)
         #expect(last.batch.lastAcknowledged == 1)
-        // The destination has received messages that this log has lost.
+        // Acknowledge more messages than the outbox knows of, as if the sender had lost records. Numbering
+        // must continue after the acknowledged number.
         let lost = outbox.handleResult(
             .received(through: 9, isHeld: false), of: Self.requestStream, attempt: last.attempt, now: now)
         #expect(lost == 7)

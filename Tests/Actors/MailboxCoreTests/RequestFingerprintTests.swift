@@ -27,7 +27,8 @@ import Testing
         #expect(Set(all).count == all.count)
     }
 
-    /// Stored fingerprints must match the retries that a later release receives.
+    /// Fingerprints must not change between releases, or a retry after an upgrade would not match its stored
+    /// request.
     @Test("An entry with a fingerprint has a stable encoding")
     func anEntryWithAFingerprintKeepsItsBytes() throws {
         let first = fingerprint(#"{"a":[1,"x"],"b":null}"#)

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Due times that were computed with other time zone rules")
 struct DueTimeCorrectionTests {
-    /// A time in January 2027, in UTC, such as `15T08:00`. Berlin is then at UTC+1.
+    /// Parses a UTC day and time in January 2027, such as `15T08:00`. Berlin is at UTC+1 in January.
     private func time(_ text: String) throws -> Timestamp {
         let date = try Date("2027-01-\(text):00Z", strategy: .iso8601)
         return Timestamp(rawValue: UInt64(date.timeIntervalSince1970) * 1_000_000)
@@ -28,7 +28,8 @@ struct DueTimeCorrectionTests {
             // The corrected time has passed: the schedule fires late instead of skipping a day.
             ["0 9 * * *", "15T09:00", "15T08:30", "15T08:00"],
             ["0 9 * * *", "15T07:00", "15T07:00", "15T08:00"],
-            // The stored time is also an occurrence under the new rules, but not the first.
+            // The stored time still matches the expression. It changes only if an earlier occurrence is still
+            // in the future.
             ["*/15 9-17 * * *", "15T09:00", "14T20:00", "15T08:00"],
             ["*/15 9-17 * * *", "15T09:00", "15T08:45", "15T09:00"],
             // An overdue time is not corrected, so that missed firings are still counted from it.

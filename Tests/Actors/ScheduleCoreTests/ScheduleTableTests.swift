@@ -84,11 +84,11 @@ struct ScheduleTableTests {
             Issue.record("it is due")
             return
         }
-        // The wake time must stay due while the action is running.
+        // The wake time must not advance while the action runs, so that the actor wakes after a crash.
         #expect(try #require(table.wakeTime) <= Self.at(10))
         var after = try stored.read()
         #expect(after.timerDeadline == Self.at(10))
-        // An asynchronous action records its start.
+        // Record the firing as started, as for an asynchronous action. It must fire again after a reload.
         stored.apply(advance + table.markStarted(firing))
         after = try stored.read()
         guard case .fire(let again, _) = after.processNextDue(at: Self.at(11)) else {

@@ -272,7 +272,8 @@ import Testing
         #expect(late < early * 11 / 10)
     }
 
-    /// A reader with little credit follows a writer through crashes, and resumes by offset after each one.
+    /// The reader takes a few events at a time and resumes from its last offset, while the writer appends and
+    /// crashes at random.
     @Test("A resuming reader receives each stored event once", arguments: UInt64(1)...12)
     mutating func aResumingReaderReceivesEachStoredEventOnce(
         seed: UInt64

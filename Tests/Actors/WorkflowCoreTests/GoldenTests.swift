@@ -2,7 +2,8 @@ import ApusBase
 import ApusWorkflowCore
 import Testing
 
-/// These bytes must never change, because later releases read the histories that are stored on disk.
+/// Tests the exact encoding of histories and run records. It must not change, because later releases read it
+/// from disk.
 @Suite("The stored form of histories and runs")
 struct GoldenTests {
     static let path = HistoryPath([.name("l"), .iteration(300), .name("s")])

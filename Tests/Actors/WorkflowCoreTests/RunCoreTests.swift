@@ -29,13 +29,13 @@ struct RunCoreTests {
 
     // MARK: Steps
 
-    /// An event for a step. Events are one second apart.
+    /// An input to the step's state machine. The test advances time by one second before each event.
     enum Event: Sendable {
-        /// The code reaches the step, or its wait ends.
+        /// The workflow reaches the step, or checks whether the retry delay has elapsed.
         case proceed
         /// Like `proceed`, but the partition is about to change owner.
         case proceedHeld
-        /// The handover is cancelled, so a held step can start.
+        /// The partition handover is cancelled, which allows a step deferred by `proceedHeld` to start.
         case release
         /// The attempt starts, after any required commit.
         case begin
@@ -163,7 +163,6 @@ struct RunCoreTests {
         let oops = FailureRecord(type: "Oops", message: "")
         switch event {
         case .proceed:
-            // End the wait only if it is due.
             let isOver = run.dueWaits(at: now).contains(ticket)
             if run.waits[ticket] == nil || isOver { _ = run.endWait(ticket) }
             return describe(run.proceed(ticket, isHeld: false, at: now), ticket, run, now)

@@ -7,7 +7,7 @@ struct WorkflowCoreTests {
     enum Event: Sendable {
         case step(String, recorded: Bool)
         case turn(String, recorded: Bool)
-        /// The code reaches an operation, and the core reports a divergence.
+        /// The workflow visits an operation with this name and kind, which must diverge for the given reason.
         case refused(String, OperationKind, Divergence.Reason)
         case leave
         case leaveRefused([String])
@@ -184,7 +184,7 @@ struct WorkflowCoreTests {
                 sequence: 2, path: HistoryPath(path.components + [.iteration(0)]), recordedAt: 2,
                 operation: .completion(message: 8)))
         let take = try core.visit(.name("take"), kind: .next, in: .root)
-        // An unvisited completion is not a divergence.
+        // Ending the run without replaying the recorded completion must not throw a divergence error.
         try core.leaveRun()
         #expect(try core.visit(.name("new"), kind: .step, in: .root).recorded == nil)
         #expect(!core.isVisited(.iteration(0), in: take.node))

@@ -11,7 +11,8 @@ import WorkflowTrials
 @Suite struct LimitsAfterLostRecordsTests {
     enum Side: CaseIterable { case limit, steps }
 
-    /// The limit's partition, and three actors that share another partition.
+    /// The partition that stores the "api" limit, and the keys of three actors that share a different
+    /// partition.
     private struct Placement {
         let limitPartition: PartitionID
         let stepPartition: PartitionID
@@ -66,7 +67,8 @@ import WorkflowTrials
         return copy
     }
 
-    /// With `.limit`, the limit loses the slot requests. With `.steps`, the runs lose their grants.
+    /// `side` selects the partition that loses records: `.limit` loses the slot requests, and `.steps` loses
+    /// the grants.
     @Test(
         "Waiting runs request their slots again", arguments: Side.allCases,
         [(false, false), (true, false), (false, true)])
@@ -103,8 +105,8 @@ import WorkflowTrials
         }
     }
 
-    /// With `.limit`, the record that releases the slot is lost. With `.steps`, the run that holds the slot
-    /// is lost.
+    /// `side` selects the partition that loses records: `.limit` loses the slot's release, and `.steps` loses
+    /// the run that holds the slot.
     @Test("A slot without a step is released", arguments: Side.allCases)
     func aSlotWithoutAStepIsReleased(side: Side) async throws {
         try await runLive(oneCallScript) { node in

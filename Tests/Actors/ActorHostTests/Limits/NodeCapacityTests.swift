@@ -20,7 +20,8 @@ import WorkflowTrials
         }
     }
 
-    /// Lets `a` occupy the node's only step slot, and queues the other actors.
+    /// Limits the node to one running step, and starts that step in actor "a". Then creates the actors in
+    /// `keys`, whose steps have to wait.
     private func saturate(_ node: HarnessNode<Lab>, queueing keys: [String]) async throws {
         node.configure { ($0.runningStepsMax, $0.waitingStepsMax) = (1, 4) }
         let actor = LabActor(log: node.effects, oneCallScript)
@@ -81,7 +82,8 @@ import WorkflowTrials
         }
     }
 
-    /// Fills the backlog with `b` and `c`, and then makes the parent start its child.
+    /// Fills the node's backlog of waiting steps, then makes the parent start its child. Checks that the
+    /// child's creation is deferred.
     private func deferChild(_ node: HarnessNode<Lab>) async throws {
         node.configure { $0.waitingStepsMax = 2 }
         node.crash()

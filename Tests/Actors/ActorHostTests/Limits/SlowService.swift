@@ -7,7 +7,8 @@ import Foundation
 import Synchronization
 import WorkflowTrials
 
-/// A mock service whose calls block until the test finishes them. Each call is named after its actor's key.
+/// A mock service whose calls block until the test calls `finish`. Calls are identified by the key of the
+/// calling actor.
 final class SlowService: Sendable {
     private struct State {
         var calls: [String] = []
@@ -18,7 +19,7 @@ final class SlowService: Sendable {
 
     private let state = Mutex(State())
 
-    /// The calls so far, in order.
+    /// The key of the calling actor for each call, in order.
     var calls: [String] { state.withLock { $0.calls } }
 
     func call() async throws {

@@ -95,7 +95,7 @@ import WorkflowTrials
                 try await node.expect(key, "quarantined")
                 try await node.expectQueue(queue)
             }
-            // The attempt of `a` has not returned, because quarantined code is not cancelled.
+            // "c" must start although the step of "a" is still running. Quarantine does not cancel user code.
             try await node.waitFor("c has started") { service.calls == ["a", "c"] }
             service.finish()
             for key in ["a", "b"] {

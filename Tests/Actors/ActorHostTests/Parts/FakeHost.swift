@@ -68,7 +68,7 @@ final class FakeHost: TurnHost {
     /// Returns a new host that restores the actor from the records committed so far.
     func reactivated() throws -> FakeHost { try FakeHost(kind, stored: fakeStorage) }
 
-    /// Commits and applies all records, and releases everything that waits for them.
+    /// Commits and applies all records, then runs the commit callbacks.
     func commit() {
         while committedCount < records.count || !commitCallbacks.isEmpty {
             for operation in records[committedCount...].joined() { fakeStorage.apply(operation) }
@@ -228,7 +228,7 @@ struct FakeRequest {
     }
 }
 
-/// The state and the items of one actor. Database pages are not applied.
+/// In-memory storage for one actor's state and items. It ignores changes to database pages.
 struct FakeStorage: ActorStorage {
     private(set) var state: [UInt8]?
     private(set) var operationCount: UInt64 = 0

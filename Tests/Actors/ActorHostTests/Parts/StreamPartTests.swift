@@ -74,7 +74,8 @@ extension FakeHost: StreamHost {
         host.admission = RecordAdmission(version: .v2)
         #expect(host.result(of: "add", "1") == "cluster.upgrade_pending")
         #expect(host.records.isEmpty)
-        // The record that destroys an actor deletes from every item space.
+        // Destroying an actor clears every item space. In this format version, `admit` must drop the stream
+        // deletion instead of rejecting the record.
         var body = TurnBody(actor: host.id)
         body.append(.deleteRange(.stream, from: [], through: [0xFF]))
         try host.admission.admit(&body)

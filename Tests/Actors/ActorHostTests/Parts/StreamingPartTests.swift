@@ -11,7 +11,7 @@ extension FakeHost: StreamingHost {
     func confirmOwnership(_ reply: @escaping @Sendable (Bool) -> Void) { reply(isOwner) }
 
     func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
-        // The test uses only one thread.
+        // `nonisolated(unsafe)` is safe here because the test uses only one thread.
         nonisolated(unsafe) let (host, body) = (self, body)
         return { value in host.scheduleNextRound { body(value) } }
     }
@@ -94,7 +94,7 @@ struct StreamingPartTests {
                 turns += 1
                 return (RecordedValue(bytes: [49], value: 1), TurnEffects())
             }
-            // Run the turn later than the request, so that its stored result outlives the key.
+            // Delay the turn by two hours, so that its stored result expires after the idempotency key does.
             host.now = host.now + .hours(2)
             host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
             host.parts.streaming.finish(action, .success(Payload.null.bytes), host)

@@ -6,7 +6,7 @@ import Testing
 @Suite("Ordered table") struct OrderedTableTests {
     private final class Counter { var uses = 0 }
 
-    /// Counts how often it is hashed or compared.
+    /// A key that counts its hash and equality calls, so that tests can measure the cost of table operations.
     private struct Key: Hashable {
         let number: Int
         let counter: Counter
