@@ -2,8 +2,8 @@ import ApusBase
 import ApusProtocol
 
 extension FuzzTarget {
-    /// A decoded token table can be queried and modified. The input is also tried with a corrected checksum,
-    /// to reach the rest of the decoder.
+    /// Checks that a decoded token table can be queried and modified. The input is also tried with a valid
+    /// checksum, so that mutations get past the checksum test.
     package static let accessTable = FuzzTarget("AccessBook", corpus: [sampleAccessTable.encoded()]) {
         bytes in
         var sealed = Array(bytes.dropLast(4))

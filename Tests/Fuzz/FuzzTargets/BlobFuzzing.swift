@@ -2,7 +2,7 @@ import Apus
 import ApusBase
 
 extension FuzzTarget {
-    /// A decoded blob record round-trips, and no text makes the base64 decoder trap.
+    /// Checks that a decoded blob record round-trips, and that the Base64 decoder never traps.
     package static let blobRecord: FuzzTarget = FuzzTarget(
         "BlobRecord", corpus: [BlobRecord(id: "i", name: "a.txt", contentType: "text/plain").encoded()]
     ) { bytes in
@@ -11,7 +11,7 @@ extension FuzzTarget {
         return (try? BlobRecord.decode(record.encoded())) == record ? nil : "\(record) changed"
     }
 
-    /// No part of a form contains the delimiter.
+    /// Checks that the multipart form parser never returns a part that contains the boundary.
     package static let formParts: FuzzTarget = FuzzTarget(
         "FormParts",
         corpus: [Array("--b\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\nx\r\n--b--".utf8)]

@@ -11,7 +11,8 @@ extension FuzzTarget {
             ? nil : "a message changed on its way: \(message)"
     }
 
-    /// A voter's stored state round-trips. A valid checksum is appended to the input.
+    /// Checks that Raft's stored hard state, entries and snapshots round-trip. A valid checksum is appended
+    /// to the input first.
     package static let raftDisk = FuzzTarget("RaftDisk", corpus: raftDiskCorpus) { bytes in
         var sealed = bytes
         var writer = ByteWriter()
@@ -29,7 +30,7 @@ extension FuzzTarget {
         return nil
     }
 
-    /// The seal of a voter's files has a unique encoding. The input is also tried with a corrected checksum.
+    /// Checks that a decoded `Seal` encodes to the same bytes. The input is also tried with a valid checksum.
     package static let consensusSeal = FuzzTarget("ConsensusSeal", corpus: [seal.encoded()]) { bytes in
         var writer = ByteWriter()
         writer.raw(bytes.dropLast(4))

@@ -20,7 +20,8 @@ extension FuzzTarget {
         return new == editedValue || bytes != edit ? nil : "a change leads to another value"
     }
 
-    /// A decoded staging marker round-trips, and a cleanup can start from it.
+    /// Checks that a decoded staging marker round-trips, and that `StagingCleanup` can build a record from
+    /// it.
     package static let stagingMarker = FuzzTarget(
         "StagingMarker",
         corpus: [Array(StagingMarker(isCommitted: true, pagesBefore: 2, pagesAfter: 300).encoded().prefix(8))]

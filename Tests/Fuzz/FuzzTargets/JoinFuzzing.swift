@@ -2,7 +2,8 @@ import ApusBase
 import ApusMesh
 
 extension FuzzTarget {
-    /// A join message from an unauthenticated peer round-trips and fails verification.
+    /// Checks that decoded join requests and responses round-trip, and that a fuzzed request never passes
+    /// verification.
     package static let joinExchange = FuzzTarget("JoinExchange", corpus: [joinMessage(5), joinMessage(4)]) {
         bytes in
         if let request = try? JoinRequest(decoding: bytes) {
@@ -19,7 +20,7 @@ extension FuzzTarget {
         return nil
     }
 
-    /// A version byte followed by `count` blobs.
+    /// Builds a seed input from a version byte and `count` length-prefixed fields.
     private static func joinMessage(_ count: Int) -> [UInt8] {
         var writer = ByteWriter()
         writer.byte(1)

@@ -65,7 +65,7 @@ extension FuzzTarget {
     private static let limitUser =
         ActorAddress(path: "job/a") ?? ActorAddress(kind: .unknown, key: ActorKey(unchecked: ["a"]))
 
-    /// The header, a holder and a waiting step.
+    /// The stored items of a sample limit: its header, one step that holds a slot, and one waiting step.
     private static let limitItems: [(id: [UInt8], value: [UInt8])] = {
         var queue = LimitQueue(key: "api")
         return [1, 2].flatMap { (number: UInt64) in

@@ -11,7 +11,8 @@ extension FuzzTarget {
         guard (try? QueuedMessage.decode(message.encoded())) == message else {
             return "a message changed on its way: \(message)"
         }
-        // Check the number directly, because the mailbox needs a library that the libFuzzer build lacks.
+        // Check that the next message number cannot overflow. Using a real mailbox would need a library that
+        // the libFuzzer build lacks.
         return message.number < .max - 1 ? nil : "no message can follow \(message.number)"
     }
 
@@ -58,7 +59,7 @@ extension FuzzTarget {
         return (try? RetentionItem.decode(RetentionItem.encode(time))) == time ? nil : "\(time) changed"
     }
 
-    /// Any retained event that can be restored allows another event to be appended.
+    /// Checks that a new event can still be appended after restoring a fuzzed item ID or value.
     package static let retainedEvents = FuzzTarget(
         "RetainedEvents", corpus: [retainedItem.id, retainedItem.value]
     ) {
@@ -85,7 +86,7 @@ extension FuzzTarget {
         return (item.id, item.value)
     }()
 
-    /// A stored request ID has a unique encoding.
+    /// Checks that a decoded request ID encodes to the same bytes.
     package static let requestIdentity = FuzzTarget("RequestIdentity", corpus: deduplicationEntries.map(\.id))
     {
         bytes in

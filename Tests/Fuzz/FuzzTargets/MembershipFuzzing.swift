@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 import ApusMesh
 
-/// Membership files and join messages. Each has a unique encoding.
+/// Fuzz targets for membership files and join messages.
 extension FuzzTarget {
     package static let membershipFile = FuzzTarget("MembershipFile", corpus: [1, 256].compactMap(membership))
     {
@@ -67,7 +67,7 @@ extension FuzzTarget {
         }
     }
 
-    /// Checks the text both unchanged and with a corrected checksum.
+    /// Runs `check` on the input, and again after replacing its last line with a valid checksum line.
     private static func checkVariants(of bytes: [UInt8], _ check: ([UInt8]) -> String?) -> String? {
         var lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         if let complaint = check(bytes) { return complaint }

@@ -16,8 +16,8 @@ extension FuzzTarget {
         return nil
     }
 
-    /// The first two frames from an unauthenticated peer, each as a kind and a payload. Neither role may
-    /// complete the handshake.
+    /// Feeds up to two fuzzed frames to each side of a handshake. A single frame must not complete the
+    /// handshake, and a node must not accept itself as its peer.
     package static let meshHandshake = FuzzTarget("MeshHandshake", corpus: handshakeCorpus) { bytes in
         let cut = min(bytes.count, 66)
         for role in [Handshake.Role.acceptor, .dialler(.data, expected: nil)] {

@@ -10,7 +10,7 @@ extension FuzzTarget {
             ? nil : "a message changed on its way: \(message)"
     }
 
-    /// A decoded batch round-trips, and its last message number can be incremented.
+    /// Checks that a decoded batch round-trips, and that an inbox applies it at most once.
     package static let messageBatch = FuzzTarget("MessageBatch", corpus: batches.map { $0.encoded() }) {
         bytes in
         guard let batch = try? MessageBatch.decode(bytes) else { return nil }
@@ -46,7 +46,8 @@ extension FuzzTarget {
         return nil
     }
 
-    /// Stored stream positions and messages. The first byte is the length of the item ID.
+    /// Restores an inbox and an outbox from a fuzzed item, and checks that the outbox can be drained. The
+    /// first input byte is the length of the item ID.
     package static let messageStreams = FuzzTarget("MessageStreams", corpus: streamCorpus) { bytes in
         let count = min(Int(bytes.first ?? 0), max(bytes.count - 1, 0))
         let id = Array(bytes.dropFirst().prefix(count))

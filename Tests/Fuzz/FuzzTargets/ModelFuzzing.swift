@@ -73,7 +73,8 @@ extension FuzzTarget {
 
     private static let numbersSchema = TypedSchema([Int].self)
 
-    /// Each line of the input is the data of one event.
+    /// Creates a target for a model provider's stream decoder. Each input line is the data of one event. The
+    /// target checks that the streamed deltas match the final response.
     private static func modelStream(
         _ name: String, _ fresh: some ResponseDecoder, corpus: [[String]],
         write: @escaping @Sendable (ModelRequest) -> RawJSON
@@ -81,7 +82,7 @@ extension FuzzTarget {
         let fresh: any ResponseDecoder = fresh
         return FuzzTarget(name, corpus: corpus.map { Array($0.joined(separator: "\n").utf8) }) { bytes in
             var decoder = fresh
-            // Skipping a rejected event lets a mutation reach the events after it.
+            // Skip events that the decoder rejects, so that the later events are still exercised.
             let deltas = bytes.split(separator: 0x0A).flatMap { line -> [ModelDelta] in
                 var next = decoder
                 let event = ServerSentEvent(data: String(decoding: line, as: UTF8.self))
@@ -105,7 +106,8 @@ extension FuzzTarget {
             }
             guard (response.usage + response.usage).totalTokens >= 0 else { return "the usage is negative" }
             let body = write(ModelRequest(messages: [response.message]))
-            // Unknown fields can nest as deeply as the scanner allows before they are wrapped.
+            // Skip the check for deeply nested input. The request adds nesting around unknown fields, which
+            // could exceed the parser's depth limit.
             let isShallow = bytes.count { $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "{") } < 50
             return isShallow && RawJSON(bytes: body.bytes) == nil ? "the next request is not valid JSON" : nil
         }

@@ -5,7 +5,8 @@ import ApusProtocol
 import Foundation
 
 extension FuzzTarget {
-    /// A validated JSON value stays valid when it is extracted and its parts are accessed.
+    /// Checks that a validated JSON value is still valid when extracted, that its accessors never trap, and
+    /// that strings round-trip.
     package static let jsonValue = FuzzTarget("JSONValue", corpus: values.map { Array($0.utf8) }) { bytes in
         guard let place = try? JSONScanner.validate(bytes.span) else { return nil }
         let value = JSONSlice(place: place)
@@ -56,7 +57,8 @@ extension FuzzTarget {
             ? nil : "it was taken differently"
     }
 
-    /// A request line of the form `METHOD PATH`. A parsed actor address round-trips through its path.
+    /// Parses the input as `METHOD PATH`, and checks that a parsed actor address round-trips through its
+    /// path.
     package static let httpRoute = FuzzTarget("HTTPRoute", corpus: requestLines.map { Array($0.utf8) }) {
         bytes in
         let words = String(decoding: bytes, as: UTF8.self).split(separator: " ", maxSplits: 1)
@@ -64,7 +66,7 @@ extension FuzzTarget {
         else { return nil }
         guard case .actor(let address, .describe, _) = route else { return nil }
         let plain = address.key.description
-        // A key that resembles a route suffix cannot be addressed by its plain path.
+        // Skip keys that contain a route segment such as `/history`, because their plain paths are ambiguous.
         guard !plain.hasSuffix("/history"), !plain.contains("/actions/"), !plain.contains("/queues/"),
             !plain.contains("/events/")
         else {
@@ -74,7 +76,8 @@ extension FuzzTarget {
         return again == .actor(address, .describe) ? nil : "the path of \(address) leads elsewhere"
     }
 
-    /// A sequence of frames, each described by two bytes. An assembled message never exceeds the limit.
+    /// Checks that an assembled WebSocket message never exceeds the size limit. Each pair of input bytes
+    /// gives one frame's flags and length.
     package static let messageAssembly = FuzzTarget(
         "MessageAssembly", corpus: [[0x41, 9, 0x40, 9, 0xC0, 9], [0xC1, 200], [0xC9, 125, 0xC8, 2]]
     ) { bytes in

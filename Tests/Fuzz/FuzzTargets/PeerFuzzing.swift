@@ -2,7 +2,7 @@ import ApusBase
 import ApusCluster
 import ApusProtocol
 
-/// The messages that nodes exchange on behalf of their clients.
+/// Fuzz targets for the requests, responses and message batches that nodes forward to each other.
 extension FuzzTarget {
     package static let peerCall = FuzzTarget("PeerCall", corpus: calls) { bytes in
         guard let call = try? PeerCall.decode(bytes) else { return nil }

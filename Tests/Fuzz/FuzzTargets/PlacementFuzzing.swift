@@ -2,7 +2,8 @@ import ApusBase
 import ApusClusterCore
 
 extension FuzzTarget {
-    /// Applying any decoded entry preserves the invariants, and a rejected command changes nothing.
+    /// Checks that applying a decoded entry keeps the partition map valid, and that a `MapFollower` reaches
+    /// the same map.
     package static let clusterEntry = FuzzTarget("ClusterEntry", corpus: History.entries.map { $0.encoded() })
     {
         bytes in
@@ -22,7 +23,8 @@ extension FuzzTarget {
         return nil
     }
 
-    /// A decoded snapshot round-trips, and supports planning and all commands.
+    /// Checks that a decoded snapshot round-trips, that the planner can run on it, and that applying the
+    /// sample entries keeps it valid.
     package static let clusterState = FuzzTarget("ClusterState", corpus: History.states.map { $0.encoded() })
     {
         bytes in
@@ -55,7 +57,7 @@ extension FuzzTarget {
             ? nil : "handovers changed on their way: \(handovers)"
     }
 
-    /// Any decoded map update is either applied or rejected.
+    /// Checks that a decoded map update round-trips, and never lowers a follower's map version.
     package static let mapUpdate = FuzzTarget("MapUpdate", corpus: History.updates.map { $0.encoded() }) {
         bytes in
         guard let update = try? MapUpdate.decode(bytes) else { return nil }

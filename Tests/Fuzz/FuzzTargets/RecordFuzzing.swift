@@ -38,7 +38,8 @@ extension FuzzTarget {
         return body.byteCount <= bytes.count ? nil : "a turn grew by being re-encoded"
     }
 
-    /// The checksum of a frame that arrives in pieces. The first byte selects the split point.
+    /// Checks that CRC32C gives the same result when a frame is split in two, and that it detects a flipped
+    /// bit. The first input byte selects the split point.
     package static let checksumFraming = FuzzTarget(
         "ChecksumFraming", corpus: Samples.records.map { [17] + $0 }
     ) { bytes in
@@ -57,7 +58,7 @@ extension FuzzTarget {
     }
 }
 
-/// The golden corpus: every kind of record and every operation at least once.
+/// Seed inputs: encoded journal records of each kind, and turn bodies with a variety of operations.
 enum Samples {
     static let turns: [[UInt8]] = {
         let operations: [TurnOperation] = [

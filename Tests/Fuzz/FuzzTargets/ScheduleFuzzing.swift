@@ -2,7 +2,8 @@ import ApusActorCore
 import ApusBase
 
 extension FuzzTarget {
-    /// A restored schedule or firing can continue, and advances past each due time in a few steps.
+    /// Checks that a table restored from a fuzzed item can fire its due schedules, and that the stored
+    /// firings can be read back.
     package static let scheduleTable = FuzzTarget("ScheduleBook", corpus: scheduleItems.map(\.1)) { bytes in
         for (id, _) in scheduleItems {
             var table = ScheduleTable()

@@ -3,7 +3,8 @@ import ApusReplicationCore
 import ApusStorage
 
 extension FuzzTarget {
-    /// A journal row, tried both unchanged and with a corrected checksum, which mutation rarely produces.
+    /// Fuzzes the header of a journal row. The input is also tried with a valid checksum, which mutation
+    /// would rarely produce.
     package static let batchHeader = FuzzTarget("BatchHeader", corpus: rows) { bytes in
         if let header = try? BatchHeader.decode(bytes) {
             guard BatchHeader.byteCount + Int(header.entryBytes) == bytes.count else {
@@ -27,7 +28,7 @@ extension FuzzTarget {
         return again == row && sealed == header ? nil : "a header has a second form: \(header)"
     }
 
-    /// A control entry in a journal row has a unique encoding.
+    /// Checks that a decoded control entry of a journal row encodes to the same bytes.
     package static let controlEntry = FuzzTarget("ControlEntry", corpus: controlEntries.map { $0.encoded() })
     {
         bytes in
@@ -45,7 +46,7 @@ extension FuzzTarget {
                 epochs: [EpochStart(epoch: Epoch(rawValue: 4), first: LogPosition(rawValue: 5))], image: 7)),
     ].map { ControlEntry(partition: PartitionID(2), kind: $0) }
 
-    /// The last-commit marker (`Witness`) has a unique encoding.
+    /// Checks that a decoded last-commit marker (`Witness`) encodes to the same bytes.
     package static let witness = FuzzTarget(
         "Witness",
         corpus: [Witness(sequence: 0, hash: 0), Witness(sequence: 5, hash: .max)].map { $0.encoded() }
@@ -61,7 +62,8 @@ extension FuzzTarget {
         return (try? ActorImage.decode(image.encoded())) == image ? nil : "an image changes: \(image)"
     }
 
-    /// A data directory's identity file, tried both unchanged and with a corrected checksum.
+    /// Checks that a decoded identity file encodes to the same bytes. The input is also tried with a valid
+    /// checksum.
     package static let identityFile = FuzzTarget("IdentityFile", corpus: identities) { bytes in
         var lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         var forms = [bytes]
@@ -78,7 +80,7 @@ extension FuzzTarget {
         return nil
     }
 
-    /// A key in the state store has a unique encoding.
+    /// Checks that an actor key decoded from the state store encodes to the same bytes.
     package static let keyCoding = FuzzTarget("KeyCoding", corpus: keys) { bytes in
         guard let key = KeyCoding.decode(bytes) else { return nil }
         return KeyCoding.encode(key) == bytes ? nil : "a key has a second form: \(key)"
@@ -116,7 +118,8 @@ extension FuzzTarget {
         (try? ActorKey($0)).map { KeyCoding.encode($0) }
     }
 
-    /// Logs with small pages, checksummed as in https://www.sqlite.org/fileformat2.html#walformat.
+    /// Seed write-ahead logs with 512-byte pages and valid checksums. See
+    /// https://www.sqlite.org/fileformat2.html#walformat.
     private static let logs: [[UInt8]] = [0, 1, 3].map { frames in
         var sum: (UInt32, UInt32) = (0, 0)
         var log: [UInt8] = []

@@ -44,7 +44,8 @@ extension FuzzTarget {
         streamItems(prefix: 1).compactMap { try? StreamEntry.decode($0, index: 1).json.bytes }
         + [Array(#"{"name":"a","from":"1-000000ab","wait":false}"#.utf8)]
 
-    /// The stored headers or events of a short stream.
+    /// Returns the stored items of a sample stream: its headers if `prefix` is 0, or its events if `prefix`
+    /// is 1.
     private static func streamItems(prefix: UInt8) -> [[UInt8]] {
         let settings = StreamSettings(name: "answer", bytesMax: 100, retentionMicros: 1_000)
         var registry = StreamRegistry()

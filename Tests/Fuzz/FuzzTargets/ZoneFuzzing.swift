@@ -1,7 +1,8 @@
 import ApusBase
 
 extension FuzzTarget {
-    /// An accepted zone file gives a plausible offset at any time, and transitions that move forward.
+    /// Checks that a decoded zone file returns plausible UTC offsets, and that the next transition is always
+    /// in the future.
     package static let zoneFile = FuzzTarget(
         "ZoneFile",
         corpus: ["", "<-03>3", "CET-1CEST,M3.5.0,M10.5.0/3", "<+1030>-10:30<+11>-11,J60/-1,300/26:30:15"].map

@@ -11,7 +11,7 @@ private let target: FuzzTarget = {
             write(target.corpus, into: "\(variable("FUZZ_OUT"))/\(target.name)")
         }
         fflush(nil)
-        // libFuzzer would treat `exit` as a crash.
+        // Use `_exit`, because libFuzzer treats a call to `exit` as a crash.
         _exit(0)
     }
     return target

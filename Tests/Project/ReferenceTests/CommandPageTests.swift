@@ -10,7 +10,7 @@ struct CommandPageTests {
     @Test("The reference matches the apus commands")
     func referenceMatchesCommands() throws {
         let root = try CommandHelp.of(OperatorCommand.self)
-        // `apus status` has no options other than those of every command that contacts a node.
+        // Take the common options from `apus status`, which has no options of its own.
         let common = try #require(root.subcommands?.first { $0.commandName == "status" }).documentedArguments
         let page = ReferencePage("cli")
         try page.expect(section: "overview", toBe: overview(of: root) + root.discussionLines)

@@ -34,7 +34,7 @@ struct ErrorPageTests {
         for (section, groups) in Self.sections {
             let rows = try ActorError.Code.all.filter { groups.contains($0.group) }.map { code in
                 let (constant, cause) = try #require(declarations[code.description])
-                // Clients create this error, so there is no response with a status.
+                // Leave the HTTP status empty for errors that originate in the client.
                 let status = [.outcomeUnknown, .tlsFailed].contains(code) ? "" : String(code.httpStatus)
                 let remedy = try #require(code.remedy)
                 return "| `\(code)` | `.\(constant)` | \(status) | \(cause) | \(remedy) |"

@@ -3,7 +3,8 @@ import Testing
 
 @Suite("The metrics page matches the code")
 struct MetricPageTests {
-    /// Finds the metrics in the source, because no single node reports all of them.
+    /// Returns the help text of each metric, by name. It scans the source code, because no single node
+    /// reports every metric.
     private static func helpTexts() throws -> [String: String] {
         var texts: [String: String] = [:]
         for source in try ReferencePage.sources() where source.contains("NodeMetric") {

@@ -6,7 +6,7 @@ struct ReferencePage {
     static let repository = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .deletingLastPathComponent().deletingLastPathComponent()
 
-    /// The folder whose pages are updated instead of checked. `make reference` sets it.
+    /// If set, the tests rewrite the pages in this folder instead of checking them. `make reference` sets it.
     private static let updatedFolder = ProcessInfo.processInfo.environment["APUS_UPDATE_REFERENCE"].map {
         URL(filePath: $0)
     }

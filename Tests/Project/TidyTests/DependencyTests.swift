@@ -7,12 +7,13 @@ struct DependencyTests {
     /// The constants in Package.swift that refer to libraries that are slow to compile.
     private static let slowLibraries: Set = ["nioSSL", "httpClient"]
 
-    /// Returns all words in the declarations of these targets and of their dependencies.
+    /// Returns every word in the Package.swift declarations of the `roots` targets and their transitive
+    /// dependencies. Conditional dependencies are included only if `withTraits` is true.
     private func words(from roots: [String], withTraits: Bool) throws -> Set<String> {
         var package = try String(
             contentsOf: Repository.root.appending(path: "Package.swift"), encoding: .utf8)
         package.replace(/path: "[^"]*"/, with: "")
-        // Brackets in a condition would end the list of dependencies early.
+        // Remove trait lists, because the pattern below would take their `]` as the end of the dependencies.
         package.replace(/traits: \["\w+"\]/, with: "")
         if !withTraits {
             package.replace(/\.target\(name: "\w+", condition: [^)]*\)\)/, with: "")

@@ -36,7 +36,7 @@ enum Layers {
         .program: ["ApusCLI", "ApusCommand", "ApusLoad", "ApusNode", "ApusTesting"],
     ]
 
-    /// The only driver that the client may import.
+    /// An exception to `mayImport`: the client layer may import this one module from the driver layer.
     private static let clientTransport = (Layer.client, "ApusTransport")
 
     /// The modules that a core must not import, because cores perform no I/O and have no shared state.

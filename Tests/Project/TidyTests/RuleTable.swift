@@ -10,7 +10,7 @@ struct RuleTable {
 
     let page: SourceText
     private(set) var entries: [String: Entry] = [:]
-    /// The errors in the page itself.
+    /// Problems in the table itself: codes that are defined twice or that list no test.
     private(set) var violations: [RuleViolation] = []
 
     init(page: SourceText) {
@@ -46,7 +46,8 @@ struct RuleTable {
         }
     }
 
-    /// Returns the words that consist of one of `letters` followed by a number.
+    /// Returns the invariant codes in `text`, such as R17. A code is one of `letters` followed by up to three
+    /// digits.
     static func codes(in text: String) -> [String] {
         let bytes = Array(text.utf8)
         var codes: [String] = []
@@ -105,6 +106,7 @@ struct TestNames {
             })
     }
 
-    /// The maximum distance from `@Test` to its function, which allows for long argument lists.
+    /// The maximum number of lines between `@Test` and its `func`. It is large to allow for long argument
+    /// lists.
     private static let functionLinesMax = 60
 }

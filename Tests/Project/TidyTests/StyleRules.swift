@@ -22,7 +22,6 @@ enum StyleRules {
     static let functionLinesMax = 70
     static let columnsMax = 110
 
-    /// Each rule with its name.
     static let all: [(name: String, check: @Sendable (SourceText) -> [RuleViolation])] = [
         ("file length", fileLength), ("function length", functionLength), ("line length", lineLength),
         ("whitespace", whitespace), ("names", bannedNames), ("unfinished work", unfinishedWork),
@@ -107,7 +106,8 @@ enum StyleRules {
             + source.codeLines(with: "fatalError(").map { RuleViolation(source, $0, "fatalError") }
     }
 
-    /// Requires a justifying comment near code that bypasses compiler checks or traps.
+    /// Requires a comment on, or within three lines above, each use of `@unchecked Sendable`, `unsafe` or
+    /// `precondition`.
     static func escapeHatches(_ source: SourceText) -> [RuleViolation] {
         guard source.isSwift, source.folder == "Sources" || source.folder == "Examples" else { return [] }
         let words = [
@@ -116,7 +116,6 @@ enum StyleRules {
         return words.flatMap { word in
             source.codeLines(with: word).compactMap { line in
                 let near = max(0, line - 3)...line
-                // Comments are found by comparing the text with the blanked code.
                 if near.contains(where: { hasComment(source, $0) }) { return nil }
                 return RuleViolation(source, line, "\(word) without a comment that says why")
             }

@@ -59,7 +59,7 @@ enum Repository {
                 continue
             }
             let pieces = name.split(separator: ".")
-            // A file without an extension is a script.
+            // Include files without an extension only in the script folders.
             let isText =
                 pieces.count == 1
                 ? ["Scripts", ".ci"].contains(folder) : textExtensions.contains(String(pieces.last ?? ""))

@@ -6,7 +6,7 @@ struct TypeSizes {
         /// All lines of the declarations, including comments, blank lines and nested types.
         var lines = 0
         var storedProperties = 0
-        /// The first declaration that was found.
+        /// The location of the type's first declaration, where violations are reported.
         var source: SourceText
         var line: Int
     }
@@ -74,7 +74,7 @@ struct TypeSizes {
         return words[place + 1]
     }
 
-    /// Whether the first line declares an instance property without a getter.
+    /// Returns whether the first of `lines` declares a stored instance property.
     private static func isStoredProperty(_ lines: ArraySlice<[UInt8]>) -> Bool {
         guard let code = lines.first else { return false }
         let head = code.prefix { $0 != UInt8(ascii: "=") && $0 != UInt8(ascii: "{") }

@@ -3,7 +3,7 @@ import ApusClusterCore
 import ApusReplicationCore
 
 /// Drives each machine's controller, and simulates an operator who declares nodes down and replaces disks.
-/// The operator's view is delayed and fallible, and all commands go through the control plane.
+/// The operator may act late or wrongly. All commands go through the control plane.
 extension Simulation {
     /// Ticks the controller and performs its decisions.
     func tickController(_ index: Int, _ process: SimulatedProcess) {

@@ -52,7 +52,8 @@ struct CustomerOrder: DurableActor {
     }
 }
 
-/// Ships one parcel itself, or starts a child run for each of several parcels.
+/// A shipment whose input is its parcel count. It ships a single parcel directly, and otherwise starts one
+/// child run per parcel.
 struct Shipment: DurableActor {
     typealias Input = Int
 

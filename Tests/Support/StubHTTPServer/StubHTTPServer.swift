@@ -36,7 +36,8 @@ package final class StubHTTPServer: Sendable {
                 channel.closeFuture.whenComplete { _ in connections.channels.withLock { $0[id] = nil } }
                 return channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
-                    // Pipelining assistance stops reading during a response, which would hide a disconnect.
+                    // Disable pipelining assistance, because it stops reading during a response and would
+                    // hide a disconnect.
                     try pipeline.configureHTTPServerPipeline(withPipeliningAssistance: false)
                     let number = connections.total.add(1, ordering: .relaxed).newValue
                     try pipeline.addHandler(RequestReader(connection: number, handler: handler))
@@ -76,7 +77,8 @@ package struct StubResponse: Sendable {
         let headers = headers.merging(["Content-Length": "\(body.count)"]) { $1 }
         let head = HTTPResponseHead(
             version: .http1_1, status: .init(statusCode: status), headers: HTTPHeaders(Array(headers)))
-        // The client may send its next request after the last byte, so all parts go out in one tick.
+        // Write all parts in one event loop tick. Otherwise the client's next request could arrive before
+        // this response has ended.
         try await channel.eventLoop.flatSubmit { [channel] in
             channel.write(HTTPServerResponsePart.head(head), promise: nil)
             channel.write(HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(bytes: body))), promise: nil)

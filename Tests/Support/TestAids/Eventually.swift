@@ -1,12 +1,12 @@
 /// Polls a condition until it is true.
 ///
-/// The limit is a long duration and not a number of checks, because a busy machine can delay the thread that
-/// fulfills the condition through any number of checks.
+/// The limit is a generous duration rather than a number of checks, because a busy machine can delay other
+/// threads for a long time.
 /// - Parameters:
 ///   - limit: The real time after which polling stops.
-///   - interval: The pause between checks. Without one, the task only yields.
+///   - interval: The pause between checks. If nil, the task only yields.
 ///   - condition: The check, which runs at least once.
-/// - Returns: false if the limit passed, or if cancellation interrupted a pause.
+/// - Returns: False if `limit` elapsed, or if the task was cancelled during a pause.
 @discardableResult
 package func eventually(
     within limit: Duration = .seconds(60), every interval: Duration? = nil,

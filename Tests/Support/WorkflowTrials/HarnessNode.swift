@@ -72,8 +72,8 @@ package final class HarnessNode<R: Registry>: Sendable {
 
     func shutDown() { current.host.abandon() }
 
-    /// Crashes the node and restarts it from its durable data. May be called from an effect. Does nothing if
-    /// the incarnation `number` has already ended.
+    /// Crashes the node and restarts it from its durable data. A step may call this. If `number` is given and
+    /// that incarnation has already ended, the call does nothing.
     package func crash(incarnation number: Int? = nil) { restart(incarnation: number, on: nil) }
 
     /// Crashes the node and restarts it on another store.
@@ -261,7 +261,8 @@ package final class HarnessNode<R: Registry>: Sendable {
         for _ in 0..<200_000 {
             let found = try await describe(kind, key)
             switch found.status {
-            // A call to another actor completes without advancing the clock.
+            // The run is waiting for another actor's reply. Keep polling, because the reply arrives without
+            // advancing the clock.
             case "waiting" where found.waitingFor.hasPrefix("the answer"): break
             case "completed", "failed", "cancelled", "stalled", "paused", "parked", "quarantined", "waiting":
                 return found

@@ -28,7 +28,7 @@ package struct WorkflowHarness<R: Registry>: Sendable {
     }
 
     let makeRegistry: @Sendable (EffectLog) -> R
-    /// The number of records after which a run is considered endless.
+    /// The maximum number of crash points to try. The test fails if the script writes more records.
     let recordsMax: Int
     /// How long `HarnessNode.restart` waits for running steps.
     let stepStopTimeout: Duration

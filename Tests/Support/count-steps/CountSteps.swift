@@ -10,7 +10,8 @@ import Logging
 @main
 struct CountSteps: ParsableCommand {
     enum Workload: String, CaseIterable, ExpressibleByArgument {
-        /// Steps on one thread, without a disk or a real clock, so that the count is exactly reproducible.
+        /// Runs workflow steps on one thread, without a disk or a real clock, so that the instruction count
+        /// is exactly reproducible.
         case memoryStep = "memory-step"
         case step
         case action
@@ -92,12 +93,12 @@ struct CountSteps: ParsableCommand {
         }
     }
 
-    /// Returns the requests of the warm-up, and those of the counted phase.
+    /// Returns two lists of requests: one for the warm-up and one for the measured phase.
     private func phases(on ring: HashRing) throws -> [[ActorRequest]] {
         let isStep = workload == .memoryStep || workload == .step
         let kind = try ActorKind(isStep ? "tenSteps" : "counter")
         var key = 0
-        // All actors share a partition, so that only the warm-up creates a state store.
+        // Choose only keys in partition 0, so that the cost of creating a state store falls in the warm-up.
         func nextActor() throws -> ActorAddress {
             while true {
                 key += 1
@@ -120,6 +121,7 @@ struct CountSteps: ParsableCommand {
         }
     }
 
-    /// Calls a function that a node never calls. Valgrind saves and resets its counts at each call.
+    /// Marks the end of a phase. Valgrind is configured to dump and reset its counts at each call to
+    /// `getppid`, which nodes never call.
     private static func endPhase() { _ = getppid() }
 }

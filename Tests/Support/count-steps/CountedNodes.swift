@@ -45,7 +45,8 @@ struct CountedNodes {
         retainedNodes = members
     }
 
-    /// Waits for the state stores, so that their deferred work is counted.
+    /// Waits until every node has applied its journal to its state store, so that the instruction count
+    /// includes that work.
     func waitUntilApplied() async throws {
         for host in hosts {
             _ = try await Self.poll("the state store") { () -> Status? in
@@ -55,7 +56,8 @@ struct CountedNodes {
         }
     }
 
-    /// Returns the owner's node ID when both replicas are in sync.
+    /// Forms a two-node cluster with one partition, waits until both replicas are in sync, and returns the
+    /// owner's node ID.
     private static func formCluster(_ first: MemberNode, _ second: MemberNode) async throws -> UInt64 {
         let administrator = first.administrator
         _ = try await administrator.perform(.initialize, Payload(#"{"partitions":1}"#))
@@ -72,7 +74,8 @@ struct CountedNodes {
         }
     }
 
-    /// Repeats `attempt` until it returns a value. The long interval keeps polling out of the counts.
+    /// Repeats `attempt` until it returns a value. The interval is long so that polling adds few instructions
+    /// to the count.
     private static func poll<Value>(
         _ expectation: String, _ attempt: () async throws -> Value?
     ) async throws -> Value {

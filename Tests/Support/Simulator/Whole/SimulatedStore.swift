@@ -10,7 +10,7 @@ import ApusStorage
 final class SimulatedStore: HostStore, @unchecked Sendable {
     let identity: StoreIdentity
     private unowned let machine: SimulatedMachine
-    /// The real store, which serves the reads if the plan uses real files.
+    /// The real store that serves reads, or nil unless `WholePlan.hasFiles` is set.
     private var base: PartitionStore?
     private(set) var records: [SealedRecord] = []
     private(set) var reads: [(partition: PartitionID, reply: @Sendable (Bool) -> Void)] = []

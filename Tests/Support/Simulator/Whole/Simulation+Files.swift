@@ -7,7 +7,7 @@ import FaultyDisk
 /// Simulation with real stores. The `SimulatedDisk` serves as a model of the confirmed writes. After a crash,
 /// the store must contain all confirmed writes, optionally followed by a prefix of the writes in flight.
 extension Simulation {
-    /// Creates the files of a new disk, if the plan uses real files.
+    /// Creates the files of a new disk. Returns nil unless `WholePlan.hasFiles` is set.
     func makeMachineFiles() -> MachineFiles? {
         guard settings.whole?.hasFiles ?? false else { return nil }
         return MachineFiles(isLying: settings.disabledRule?.disksSkipSyncs ?? false)
@@ -64,7 +64,8 @@ extension Simulation {
         return nil
     }
 
-    /// Abandons the store, possibly in the middle of an operation and possibly with a power failure.
+    /// Simulates a crash of the store. At random, the crash interrupts a disk operation, includes a power
+    /// failure, or both.
     func closeFiles(_ index: Int, _ process: SimulatedProcess) {
         guard let files = machines[index].files, let store = files.store else { return }
         files.saveUnconfirmed(process.journalWrites)
@@ -95,7 +96,8 @@ extension Simulation {
     func checkStateStore(of number: Int, at index: Int, _ wanted: PartitionRows) throws {
         guard let store = machines[index].files?.store else { return }
         let partition = PartitionID(number)
-        // A follower may not know yet that the end of its log is committed.
+        // Mark the whole log as committed and apply it, because a follower may not have learned the final
+        // commit position.
         let end = machines[index].disk.partitions[number].end.position
         store.commit([DurableMark(partition: partition, position: end)])
         while store.stepApplier(isRound: true) {}

@@ -5,7 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusTransport
 
-/// A client's end of one of its connections.
+/// Identifies a client connection by the client's index and link ID.
 struct ClientEnd: Hashable, Comparable {
     var client: Int
     var link: ClientLinkID
@@ -34,7 +34,8 @@ extension Simulation {
     func acceptClientConnection(_ client: Int, _ link: ClientLinkID, _ index: Int) {
         let answer = now + draw(100...700)
         guard let process = machines[index].process else {
-            // Unless the plan refuses connections, the attempt gets no response.
+            // No process is listening. Refuse the connection if `refusesConnections` is set, and otherwise
+            // ignore it.
             guard settings.extremes.refusesConnections else { return }
             return events.schedule(.clientLinked(client, link, isOpen: false), at: answer)
         }
@@ -49,7 +50,7 @@ extension Simulation {
     ) {
         let end = ClientEnd(client: line.from - machines.count, link: link)
         guard let directive = process.gateway.sessions[end]?.receive(frame) else {
-            // The frame belongs to a connection to an earlier process.
+            // There is no session, because the client connected to an earlier process. Close the connection.
             return events.schedule(.clientLinked(end.client, link, isOpen: false), at: now + draw(100...700))
         }
         switch directive {

@@ -5,8 +5,8 @@ import ApusStorage
 import ApusTransport
 import ApusWorkflowCore
 
-/// Traps in actor code. The traps are real, so host rounds run on a disposable `SteppingThread`. Only the
-/// process exit after a signal that may have corrupted memory is simulated.
+/// Handles traps in actor code. The traps really occur, so host rounds run on a disposable `SteppingThread`.
+/// A trap that may have corrupted memory must end its process, and only that exit is simulated.
 extension Simulation {
     func makeSteppedTraps(_ port: TrapPort) -> SteppedTraps? {
         wholeRun?.steppingThread.map { thread in
@@ -58,7 +58,8 @@ extension Simulation {
             }
             guard trap.isFatal else { continue }
             node.strikesBefore = strikes
-            // Memory corruption may crash the process before it records the strike.
+            // Sometimes exit early, because memory corruption can crash a process before it records the
+            // strike.
             guard randomBool(30) else { continue }
             events.schedule(
                 .exitAfterTrap(machine: index, process: process.number), at: now + draw(0...5_000))

@@ -15,8 +15,8 @@ extension Simulation {
         let operation: RequestFrame.Operation
         switch draw(0...(plan.hasJobs ? 99 : 84)) {
         case 0..<20: operation = .call(action: "bump", input: .null)
-        // Destroy only an existing actor, because a rejection is not recorded and a delayed duplicate of the
-        // request could succeed later.
+        // Destroy the actor only if it exists. A rejected destroy is not deduplicated, so a delayed duplicate
+        // could succeed later.
         case 27..<30 where wholeRun.callers[index].scratchCount != nil:
             (kind, target, operation) = (.scrap, wholeRun.callers[index].scratchAddress, .destroy)
         case 20..<30:
@@ -136,7 +136,8 @@ extension Simulation {
 
     private func handleCallError(_ error: ClientError, _ call: WholeCaller.Call, _ index: Int) {
         switch error {
-        // The rejection is final for this sequence number (A13), so nothing was enqueued.
+        // A full queue is acceptable. The rejection is final for this sequence number (A13), so nothing was
+        // enqueued.
         case .actor(let error) where error.code == "full": break
         case .actor(.deadlineExceeded) where call.deadline != nil: report.timeoutCount += 1
         case _ where isExpectedTrapError(call, error): report.trapErrorCount += 1

@@ -99,7 +99,8 @@ extension Simulation {
         closeSession(ClientEnd(client: client, link: link), machine)
     }
 
-    /// Closes the client connections of a stopped process, unless the plan simulates silent machine failures.
+    /// Closes the client connections of a stopped process. If `refusesConnections` is false, they stay open,
+    /// as after a machine failure.
     func closeClientConnections(_ index: Int) {
         guard let wholeRun, settings.extremes.refusesConnections else { return }
         for caller in wholeRun.callers {
@@ -123,7 +124,7 @@ extension Simulation {
         }
     }
 
-    /// Returns the client's routing entry for each partition, or none if it has no map yet.
+    /// Returns the client's routing entry for each partition, or an empty array if it has no map yet.
     private func routingEntries(_ client: Int) -> [RoutingMap.Entry] {
         guard let table = wholeRun?.callers[client].router.table else { return [] }
         return (0..<settings.partitionCount).map { table[PartitionID($0)] }

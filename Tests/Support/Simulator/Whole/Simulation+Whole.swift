@@ -146,8 +146,8 @@ extension Simulation {
             guard survivesTraps(index, process, node) else { return }
         }
         node.dueAt = node.host.nextMonotonicDeadline()
-        // After a clock jump, work may look due before its partition's time reaches it. Avoid polling every
-        // microsecond.
+        // Postpone a deadline that is still overdue by 1 ms, to avoid busy polling. After a clock jump, work
+        // can look due before the partition's clock reaches it.
         if !isLeftOut, let due = node.dueAt, due <= now { node.dueAt = now + 1_000 }
         takeEffects(index, process, node)
         sendPendingBatches(index, process, node)

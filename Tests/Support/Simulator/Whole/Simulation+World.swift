@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 import ApusReplicationCore
 
-/// Calls from steps to the mock service, and their invariants.
+/// Handles the calls that workflow steps make to the mock service, and checks their invariants.
 extension Simulation {
     func takeEffects(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) {
         guard node.port.hasPendingEvents, let plan = wholeRun?.plan else { return }
@@ -48,7 +48,8 @@ extension Simulation {
 
     /// Shifts a machine's wall clock by seconds to hours, or corrects it.
     func setClock(_ index: Int) -> Bool {
-        // A host trusts the clock at startup, so earlier jumps are outside the guarantees.
+        // Shift the clock only while the host is running. A host trusts the clock at startup, so it cannot
+        // detect an earlier jump.
         guard let clock = wholeRun?.clocks[index], machines[index].process?.node != nil else { return false }
         let limit: UInt64 = randomBool(30) ? 2_000_000 : randomBool(50) ? 600_000_000 : 6 * 3_600_000_000
         let jump = Int64(draw(0...limit))

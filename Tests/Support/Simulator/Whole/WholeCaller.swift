@@ -7,10 +7,10 @@ struct WholeCaller {
     enum Kind {
         case bump, look, transfer
         case order
-        /// Increments or destroys the client's own actor.
+        /// `scratch` increments the client's own `Scratch` actor, and `scrap` destroys it.
         case scratch, scrap
         case job(Int)
-        /// Calls to `Poison`. `gulp` and `dose` make it trap.
+        /// Requests to the `Poison` actor. `sip` increments its counter, and `gulp` and `dose` make it trap.
         case sip, gulp, dose
     }
 

@@ -13,7 +13,8 @@ final class WholeNode {
     let carrier: SimulatedCarrier
     let port: MockServicePort
     let traps: TrapPort
-    /// The number of committed strikes at the time of the fatal trap.
+    /// The number of committed strikes when the fatal trap occurred. It shows at exit whether the new strike
+    /// was committed.
     var strikesBefore = 0
     let replies = ReplyBox()
     /// Whether an immediate round is scheduled.
@@ -28,7 +29,7 @@ final class WholeNode {
     var reads: [UInt64: @Sendable (Bool) -> Void] = [:]
     /// The latest epoch in which the host owned each partition.
     var epochs: [PartitionID: Epoch] = [:]
-    /// The state machines of `ClusterService` and `PeerExchange`.
+    /// The routing state machines that `ClusterService` and `PeerExchange` own in a real node.
     var router: CallRouter<GatewayCall>
     var peers: PeerCallTable<CallAttempt>
     /// Each partition's owner in the last map.
@@ -61,9 +62,9 @@ final class ReplyBox: @unchecked Sendable {
     enum Response {
         /// The response to a request from this node's router.
         case own(CallAttempt, ActorRequest, Result<ActorReply, ActorError>)
-        /// The response to a forwarded request.
+        /// The response to a request that machine `for` forwarded, with that request's ID.
         case served(UInt64, for: Int, ActorRequest, Result<ActorReply, ActorError>)
-        /// The response to a message batch from another machine.
+        /// The response to a message batch from machine `to`, with that batch's ID.
         case mail(UInt64, BatchResult, to: Int)
         /// The host is ready to hand over the partition.
         case handedOver(PartitionID, Epoch)
@@ -78,7 +79,7 @@ final class ReplyBox: @unchecked Sendable {
     }
 }
 
-/// A client's request at the node that has received it.
+/// A pending client request, as tracked by the node that received it.
 struct GatewayCall: Sendable {
     var end: ClientEnd
     var id: UInt64

@@ -14,7 +14,8 @@ package struct WholePlan: Hashable, Sendable {
     package var hasFiles = false
     /// The maximum wall-clock error when a process starts.
     package var clockErrorMicros: UInt64 = 0
-    /// The maximum drift toward a clock that has jumped: 1% of the elapsed time (D43).
+    /// The maximum error that a host's clock can accumulate by slewing toward a wall clock that has jumped.
+    /// It is 1% of the simulation's length (D43).
     package var driftMicros: UInt64 = 0
     /// The probability, in percent, that a round skips a shard.
     package var laggingPercent: UInt64 = 10
@@ -66,7 +67,8 @@ extension SimulationSettings {
             plan.driftMicros = (settings.faultyMicros + settings.healMicros) / 100
         }
         if plan.hasFiles {
-            // Only plans without real files cover disk rollbacks and snapshots.
+            // Disable disk rollbacks and trimming, because rollbacks and snapshots are simulated only for
+            // in-memory disks.
             (settings.faults.image, settings.faults.rollback, settings.faults.trim) = (0, 0, 0)
             settings.faults.setBack = 0
         }

@@ -89,7 +89,7 @@ struct WholeRun {
     }
 
     private func convergenceBlocker(of row: PartitionRows.Row, at time: UInt64) -> String? {
-        // A quarantined actor makes no progress until an operator releases it.
+        // Skip a quarantined actor, which makes no progress until an operator releases it.
         if committedState.isQuarantined(row.stored.address) { return nil }
         if !(row.items[.message] ?? [:]).isEmpty { return "I15: messages wait" }
         var overdue: (sequence: UInt64, text: String)?
