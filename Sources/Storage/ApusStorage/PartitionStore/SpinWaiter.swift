@@ -1,7 +1,8 @@
 import Foundation
 
-/// Spins briefly for new work before a thread sleeps. On a fast disk, waking two threads takes a fifth of a
-/// durable step's latency. It backs off when work arrives late or the CPUs are busy.
+/// Busy-waits briefly for new work before a thread sleeps. On a fast disk, thread wake-ups would otherwise
+/// account for a fifth of a durable step's latency. Spinning becomes less frequent when it does not find
+/// work.
 package struct SpinWaiter {
     private static let backoffMax = 1_024
     private let spinTimeout: Duration

@@ -1,7 +1,7 @@
 import ApusBase
 
 extension StagedBackup {
-    /// Returns the bytes of an empty state store. `scratch` is an unused path.
+    /// Returns the file contents of an empty state store. `scratch` is an unused path for a temporary file.
     package static func emptyStateStore(scratch: String) throws(StoreError) -> [UInt8] {
         try StateFile.template(scratch: scratch)
     }

@@ -1,7 +1,8 @@
 import ApusBase
 import Foundation
 
-/// A backup's state stores, staged in `restore/` until the empty data directory is formatted.
+/// Stages a restored backup in the `restore/` folder of an empty data directory, from which the node installs
+/// it when it formats the directory.
 ///
 /// The file `restore.incomplete` exists until staging ends, and prevents a node from starting. The state
 /// stores are hard-linked into place before the identity is written. Nothing modifies them until then, so an
@@ -27,7 +28,8 @@ package struct StagedBackup {
     private var settingsPath: String { stagingDirectory + "/settings" }
     private var markerPath: String { dataDirectory + "/restore.incomplete" }
     private var downloadPath: String { dataDirectory + "/restore.download" }
-    /// Where a single node stores its access tokens. A cluster is bootstrapped with the tokens found there.
+    /// The path of the access token file. A single node uses it directly, and a new cluster imports its
+    /// tokens at bootstrap.
     private var accessPath: String { dataDirectory + "/access" }
 
     package init(directory: String) { dataDirectory = directory }
@@ -44,15 +46,15 @@ package struct StagedBackup {
         }
     }
 
-    /// Begins a restore, unless the data directory is in use, and returns a temporary directory inside it. No
-    /// node starts on the data directory until `stage` succeeds.
+    /// Begins a restore, and returns a temporary directory for downloads. Throws if the data directory is
+    /// locked or contains data. A node cannot start on the data directory until `stage` succeeds.
     package func makeDownloadDirectory() throws(StoreError) -> String {
         try StoreFile.createDirectory(dataDirectory)
         let lock = try DirectoryLock(directory: dataDirectory)
         defer { lock.release() }
         try markIncomplete()
         let path = downloadPath
-        // An interrupted restore may have left files.
+        // Remove any files that an interrupted restore left behind.
         try? FileManager.default.removeItem(atPath: path)
         try StoreFile.createDirectory(path, syncName: false)
         return path
@@ -61,7 +63,7 @@ package struct StagedBackup {
     private func markIncomplete() throws(StoreError) {
         let identity = try PartitionStore.storedIdentity(in: dataDirectory)
         let isUsed = try PartitionStore.containsRecords(in: dataDirectory)
-        // The remains of an interrupted restore may be overwritten.
+        // Accept a non-empty directory only if it contains an earlier restore that no node has started from.
         let isAttempt = identity.map { $0.role == .member && $0.incarnation.rawValue == 0 } ?? true
         guard
             identity == nil && !isUsed
@@ -111,7 +113,7 @@ package struct StagedBackup {
         }
         if let settings = origin.settings { try StoreFile.replace(settingsPath, with: settings) }
         try StoreFile.syncDirectory(stagingDirectory)
-        // An interrupted restore of another backup may have left its tokens.
+        // Remove any token file that an interrupted restore of another backup left behind.
         try StoreFile.remove(accessPath)
         if let accessTokens { try StoreFile.replace(accessPath, with: accessTokens) }
         try StoreFile.syncDirectory(dataDirectory)
@@ -170,7 +172,7 @@ package struct StagedBackup {
         return Origin(cluster: cluster, ring: ring, settings: try StoreFile.read(settingsPath))
     }
 
-    /// The access token file of the backup; nil if there is nothing to restore, or the backup has none.
+    /// Reads the staged backup's access token file. Returns nil if no backup is staged or it has no tokens.
     package func accessTokens() throws(StoreError) -> [UInt8]? {
         StoreFile.exists(ringPath) ? try StoreFile.read(accessPath) : nil
     }

@@ -9,7 +9,8 @@ package struct StoreConfiguration: Sendable {
     /// Whether other nodes replicate the logs. If so, unapplied records found at startup may still be
     /// truncated, and wait for `commit`. Otherwise, every recovered record is committed.
     package var isReplicated = false
-    /// Whether `readLog` works without replication, as a continuous backup requires.
+    /// Whether to index the journal even if the store is not replicated, so that a continuous backup can call
+    /// `readLog`.
     package var indexesJournal: Bool = false
     /// The format version to which a single node upgrades its directory at startup. Cluster members use the
     /// cluster's version instead.
@@ -45,13 +46,15 @@ package struct StoreConfiguration: Sendable {
     package var openStateStoresMax = 512
     /// Whether the journal thread spins briefly for new records before it sleeps.
     package var spinsBeforeSleep = false
-    /// How often the witness of the journal's end is synced; it is written after every commit.
+    /// The interval between syncs of the `Witness` file. The file is written, but not synced, after every
+    /// commit.
     package var witnessInterval: Duration = .seconds(1)
-    /// Stops the journal's file from growing above this many pages of 4 KiB, as if the disk were full.
+    /// The maximum size of the journal file in 4 KiB pages, or nil for no limit. Exceeding it fails like a
+    /// full disk.
     package var journalPagesMax: Int?
     /// The free disk space below which `isLowOnDisk` is true. Nil selects a tenth of the disk, up to 1 GiB.
     package var diskReserveBytes: Int?
-    /// Measures the disk of a directory.
+    /// Returns the total and free space of the disk that contains a directory.
     package var diskSpace: @Sendable (String) -> DiskSpace? = { DiskSpace(of: $0) }
 
     /// Whether the store runs without threads. The caller then drives it with the methods in

@@ -10,9 +10,9 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     case damaged(what: String, detail: String)
     /// A newer version of this program wrote the directory.
     case newerFormat(what: String, found: Int, newest: Int)
-    /// Intact bytes contain a record type or an operation that only a newer release knows.
+    /// The data has a valid checksum, but contains a record type or an operation from a newer release.
     case unknownFormat(what: String, detail: String)
-    /// The configuration contradicts the directory or itself.
+    /// The configuration is invalid or does not match the data directory.
     case configuration(String)
     /// A system call failed.
     case io(operation: String, path: String, reason: String)

@@ -67,7 +67,8 @@ package struct StoreExamination: Sendable {
             try recordingFaults { (found) throws(StoreError) in try found.add(partition, at: path) }
         }
         guard !hasNewerFormat else { return }
-        // After an interrupted installation, the journal is ahead of the state store until the next start.
+        // Skip partitions with an interrupted snapshot installation. Their journal is ahead of their state
+        // store until the next start.
         let installing = incoming.filter { !$0.hasSuffix(".new") }.compactMap { Int($0.prefix(4), radix: 16) }
         try recordingFaults { (found) throws(StoreError) in try found.examineJournal(identity, installing) }
     }
@@ -77,7 +78,8 @@ package struct StoreExamination: Sendable {
         replicas[partition] = OfflineReplica(path: path, applied: applied, version: identity?.markedVersion)
     }
 
-    /// Runs a check and records its failure in `faults`. Rethrows errors that only prevent the examination.
+    /// Runs a check, and records any problem with the data in `faults`. Rethrows errors that prevent the
+    /// check from running, such as I/O errors.
     private mutating func recordingFaults(_ body: (inout Self) throws(StoreError) -> Void) throws(StoreError)
     {
         do { try body(&self) } catch {
@@ -92,7 +94,8 @@ package struct StoreExamination: Sendable {
         }
     }
 
-    /// - Returns: the partition's last applied record, or nil if it has no state store.
+    /// Verifies a partition's state store and adds it to the totals. Returns its last applied record, or nil
+    /// if the file does not exist.
     private mutating func examine(_ partition: PartitionID, at path: String) throws(StoreError) -> LogEnd? {
         guard StoreFile.exists(path) else { return nil }
         stateStoreCount += 1

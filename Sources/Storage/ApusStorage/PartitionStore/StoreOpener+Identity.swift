@@ -13,7 +13,8 @@ extension StoreOpener {
     func loadOrCreateIdentity() throws(StoreError) -> StoreIdentity {
         guard var identity = try storedIdentity() else {
             if let member = configuration.memberIdentity {
-                // Reformatting would let a wiped disk rejoin under its old identity (R12).
+                // Fail instead of reformatting, so that a wiped disk cannot rejoin the cluster under its old
+                // identity (R12).
                 throw .damaged(
                     what: "the data directory \(directory) of node \(member.node.rawValue)",
                     detail: "the identity file is missing")
@@ -96,7 +97,7 @@ extension StoreOpener {
         _ = try format { (_) throws(StoreError) in member }
     }
 
-    /// Whether anything was ever appended.
+    /// Returns whether the directory has a state store, or a journal that has committed at least one row.
     func containsRecords() throws(StoreError) -> Bool {
         let used = try StoreFile.fileNames(in: partitionsPath).contains { Int($0, radix: 16) != nil }
         let witness = try StoreFile.read(journalDirectory + "/witness").flatMap { Witness($0) }

@@ -17,7 +17,7 @@ struct StoreOpener {
         directory = configuration.directory
     }
 
-    /// - Parameter lock: the directory lock, if the caller already holds it. The store takes ownership.
+    /// Opens the store. Pass `lock` if the caller already holds the directory lock; the store then owns it.
     func open(holding lock: DirectoryLock?) throws(StoreError) -> PartitionStore {
         guard HashRing(partitionCount: configuration.partitionCount, seed: (0, 0)) != nil else {
             throw .configuration(
@@ -95,7 +95,8 @@ struct StoreOpener {
         return applied
     }
 
-    /// - Returns: the partitions whose files have reclaimable space.
+    /// Prepares each state store for space reclamation, and returns the partitions that have reclaimable
+    /// space.
     private func prepareReclaiming(_ tables: StateStoreSet, disk: DiskGauge) throws(StoreError) -> [Int] {
         var unfinished: [Int] = []
         for index in 0..<tables.count {

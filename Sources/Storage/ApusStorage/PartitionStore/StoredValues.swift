@@ -17,8 +17,8 @@ package struct StoreIdentity: Hashable, Sendable {
     /// The number of times that the node has started. It is synced to disk before use.
     package var incarnation: Incarnation
     package var ring: HashRing
-    /// The format version that the directory is marked with; older programs refuse to open it. Directories
-    /// below version 3 have no mark.
+    /// The directory's format version, or nil below version 3. Releases that do not support this version
+    /// cannot open the directory.
     package var markedVersion: FormatVersion?
 
     package init(
@@ -38,9 +38,9 @@ package struct StoreIdentity: Hashable, Sendable {
 package struct LogEnd: Hashable, Sendable {
     package var epoch: Epoch
     package var position: LogPosition
-    /// The last record's link in the hash chain.
+    /// The hash of the last record.
     package var hash: UInt64
-    /// Partition time of the last record, in microseconds since 1970.
+    /// The timestamp of the last record, in microseconds since 1970.
     package var time: UInt64
 
     package init(epoch: Epoch, position: LogPosition, hash: UInt64, time: UInt64) {
@@ -58,7 +58,7 @@ package struct LogEnd: Hashable, Sendable {
 package struct SealedRecord: Sendable {
     package var partition: PartitionID
     package var position: LogPosition
-    /// The record's link in the hash chain.
+    /// The record's hash, which the next record stores as `previousHash`.
     package var hash: UInt64
     /// The result of `JournalRecord.encoded()`.
     package var bytes: [UInt8]
@@ -71,7 +71,7 @@ package struct SealedRecord: Sendable {
     }
 }
 
-/// A high-water mark: a position in a partition's log, including all earlier records.
+/// The position up to which a partition's log is durable, committed or applied, depending on the context.
 package struct DurableMark: Hashable, Sendable {
     package var partition: PartitionID
     package var position: LogPosition
@@ -86,7 +86,8 @@ package struct DurableMark: Hashable, Sendable {
 package struct GroupCommit: Hashable, Sendable {
     /// The new end of each partition's log that the commit appended to or truncated.
     package var marks: [DurableMark]
-    /// The last batch that is completely durable, or zero if there is none.
+    /// The number of the last batch from `append(_:batch:)` whose writes are all durable, or zero if there is
+    /// none.
     package var batch: UInt64
 }
 
@@ -101,7 +102,7 @@ package struct StoredActor: Hashable, Sendable {
     package var input: [UInt8]?
     /// The next wake time, in microseconds since 1970. Nil means never, and 0 means immediately.
     package var wakeAt: UInt64?
-    /// The stored incremental edits that have been applied to `state`.
+    /// The number and total size of the stored incremental edits that `state` includes.
     package private(set) var stateEdits = StateEdits()
 
     package init(
@@ -143,7 +144,7 @@ package struct StateEdits: Hashable, Sendable {
     package init() {}
 }
 
-/// One of an actor's items.
+/// A key-value entry in one of an actor's `ItemSpace`s, such as a queued message or a history entry.
 package struct StoredItem: Hashable, Sendable {
     package var id: [UInt8]
     package var body: [UInt8]

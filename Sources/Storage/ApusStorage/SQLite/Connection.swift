@@ -22,9 +22,10 @@ package final class Connection {
     /// close. Adjacent writes are combined, so a large commit needs few system calls.
     package convenience init(durable path: String) throws(SQLiteError) {
         try self.init(path: path, name: path, flags: SQLITE_OPEN_READWRITE, vfs: apus_gather_vfs())
-        // This comes first, so that closing a corrupt file does not modify it.
+        // Disable the checkpoint on close first, so that a corrupt file is not modified if a later call
+        // fails.
         try keepLogOnClose()
-        // The VFS requires both settings. The locking mode must be set before the first read.
+        // The write-combining VFS requires both settings. The locking mode must be set before the first read.
         try pragma("locking_mode=EXCLUSIVE")
         try pragma("synchronous=FULL")
     }
@@ -33,7 +34,8 @@ package final class Connection {
     /// write-ahead log.
     package convenience init(unchanging path: String) throws(SQLiteError) {
         let safe = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~/".utf8)
-        // The empty authority keeps a path that begins with two slashes from being read as a host.
+        // Build a `file:` URI. Absolute paths get `file://`, so that a leading `//` is not parsed as a host
+        // name.
         let name = path.utf8.reduce(into: path.utf8.first == UInt8(ascii: "/") ? "file://" : "file:") {
             name, byte in
             if safe.contains(byte) {
@@ -127,7 +129,8 @@ package final class Connection {
             try statement("COMMIT").run()
             return result
         } catch {
-            // Some errors have already rolled the transaction back.
+            // Roll back only if the transaction is still open, because SQLite rolls back automatically after
+            // some errors.
             if sqlite3_get_autocommit(handle) == 0 { try? statement("ROLLBACK").run() }
             throw error
         }
@@ -147,7 +150,7 @@ package final class Connection {
         return inLog == copied
     }
 
-    /// Keeps the write-ahead log file when the connection closes, and does not empty it.
+    /// Prevents SQLite from checkpointing and deleting the write-ahead log when the connection closes.
     package func keepLogOnClose() throws(SQLiteError) {
         var on: Int32 = 1
         let code = sqlite3_file_control(handle, "main", SQLITE_FCNTL_PERSIST_WAL, &on)

@@ -1,7 +1,7 @@
 import CApusSQLite
 
-/// A prepared statement, kept for many uses (`SQLITE_PREPARE_PERSISTENT`). Parameters count from 1, columns
-/// from 0. It must not be used after its connection is gone.
+/// A reusable prepared statement. Parameter indices start at 1, and column indices start at 0. Do not use a
+/// statement after its connection has closed.
 package final class Statement {
     private let handle: OpaquePointer
     private let sql: String
@@ -59,7 +59,7 @@ package final class Statement {
         guard let base = bytes.baseAddress, !bytes.isEmpty else {
             return try check(sqlite3_bind_zeroblob(handle, index, 0))
         }
-        // No destructor means SQLITE_STATIC: SQLite neither copies nor frees.
+        // A nil destructor means `SQLITE_STATIC`, so SQLite neither copies nor frees the buffer.
         try check(sqlite3_bind_blob64(handle, index, base, UInt64(bytes.count), nil))
     }
 

@@ -1,8 +1,8 @@
 import ApusBase
 import Synchronization
 
-/// Tracks the applied records that the journal retains for replicas. Pins are broken if the journal grows too
-/// large.
+/// The active `JournalPin`s of a store. A pin keeps applied records in the journal so that a replica can
+/// still read them. If the journal grows too large, pins are revoked ("broken").
 final class JournalPins: Sendable {
     private struct Pin {
         var id: UInt64
@@ -39,7 +39,8 @@ final class JournalPins: Sendable {
         }
     }
 
-    /// Breaks the pins that prevent the deletion of rows with these end positions.
+    /// Revokes the pins that prevent deleting a group of rows. `ends` has each partition's last position in
+    /// those rows.
     func breakPins(keeping ends: [PartitionID: LogPosition]) {
         state.withLock { state in
             state.pins.removeAll { pin in ends[pin.partition].map { $0 > pin.position } ?? false }
@@ -47,8 +48,8 @@ final class JournalPins: Sendable {
     }
 }
 
-/// Retains a partition's records after a position in the journal, until the pin is released, deallocated or
-/// broken.
+/// Prevents the journal from deleting a partition's records after a given position. The pin lasts until it is
+/// released, deallocated, or revoked because the journal is too large.
 package final class JournalPin: Sendable {
     private let pins: JournalPins
     private let id: UInt64

@@ -1,15 +1,16 @@
 import ApusBase
 
-/// A failure to create, read, write or install a snapshot. The store keeps running unless its own files
-/// failed.
+/// A failure to create, read, write or install a snapshot. It is not fatal to the store, unless I/O on the
+/// journal or a state store failed.
 package enum SnapshotError: Error, Hashable, Sendable, CustomStringConvertible {
     /// A file could not be read or written.
     case store(StoreError)
-    /// Retaining the snapshot made the journal or the state store's write-ahead log exceed its limit.
+    /// The snapshot was invalidated, because keeping it open made the journal or the state store's
+    /// write-ahead log exceed its size limit.
     case outgrown
     /// The partition is already importing another snapshot.
     case busy
-    /// The snapshot is not ahead of the local state store.
+    /// The snapshot is no newer than the local state store, which is at the given position.
     case older(than: LogPosition)
     /// The partition number is out of range.
     case unknownPartition

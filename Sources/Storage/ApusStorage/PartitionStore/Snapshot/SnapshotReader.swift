@@ -2,12 +2,12 @@ import ApusBase
 import ApusReplicationCore
 import Synchronization
 
-/// Reads a consistent snapshot of a partition's state store in chunks. Chunks can be reread until the reader
-/// ends.
+/// Reads a consistent snapshot of a partition's state store in chunks. Chunks can be reread until `end()` is
+/// called.
 package final class SnapshotReader: Sendable {
     package let header: SnapshotHeader
-    /// Retains the records after the snapshot's mark, even after `end`. Keep it until the replica is catching
-    /// up from the log.
+    /// Keeps the records that follow the snapshot in the journal. It is not released by `end()`, because the
+    /// replica needs those records after installing the snapshot.
     package let journalPin: JournalPin
     private let image: StateImage
     private let stateStore: StateStore
@@ -45,7 +45,8 @@ package final class SnapshotReader: Sendable {
         }
     }
 
-    /// Allows the state store to checkpoint again. The records stay pinned until `journalPin` is released.
+    /// Closes the reader, which allows the state store to checkpoint again. This does not release
+    /// `journalPin`.
     package func end() {
         guard !isEnded.exchange(true, ordering: .acquiringAndReleasing) else { return }
         image.removeReader()
@@ -64,7 +65,8 @@ package final class SnapshotReader: Sendable {
         if index == known.count {
             hashes.withLock { $0.append(hash.value) }
         } else if known[index] != hash.value {
-            // The file changed although the image is held, so the chunks already sent are invalid.
+            // A reread chunk differs from its first read, so the file has changed and the snapshot is
+            // invalid.
             throw .wrongHash(chunk: index)
         }
         return SnapshotChunk(index: index, hash: hash.value, bytes: bytes)

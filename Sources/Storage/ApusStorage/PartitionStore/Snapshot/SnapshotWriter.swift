@@ -18,7 +18,8 @@ package final class SnapshotWriter: Sendable {
     private let queue: SnapshotQueue
     private let phase = Mutex(Phase.writing)
 
-    /// `image` is the number in the completed file's name.
+    /// Creates a writer. `image` is a random ID that names the completed file and identifies it in the
+    /// journal.
     init(
         header: SnapshotHeader, image: UInt64, incoming: IncomingSnapshots, journalWriter: JournalWriter,
         queue: SnapshotQueue
@@ -65,7 +66,7 @@ package final class SnapshotWriter: Sendable {
         }
         guard isComplete else { return reply(.failure(.ended)) }
         incoming.wait(for: header.partition, reply)
-        // The journal retains only this many epochs.
+        // Keep only the most recent epochs, because the journal retains at most `epochsMax`.
         let epochs = Array(header.epochs.suffix(LogIndex.epochsMax))
         let reset = LogReset(mark: header.mark, epochs: epochs, image: imageID)
         if !journalWriter.append(ControlEntry(partition: header.partition, kind: .reset(reset))) {

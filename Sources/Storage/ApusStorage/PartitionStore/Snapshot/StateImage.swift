@@ -21,10 +21,11 @@ final class StateImage: Sendable {
         self.pin = pin
     }
 
-    /// Whether the file must remain unchanged.
+    /// Whether the snapshot is still valid and has readers. Checkpoints are suspended while this is true.
     var isHeld: Bool { pin.isHeld && state.withLock { $0.readerCount > 0 && !$0.isInvalidated } }
 
-    /// Registers another reader of the image. Returns false if the image is no longer held.
+    /// Registers another reader. Returns false if the snapshot was invalidated or its last reader has
+    /// finished.
     func addReader() -> Bool {
         guard pin.isHeld else { return false }
         return state.withLock { state in

@@ -7,6 +7,9 @@ import Synchronization
 
 /// Runs the applier thread, which applies committed records to the state stores, checkpoints them and
 /// reclaims disk space. The journal thread supplies durable records, and any thread may report commits.
+///
+/// Most records are applied in rounds, which run every `applyInterval`. Urgent partitions are applied
+/// immediately.
 final class Applier: Sendable {
     private struct Progress {
         var appliedPositions: [LogPosition]
@@ -18,7 +21,8 @@ final class Applier: Sendable {
     }
 
     private static let closesPerHeapTrim = 16
-    /// The backlog size above which a round applies all partitions. It bounds memory use and failover time.
+    /// The backlog size above which a round applies all partitions instead of one group. It bounds memory use
+    /// and failover time.
     private static let deferredBytesMax = 16 << 20
 
     /// The record limit per transaction when disk space is low. It bounds the write-ahead log.
@@ -77,7 +81,8 @@ final class Applier: Sendable {
     func add(_ entries: ArraySlice<JournalEntry>, marks: [DurableMark]) {
         for case .control(let control) in entries {
             guard case .reset = control.kind else { continue }
-            // This must happen before the journal is trimmed again.
+            // Invalidate the checkpointed position now, so that journal trimming does not rely on the old
+            // state store.
             progress.withLock { _ = $0.resettingPartitions.insert(Int(control.partition.rawValue)) }
         }
         let (isUrgent, truncatedBytes) = queue.withLock { $0.add(entries, marks: marks) }
@@ -145,11 +150,12 @@ final class Applier: Sendable {
 
     func waitForExit() { exitSemaphore.wait() }
 
-    /// How long a round keeps yielding the CPU between partitions, in favor of threads that serve requests.
-    /// The limit prevents starvation when the CPUs are busy.
+    /// For this long after a round starts, the applier yields the CPU after each partition to favor request
+    /// threads. The limit keeps the applier from starving when the CPUs are busy.
     private var yieldDurationMax: Duration { interval / 10 }
 
-    /// Whether a round may skip partitions. When disk space is low, deletions must be applied promptly.
+    /// Whether a round may apply only one group of partitions. False if the backlog is large, or if disk
+    /// space is low and deletions must be applied promptly.
     private var mayDefer: Bool {
         backlogBytes <= Self.deferredBytesMax && !disk.isLow(backlogBytes: backlogBytes)
     }
@@ -183,7 +189,8 @@ final class Applier: Sendable {
         case ended
     }
 
-    /// Applies the committed records of the urgent partitions and, in a round, of the selected ones.
+    /// Applies the committed records of all urgent partitions and of the partitions in `selection`, and then
+    /// reclaims disk space.
     func step(_ selection: ApplyQueue.Selection, yieldsUntil: Duration? = nil) -> StepResult {
         guard failureLatch.error == nil else { return .ended }
         let isRound = selection != .none
@@ -204,7 +211,7 @@ final class Applier: Sendable {
             let closed = usageClockHistory.withLock { history in
                 storeSet.closeUnused(&history) { yieldCPU(until: yieldsUntil) }
             }
-            // Closing many state stores frees enough cache memory to be worth returning to the system.
+            // Return the freed cache memory to the operating system after closing many state stores.
             if closed >= Self.closesPerHeapTrim { apus_allocator_trim() }
         }
         return apply.isEmpty ? .idle : .worked
@@ -224,7 +231,8 @@ final class Applier: Sendable {
                 try replace(index, reset)
                 marks.append(DurableMark(partition: PartitionID(index), position: reset.mark.position))
             }
-            // Another program, such as `sqlite3`, may have locked the file. The journal retains the records.
+            // Postpone the partition if another program, such as `sqlite3`, has locked its file. Its records
+            // stay in the journal.
             guard try storeSet[index].tryLockFile() else {
                 queue.withLock { $0.postpone(index) }
                 apply.removeAll { $0 == index }

@@ -1,7 +1,8 @@
 import ApusBase
 import ApusReplicationCore
 
-/// Durable records that wait until they are committed and then applied, by partition.
+/// Per-partition queues of durable records that are waiting to be committed and applied. `Applier` accesses
+/// the queues under a lock.
 struct ApplyQueue {
     private struct Slot {
         var records: [SealedRecord] = []
@@ -18,8 +19,8 @@ struct ApplyQueue {
         /// Whether the partition is in `urgentPartitions`.
         var isUrgent = false
 
-        /// The last position that may be applied. A commit beyond a pending truncation refers to the
-        /// replacement records, not to the queued ones.
+        /// The last position that may be applied. It is capped at any pending truncation, because the queued
+        /// records after that position are about to be replaced.
         var applyLimit: LogPosition { min(commitPosition, pendingTruncations.min() ?? commitPosition) }
         var canApply: Bool {
             pendingReset == nil && head < records.count && records[head].position <= applyLimit
@@ -46,7 +47,8 @@ struct ApplyQueue {
     private var checkpointRequests: Set<Int> = []
     var isClosing = false
 
-    /// - Parameter applied: each partition's applied position, which is also committed.
+    /// Creates empty queues. `applied` has each partition's initial commit position. A partition becomes
+    /// urgent once `urgentBytes` of its records are queued.
     init(applied: [LogPosition], urgentBytes: Int) {
         self.urgentBytes = urgentBytes
         slots = applied.map { Slot(commitPosition: $0) }

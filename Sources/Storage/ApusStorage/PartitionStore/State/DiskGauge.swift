@@ -42,8 +42,8 @@ final class DiskGauge: Sendable {
     var freeBytes: Int { free.load(ordering: .relaxed) }
     var reserveBytes: Int { reserve.load(ordering: .relaxed) }
 
-    /// - Parameter backlogBytes: the size of the records that are not applied yet. The journal, the state
-    ///   store and its write-ahead log may each still need space for them.
+    /// Returns whether free space is below the reserve. The size of the unapplied records, `backlogBytes`, is
+    /// deducted three times: for the journal, the state store and its write-ahead log.
     func isLow(backlogBytes: Int = 0) -> Bool {
         let reserve = reserveBytes
         return reserve > 0 && freeBytes - 3 * backlogBytes < reserve

@@ -16,17 +16,18 @@ struct ItemWrites {
     struct Write {
         var actor: ActorID
         var key: Key
-        /// Nil deletes the item.
+        /// The item's new value, or nil to delete the item.
         var body: ArraySlice<UInt8>?
     }
 
-    /// After `compact`, the last write to each item, in key order.
+    /// The writes in arrival order. After `compact()`, they are in key order, with only the last write to
+    /// each item.
     private(set) var all: [Write] = []
     private var isCompact: Bool = true
 
     mutating func append(_ write: Write) {
         if all.isEmpty {
-            // A run usually writes several items.
+            // Reserve capacity up front, because a workflow run usually writes several items.
             all.reserveCapacity(12)
         } else if isCompact {
             isCompact = all[all.count - 1].key < write.key

@@ -1,17 +1,18 @@
 import DequeModule
 
-/// Decides which partition's file the applier thread shrinks next, and when.
+/// Schedules disk space reclamation for the applier thread: which state store to shrink next, and when.
 struct SpaceReclaimer {
     /// Partitions that may have reclaimable space, in processing order.
     private var candidates = Deque<Int>()
     private var isCandidate: [Bool]
-    /// Partitions that have changed, or had to wait, since the last round.
+    /// The partitions that were modified, or whose reclamation was postponed, since the last round.
     private var changedPartitions: Set<Int> = []
     private var wasDiskLow = false
     /// The earliest time of the next step.
     private var pausedUntil = Duration.zero
 
-    /// `unfinished` lists the partitions in which the previous process left reclaimable space.
+    /// Creates a scheduler. `unfinished` lists the partitions that still had reclaimable space when the node
+    /// last stopped.
     init(partitionCount: Int, unfinished: [Int]) {
         isCandidate = Array(repeating: false, count: partitionCount)
         changedPartitions = Set(unfinished)

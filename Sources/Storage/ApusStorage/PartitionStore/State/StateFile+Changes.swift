@@ -1,9 +1,11 @@
 import ApusBase
 
 extension StateFile {
-    /// The number of items that one statement inserts. Starting a statement costs as much as inserting a row.
+    /// The number of rows in each multi-row INSERT. Batching helps because executing a statement costs about
+    /// as much as inserting a row.
     private static let itemsPerInsert: Int = 8
-    /// With `OR REPLACE`, SQLite would copy each changed page to a statement journal.
+    /// The multi-row INSERT. It avoids `OR REPLACE`, for which SQLite would copy each changed page to a
+    /// statement journal.
     private static let insertItems: String =
         "INSERT OR IGNORE INTO item(actor, space, id, body) VALUES"
         + repeatElement("(?,?,?,?)", count: itemsPerInsert).joined(separator: ",")
@@ -25,7 +27,7 @@ extension StateFile {
             }
             let actor = Int64(bitPattern: change.id.rawValue)
             for range in change.deletedRanges { try deleteItems(range, of: actor) }
-            // A new actor has no stored items to delete.
+            // Skip deletions for a new actor, which has no stored items.
             for item in change.items.all where item.body != nil || change.creation == nil {
                 switch item.key.space {
                 case .blobChunk: try writeChunk(Array(item.key.id), item.body.map { Array($0) }, of: actor)
@@ -102,7 +104,8 @@ extension StateFile {
         }
     }
 
-    /// Inserts the items in groups until one already exists, and then replaces the rest individually.
+    /// Writes items with multi-row INSERTs. After the first conflict with an existing item, falls back to one
+    /// `INSERT OR REPLACE` per item.
     private func putItems(_ items: [ItemWrites.Write]) throws(SQLiteError) {
         var next = 0
         if items.count >= Self.itemsPerInsert {
@@ -119,8 +122,8 @@ extension StateFile {
         for index in next..<items.count { try run(replace, with: items, index..<index + 1) }
     }
 
-    /// Binds the columns of each item in `rows`, and runs the statement. The recursion keeps all borrowed
-    /// buffers valid until then.
+    /// Binds the items in `rows` and runs the statement. It recurses once per item, so that every borrowed
+    /// buffer is still valid when the statement runs.
     private func run(
         _ statement: Statement, with items: [ItemWrites.Write], _ rows: Range<Int>
     ) throws(SQLiteError) {

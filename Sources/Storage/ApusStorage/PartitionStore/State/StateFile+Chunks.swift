@@ -1,13 +1,15 @@
 import ApusBase
 
-/// Stores the content of blobs, the items of the `.blobChunk` space, in the `chunk` table.
+/// Stores blob contents (the items of the `.blobChunk` space) in a separate `chunk` table.
 ///
-/// The `item` table has only each chunk's row number, for the reason given in `StateFile+Pages.swift`. A
-/// deletion moves these small items to the actor ID -1, and `deleteDetachedChunks` later frees the content.
+/// The `item` table stores only each chunk's row ID, because large values would slow its lookups. Deleting a
+/// chunk only detaches it, by moving its item to the actor ID -1. `deleteDetachedChunks` frees the contents
+/// later.
 extension StateFile {
     private static let chunkCondition: String = "space = \(ItemSpace.blobChunk.rawValue)"
 
-    /// Returns the content to which the body of a `.blobChunk` item refers.
+    /// Reads a chunk's contents. `reference` is the body of its `.blobChunk` item, which is a row ID in the
+    /// `chunk` table.
     func chunk(at reference: [UInt8]) throws(SQLiteError) -> [UInt8]? {
         let row = try connection.statement("SELECT body FROM chunk WHERE id = CAST(?1 AS INTEGER)")
         try row.bind(copying: reference, at: 1)

@@ -1,10 +1,10 @@
 import ApusBase
 
-/// Stores actor databases, the items of the `.page` space (`PageItems`), in dedicated tables.
+/// Stores the pages of actor databases (the `.page` space; see `PageItems`) in dedicated tables.
 ///
-/// In the blob-keyed `item` table, SQLite would store whole pages in interior B-tree nodes and read a dozen
-/// to find one. Here the key is an integer: the database number in the upper 32 bits, and the page number in
-/// the lower 32. The tables are created with the file's first database.
+/// The `item` table would be slow for pages, because it also stores row contents in interior B-tree nodes, so
+/// each lookup would read about a dozen pages. The `page` table has an integer key instead: the database
+/// number in the upper 32 bits, and the page number in the lower 32. The tables are created on first use.
 extension StateFile {
     private static let databaseSchema = """
         CREATE TABLE database(
@@ -70,7 +70,7 @@ extension StateFile {
         return items
     }
 
-    /// - Returns: the row ID that page 0 would have, and the page count.
+    /// Looks up an actor's database, or returns nil if it has none. Page n has the row ID `first | n`.
     private func database(of actor: Int64) throws(SQLiteError) -> (first: Int64, pageCount: UInt64)? {
         guard try hasDatabases() else { return nil }
         let row = try connection.statement("SELECT number, pageCount FROM database WHERE actor = ?1")

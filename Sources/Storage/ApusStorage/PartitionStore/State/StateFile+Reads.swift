@@ -138,8 +138,8 @@ extension StateFile {
         }
     }
 
-    /// Converts a stored wake time. SQLite's integers are signed, so `Int64.max` represents `UInt64.max`,
-    /// which means "at the next start".
+    /// Converts a stored wake time. `UInt64.max`, which means "wake when the node next starts", is stored as
+    /// `Int64.max`, because SQLite's integers are signed.
     private static func decodeWakeTime(_ stored: Int64) -> UInt64 {
         stored == .max ? .max : UInt64(clamping: stored)
     }

@@ -1,4 +1,5 @@
-/// Returns the space of deleted data to the file system, in steps that need little free space themselves.
+/// Returns the space of deleted data to the file system. The work is split into small steps, so that it can
+/// run on a nearly full disk.
 extension StateFile {
     /// The number of pages that one step deletes. A `shrink` step frees up to twice as many. This bounds the
     /// growth of the write-ahead log.
@@ -20,7 +21,7 @@ extension StateFile {
         var isWorthShrinking: Bool { freePages >= max(freePagesMin, min(pageCount / 10, freePagesMax)) }
     }
 
-    /// A cheaper check than `usage()`, which compiles its statements each time.
+    /// Returns whether the file has any free pages. Faster than `usage()`, because its statement is cached.
     func hasFreePages() throws(StoreError) -> Bool {
         try mappingErrors { () throws(SQLiteError) in
             let row = try connection.statement("PRAGMA freelist_count")
@@ -41,7 +42,8 @@ extension StateFile {
         Int(try connection.pragma(pragma) ?? "") ?? 0
     }
 
-    /// The number of a database that `detachDatabase` has separated from its actor, if there is one.
+    /// Returns the number of a deleted actor database whose pages have not been freed yet, or nil if there is
+    /// none.
     func detachedDatabase() throws(StoreError) -> Int64? {
         try mappingErrors { () throws(SQLiteError) in
             guard try hasDatabases() else { return nil }
@@ -51,7 +53,8 @@ extension StateFile {
         }
     }
 
-    /// Deletes some pages of a detached database, and its row after the last page.
+    /// Deletes up to `pagesPerStep` pages of a detached database. Once no pages remain, also deletes its
+    /// `database` row.
     func deleteDetachedPages(of database: Int64) throws(StoreError) {
         try mappingErrors { () throws(SQLiteError) in
             // Delete the highest page numbers first, because they tend to be at the end of the file.
@@ -74,14 +77,15 @@ extension StateFile {
     /// Moves pages from the end of the file into free pages. The next checkpoint truncates the file.
     func shrink() throws(StoreError) {
         try mappingErrors { () throws(SQLiteError) in
-            // SQLite searches the whole list of free pages for each page, so the list should stay cached.
+            // Enlarge the cache temporarily, because SQLite scans the whole freelist for each page that it
+            // moves.
             try connection.pragma("cache_size=-8192")
             defer { _ = try? connection.pragma("cache_size=-\(Self.cacheKibibytes)") }
             try connection.execute("PRAGMA incremental_vacuum(\(Self.pagesPerStep * 2))")
         }
     }
 
-    /// Rewrites the whole file without its free pages, in a form that `shrink` supports.
+    /// Rewrites the whole file with VACUUM, and enables incremental vacuum so that `shrink` works afterwards.
     ///
     /// This needs free space for twice the data that is in use. If it fails, the contents are unchanged.
     func rebuild(inMemory: Bool) throws(StoreError) {

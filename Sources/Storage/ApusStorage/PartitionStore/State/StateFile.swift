@@ -36,8 +36,9 @@ final class StateFile {
             PRIMARY KEY(actor, space, id)) WITHOUT ROWID;
         """
 
-    /// The bytes of a file with the schema and no rows. Copying them is much cheaper than running the schema.
-    /// - Parameter scratch: a path that may be overwritten and is deleted again.
+    /// Returns the file contents of an empty state store. Copying these bytes is much faster than creating
+    /// the tables in each new file.
+    /// - Parameter scratch: The path for a temporary file. Any existing file at this path is deleted.
     static func template(scratch: String) throws(StoreError) -> [UInt8] {
         try StoreFile.remove(scratch)
         do {
@@ -45,7 +46,8 @@ final class StateFile {
             // The template needs no sync, because each copy of it is synced.
             try connection.pragma("synchronous=OFF")
             try connection.pragma("page_size=4096")
-            // Allows the file to shrink. SQLite accepts this only before the first table exists.
+            // Enable incremental vacuum so that the file can shrink. This must be set before any table is
+            // created.
             try connection.pragma("auto_vacuum=INCREMENTAL")
             try connection.execute(schema)
             try connection.pragma("user_version=\(firstVersion)")
@@ -69,9 +71,8 @@ final class StateFile {
         return bytes
     }
 
-    /// Opens an existing file.
-    /// `isImmutable` marks a file of a backup or a snapshot, which is only read. `opened` is an existing
-    /// connection.
+    /// Opens an existing file. `what` names the file in error messages. Set `isImmutable` to open a backup or
+    /// snapshot file read-only, and pass `opened` to reuse an existing connection.
     init(path: String, what: String, isImmutable: Bool = false, opened: Connection? = nil) throws(StoreError)
     {
         self.path = path
@@ -125,15 +126,16 @@ final class StateFile {
     }
 
     private static func configure(_ connection: Connection) throws(SQLiteError) {
-        // Many files are open at once, so each gets little memory.
+        // Keep per-connection memory small, because hundreds of state stores can be open at once.
         try connection.setLookaside(slotBytes: 256, slots: 64)
         try connection.pragma("locking_mode=EXCLUSIVE")
         try connection.pragma("synchronous=NORMAL")
         try connection.pragma("cache_size=-\(cacheKibibytes)")
-        // By default, Debian's SQLite zeroes freed pages through the write-ahead log, so a deletion would
-        // need as much disk space as it frees.
+        // Avoid zeroing freed pages, which is Debian's default. The zeros go through the write-ahead log, so
+        // a deletion would need as much disk space as it frees.
         try connection.pragma("secure_delete=FAST")
-        // Shrinks a write-ahead log that grew while a snapshot was being read.
+        // Truncate the write-ahead log to 4 MiB when it is reset, because it can grow large during a
+        // snapshot.
         try connection.pragma("journal_size_limit=4194304")
         try connection.keepLogOnClose()
     }

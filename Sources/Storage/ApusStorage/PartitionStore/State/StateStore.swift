@@ -11,13 +11,13 @@ final class StateStore: Sendable {
         var file: StateFile?
         /// The lock that keeps other programs from opening the file while SQLite has it closed.
         var lock: ClosedFileLock?
-        /// Whether the file exists, open or not.
+        /// Whether the file exists on disk.
         var isPresent = false
         /// Whether the state store is permanently closed.
         var isShutDown = false
         /// Whether the file's directory entry may still need a sync.
         var needsDirectorySync = false
-        /// The version of the file that snapshots are reading.
+        /// The frozen state of the file that snapshot readers share, if a snapshot has been taken.
         var image: StateImage?
         /// The search index counts. They are computed on first use, and kept when the file closes.
         var counts: IndexCounts?
@@ -67,7 +67,8 @@ final class StateStore: Sendable {
         }
     }
 
-    /// The counts of the search index, and the entries of some actors; nil if there is no index.
+    /// Returns the search index's actor counts and the index entries of `actors`, or nil if the file has no
+    /// index.
     func indexCounts(with actors: [ActorID]) throws(StoreError) -> (IndexCounts, [IndexEntry])? {
         try contents.withLock { (contents) throws(StoreError) in
             if let counts = contents.counts, actors.isEmpty, !contents.isShutDown { return (counts, []) }
@@ -139,7 +140,8 @@ final class StateStore: Sendable {
     enum Reclamation {
         case finished
         case worked
-        /// A snapshot, another program or a full disk prevents the work for now.
+        /// Reclamation must be retried later, because a snapshot is open, the file is locked or the disk is
+        /// full.
         case postponed
     }
 
@@ -168,7 +170,8 @@ final class StateStore: Sendable {
         do throws(StoreError) {
             return try contents.withLock { (contents) throws(StoreError) -> Reclamation in
                 guard let file = try ensureOpen(&contents) else { return .finished }
-                // A held image suspends checkpoints, so each step would only make the write-ahead log longer.
+                // Wait for the snapshot to close. It suspends checkpoints, so reclaiming would only grow the
+                // write-ahead log.
                 guard contents.image?.isHeld != true else { return .postponed }
                 return try reclaim(file, disk, logBytesMax, &contents)
             }
@@ -210,7 +213,8 @@ final class StateStore: Sendable {
         return try file.checkpoint(emptying: true) ? .worked : .postponed
     }
 
-    /// Rebuilds a mostly empty file of an earlier release, if the disk has room for that.
+    /// Vacuums a file that lacks incremental vacuum, if at least half of it is unused and the disk has enough
+    /// room. Returns whether the rebuild was attempted.
     private func rebuild(
         _ file: StateFile, _ usage: StateFile.Usage, _ disk: DiskGauge, _ contents: inout Contents
     ) throws(StoreError) -> Bool {
@@ -232,8 +236,9 @@ final class StateStore: Sendable {
 
     // MARK: Snapshots
 
-    /// Checkpoints the file and freezes it for a snapshot, or shares an image that is already held.
-    /// - Returns: nil if the checkpoint was incomplete.
+    /// Checkpoints the file and freezes it for a snapshot. If it is already frozen, returns the existing
+    /// image.
+    /// - Returns: The image, or nil if the checkpoint was incomplete.
     func holdImage(template: [UInt8], pins: JournalPins) throws(StoreError) -> StateImage? {
         try contents.withLock { (contents) throws(StoreError) in
             guard !contents.isShutDown else { throw .closed }
@@ -250,7 +255,7 @@ final class StateStore: Sendable {
         }
     }
 
-    /// Reads a byte range of a held image.
+    /// Reads a byte range of the frozen file. Throws `.outgrown` if `image` is no longer valid.
     func read(_ range: Range<Int>, of image: StateImage) throws(SnapshotError) -> [UInt8] {
         try contents.withLock { (contents) throws(SnapshotError) in
             guard contents.image === image, image.isHeld else { throw .outgrown }
@@ -285,8 +290,9 @@ final class StateStore: Sendable {
         }
     }
 
-    /// Closes the file unless it is in use. The next use reopens it.
-    /// - Parameter staysLocked: keeps other programs out, at the cost of a file descriptor.
+    /// Closes the file unless it is in use. The next access reopens it.
+    /// - Parameter staysLocked: Whether to keep the file locked against other programs, which uses a file
+    ///   descriptor.
     func closeIfIdle(staysLocked: Bool = false) {
         _ = contents.withLockIfAvailable { close(&$0, staysLocked: staysLocked) }
     }

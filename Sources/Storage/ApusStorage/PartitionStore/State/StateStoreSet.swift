@@ -8,7 +8,7 @@ final class StateStoreUsage: Sendable {
     let openCount = Atomic<Int>(0)
     /// A logical clock that advances with each use of a state store, for LRU eviction.
     let clock = Atomic<UInt64>(0)
-    /// The format version that the directory is marked with; 0 if it has no mark.
+    /// The raw value of the data directory's format version, or 0 if the directory predates version 3.
     let markedVersion = Atomic<UInt8>(0)
 }
 
@@ -64,8 +64,8 @@ struct StateStoreSet: Sendable {
             return 0
         }
         let unused = stores.filter { $0.lastUseIfOpen.map { $0 <= past } ?? false }
-        // Under a light, even load, some state stores are always idle, and reopening them would delay
-        // requests. Keeping them at most doubles the open count.
+        // Close nothing unless at least half are unused. Under light load some stores are always idle, and
+        // reopening them would delay requests. Keeping them at most doubles the open count.
         guard unused.count * 2 >= openCount else { return 0 }
         for tables in unused {
             tables.closeIfIdle(staysLocked: count <= openMax)

@@ -17,8 +17,7 @@ struct TurnCoalescer {
     /// The net change of one actor. Range deletions must be written before the items.
     final class Change {
         let id: ActorID
-        /// The actor's address and creation time if these records create it. The state store then has no rows
-        /// for it yet.
+        /// The actor's address and creation time, if one of the merged records creates the actor.
         var creation: (address: ActorAddress, time: UInt64)?
         var isDestroyed = false
         var state: [UInt8]?
@@ -28,8 +27,8 @@ struct TurnCoalescer {
         var wakeTime: UInt64??
         var deletedRanges: [ItemRange] = []
         var items: ItemWrites = ItemWrites()
-        /// Database changes and all later page operations, in order. They depend on stored pages, so
-        /// `StateFile` converts them to items.
+        /// The first `.changeDatabase` operation and all later page operations, in order. They are resolved
+        /// against the stored pages by `StateFile.expandPageOperations`.
         var pageOperations: [TurnOperation] = []
 
         init(id: ActorID) { self.id = id }
@@ -37,14 +36,14 @@ struct TurnCoalescer {
 
     private var changesByActor: [ActorID: Change] = [:]
 
-    /// Returns the changes in the order of their actors, with compacted items.
+    /// Returns the merged changes, sorted by actor ID, with only the last write to each item.
     func finish() -> [Change] {
         for change in changesByActor.values { change.items.compact() }
         return changesByActor.values.sorted { $0.id < $1.id }
     }
 
-    /// Adds the turn of the record at `position`.
-    /// - Parameter start: where the turn begins in `body`.
+    /// Merges the operations of the record at `position`. The encoded turn starts at offset `start` in
+    /// `body`.
     mutating func add(position: LogPosition, body: [UInt8], from start: Int = 0) throws(WireError) {
         var turn = try TurnBody.Reader(body, from: start)
         var current = turn.actor.map { change(of: $0) }
@@ -75,7 +74,8 @@ struct TurnCoalescer {
 }
 
 extension TurnCoalescer.Change {
-    /// - Precondition: `operation` is not `.create` or `.ofPartition`, which `TurnCoalescer` handles.
+    /// Merges one operation into the change. Ignores `.create` and `.ofPartition`, which `TurnCoalescer`
+    /// handles.
     func add(_ operation: TurnOperation) {
         guard !isDestroyed else { return }
         switch operation {
