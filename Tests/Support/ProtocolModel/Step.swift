@@ -13,7 +13,7 @@ package enum Step: Hashable, Sendable {
     // The control plane
     case decideAddition
     /// Removes a member from the ISR at the owner's request. If R19 is disabled, the control plane can also
-    /// remove a member by itself.
+    /// remove a member without a request.
     case drop(NodeIndex)
     case promote(NodeIndex, isr: NodeSet)
 
