@@ -63,7 +63,7 @@ struct ActorClusterTests {
         let running = try Cluster(detects: who == "the cluster finds out")
         let map = try await running.startAll()
         let client = try running.service(1)
-        // Choose a node other than the one that receives the requests.
+        // Choose a node to crash. Exclude node 1, which receives the client's requests.
         let victim = try #require(map.partitions.compactMap(\.owner?.node).first { $0 != ClusterLab.node(1) })
         for (number, key) in Cluster.keys.enumerated() {
             #expect(try await Cluster.add(client, key, 5, UInt64(number + 1)) == 5)

@@ -94,7 +94,7 @@ struct ActorTroubleTests {
                 client, "sleeper", key, .send(queue: "names", body: Payload("\"\(key)\"")),
                 as: .session(SessionID(high: 3, low: 3), sequence: UInt64(index + 1), acknowledged: 0))
         }
-        // The node's timers move to other nodes, and some move back after it restarts.
+        // Crash and restart a node, so that its timers move to other nodes and some move back.
         try await running.failNode(number)
         try await running.start(number)
         for key in Cluster.keys {

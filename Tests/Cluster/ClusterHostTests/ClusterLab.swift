@@ -114,9 +114,9 @@ final class ClusterLab: Sendable {
 
     /// Starts a cluster member on a node's data directory.
     ///
-    /// As leader, the member grants ownership and places replicas if `decides` is true; otherwise the test
-    /// must do so. `detects` enables failure detection. `asksOwners` allows owners to finish their current
-    /// work before a planned move.
+    /// If `decides` is true, the member grants ownership and places replicas while it is the leader;
+    /// otherwise the test must do so. `detects` enables failure detection. `asksOwners` allows owners to
+    /// finish their current work before a planned move.
     func start(
         _ number: Int, replication: ReplicationSettings = ClusterLab.replication,
         rules: ReplicationRules = .all, journalBytesMax: Int? = nil, decides: Bool = true,

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Gossip between cluster members", .serialized)
 struct GossipTests {
-    /// Settings with a tenth of the default intervals.
+    /// Gossip settings whose intervals are one tenth of the defaults, to speed up failure detection.
     private static let fastSettings = {
         var settings = SwimSettings()
         settings.tickInterval = .milliseconds(20)

@@ -180,7 +180,7 @@ struct ReplicationTests {
         try await withTimeout("the owner's own disk") {
             while await member.replicas.durablePosition(partition) < before.next { await Task.yield() }
         }
-        // The owner's event loop handled the local sync before it responded to the query above.
+        // The owner has synced the record, but must not commit it while the follower is paused.
         #expect(writeOutcome.withLock { $0 } == nil)
         #expect(await member.replicas.commitPosition(partition) == before)
 
@@ -290,7 +290,7 @@ struct ReplicationTests {
         #expect(newOwner.node != owner.node)
         try await running.waitUntilServing(partition, newOwner, try #require(after[partition]).epoch)
         let position = try await running.write("after", to: partition, at: newOwner)
-        // All of the old owner's commits precede the new owner's first record.
+        // The old owner must neither acknowledge another write nor commit as far as the new owner has.
         let address = try ActorAddress(kind: ActorKind("note"), key: ActorKey(["late"]))
         host.write(address, [1], to: partition) { outcome in
             if case .committed = outcome { Issue.record("acknowledged by a life that is over") }
@@ -409,12 +409,12 @@ struct ReplicationTests {
             map.partitions.indices.first { map.partitions[$0].owner?.node == ClusterLab.node(1) })
         let snapshots = try #require(running.members[1]).replicas.snapshots
         let epoch = map.partitions[number].epoch
-        // Exceed the limit on concurrent transfers.
+        // Queue more snapshots for unreachable nodes than the limit on concurrent transfers allows.
         for other in 10..<14 {
             await snapshots.send(PartitionID(number), to: ClusterLab.replica(other), in: epoch, epochs: [])
         }
         await snapshots.send(PartitionID(number), to: ClusterLab.replica(2), in: epoch, epochs: [])
-        // Node 2 declines the snapshot because it does not need one.
+        // The transfer to node 2 must still run. It ends when node 2 declines the unneeded snapshot.
         try await withTimeout("the end of the one that can be sent", limit: .seconds(15)) {
             while await snapshots.endedCount == 0 { try await Task.sleep(for: .milliseconds(10)) }
         }

@@ -69,7 +69,7 @@ struct RoutingTests {
             logger: ClusterLab.logger)
     }
 
-    /// Publishes a map in which the partition is owned by this node or has no owner.
+    /// Publishes a map with one partition. This node owns it if `isOwned` is true; otherwise it has no owner.
     private func publish(isOwned: Bool) throws {
         let map = try Self.map(isOwned: isOwned)
         #expect((map.partitions[0].owner != nil) == isOwned)

@@ -188,8 +188,8 @@ import Testing
         let scratch = try TempDirectory()
         let first = try MemberDirectory.open(scratch.subpath("n1"))
             .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
-        // The files in creation order. Removing the last `lost` of them simulates a crash, which also leaves
-        // the draft file.
+        // Simulate a crash during bootstrap: remove the last `lost` of these files, which are listed in
+        // creation order, and restore the draft file.
         let parts = [
             "control", "lanes", "parts", "identity", "cluster/authority.key", "cluster/authority.pem",
             "cluster/node.pem", "cluster/peers",

@@ -157,7 +157,7 @@ import Testing
     func foreignMemberIsRejected() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token()
-        // This cluster has the token's key, as if from a stolen disk, but a different certificate authority.
+        // Set up a second cluster that has stolen the token's key but uses its own certificate authority.
         let other = try BootstrappedCluster()
         _ = try other.firstMember.directory.changeTokens {
             try $0.add(
@@ -303,7 +303,8 @@ import Testing
         try await UnattendedJoin(seed: "10.0.0.1:7420", tokenFile: file).run(joiningNode) { line in
             lines.withLock { $0.append(line) }
         } sleep: { _ in
-            // Use the pauses to create the token file, fill it, and make the seed ready.
+            // Between join attempts, first create an empty token file, then write the token, and finally let
+            // the seed node accept it.
             let pause = pauses.withLock { count in
                 count += 1
                 return count

@@ -221,7 +221,7 @@ import Testing
         for refusal in refusals {
             #expect("\(refusal)".contains(where: ":;".contains) && "\(refusal)".count > 40, "\(refusal)")
         }
-        // Only related rejections share a message.
+        // Check that the messages are distinct, apart from two duplicates among closely related rejections.
         #expect(Set(refusals.map { "\($0)" }).count == refusals.count - 2)
     }
 

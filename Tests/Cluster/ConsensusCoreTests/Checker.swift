@@ -129,7 +129,7 @@ struct Checker {
 
     // MARK: Outgoing messages
 
-    /// Checks that the state on which an outgoing message depends is durable.
+    /// Checks that the term, vote or log entries that a message reports are already on the sender's disk.
     mutating func checkOutgoing(_ message: Raft.Message, disk: Raft.PersistentState) {
         let name = message.from.name
         switch message.body {

@@ -1,12 +1,12 @@
 import ApusBase
 import ApusClusterCore
 
-/// A simulated node, with a disk that survives crashes and a replica that does not.
+/// A simulated node. A crash discards its in-memory Raft replica but keeps its disk.
 ///
 /// This is a class because copying the replica's many arrays would dominate the run time.
 final class Node {
     var member: Raft.Member
-    /// The number of starts, across all of the node's stores.
+    /// The number of times that the node has started. Wiping its disk does not reset the count.
     var incarnation = 0
     var disk: Raft.PersistentState
     /// Writes that are not yet durable. Only a prefix of them can survive a crash.
@@ -130,7 +130,8 @@ struct Cluster {
         while !self[number].holdsWrites, !self[number].pendingWrites.isEmpty { completeWrite(number) }
     }
 
-    /// Performs and checks a replica's output. `role`, `term` and `commit` are its values before the event.
+    /// Executes and checks the writes and messages that a replica produced for an event. `role`, `term` and
+    /// `commit` are the replica's values before that event.
     private mutating func perform(
         _ output: Raft.Output, at number: Int, role: Raft.Role, term: Raft.Term, commit: Raft.Index
     ) {

@@ -47,7 +47,7 @@ struct ElectionScriptTests {
             """)
     }
 
-    /// The response waits for the write, so a crash cannot lose a vote that was sent.
+    /// Node 2 crashes before its vote reaches the disk, so it must not have sent that vote.
     @Test("A vote is sent only after it is durable")
     func voteIsSentOnlyAfterItIsDurable() {
         expect(
@@ -174,7 +174,7 @@ struct ElectionScriptTests {
             """)
     }
 
-    /// The previous scenario with the log comparison disabled.
+    /// Disables the log comparison in elections, to confirm that the checker detects the resulting data loss.
     @Test("Without log comparison a committed entry is lost")
     func withoutLogComparisonCommittedEntryIsLost() {
         expect(
@@ -236,7 +236,7 @@ struct ElectionScriptTests {
             """)
     }
 
-    /// The previous scenario with pre-vote disabled.
+    /// Repeats `rejoiningVoterDoesNotDisruptLeader` without pre-vote, to show why pre-vote is needed.
     @Test("Without pre-vote a rejoining voter deposes the leader")
     func withoutPreVoteRejoiningVoterDeposesLeader() {
         expect(
@@ -293,7 +293,7 @@ struct ElectionScriptTests {
             """)
     }
 
-    /// The previous scenario with leader stickiness disabled.
+    /// Disables leader stickiness, the rule that a voter in contact with a leader ignores vote requests.
     @Test("Without stickiness a removed voter deposes the leader")
     func withoutStickinessARemovedVoterDeposesTheLeader() {
         expect(
@@ -345,7 +345,7 @@ struct ElectionScriptTests {
             """)
     }
 
-    /// The previous scenario with check-quorum disabled.
+    /// Disables check-quorum, the rule that a leader steps down when it cannot reach a majority.
     @Test("Without check-quorum an isolated leader remains leader")
     func withoutCheckQuorumIsolatedLeaderRemainsLeader() {
         expect(

@@ -3,7 +3,6 @@ import Testing
 /// Scenarios for known bugs in other Raft implementations and for easily missed rules of the paper.
 @Suite("Known Raft pitfalls")
 struct ErrataScriptTests {
-    /// A learner receives all entries, but neither campaigns nor counts toward a quorum.
     @Test("A learner neither campaigns nor counts toward a quorum")
     func learnerNeitherCampaignsNorCountsTowardQuorum() {
         expect(
@@ -35,8 +34,8 @@ struct ErrataScriptTests {
             """)
     }
 
-    /// A configuration takes effect when it is appended and is reverted if it is truncated (canonical/raft
-    /// 250 and 323).
+    /// A membership change takes effect when its entry is appended, so truncating the entry must revert it.
+    /// The canonical/raft library had such bugs (250 and 323).
     @Test("A truncated configuration is rolled back")
     func truncatedConfigurationIsRolledBack() {
         expect(

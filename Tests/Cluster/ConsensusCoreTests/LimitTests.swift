@@ -68,7 +68,8 @@ struct LimitTests {
         }
     }
 
-    /// Excess responses that wait for a slow disk are dropped, which Raft treats as message loss.
+    /// Responses are queued until a pending write is durable. When the queue is full, the replica drops
+    /// responses, which is safe because Raft tolerates message loss.
     @Test("Deferred responses are bounded")
     func deferredResponsesAreBounded() throws {
         var settings = Raft.Settings()
@@ -109,7 +110,6 @@ struct LimitTests {
         #expect(due == 2)
     }
 
-    /// A replica stops permanently if a leader contradicts a committed entry.
     @Test("A conflict with a committed entry stops the replica")
     func conflictWithCommittedEntryStopsReplica() throws {
         let members = [1, 2].map { Raft.Member(number: $0, generation: 0) }

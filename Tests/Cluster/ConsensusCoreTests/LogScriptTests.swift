@@ -74,7 +74,7 @@ struct LogScriptTests {
             """)
     }
 
-    /// The previous scenario with a leader that commits entries of older terms by counting replicas.
+    /// Repeats `figureEight` with a leader that wrongly commits older terms' entries by counting replicas.
     @Test("Without the commit rule, Figure 8 of the Raft paper loses an entry")
     func figureEightWithoutTheRule() {
         expect(
@@ -248,7 +248,7 @@ struct LogScriptTests {
             """)
     }
 
-    /// The previous scenario with appends that truncate all later entries.
+    /// Repeats `lateAppendTruncatesNothing` with a follower that truncates its log at every append.
     @Test("Without the log matching check, a late append loses an entry")
     func withoutTheRuleALateAppendLosesAnEntry() {
         expect(
@@ -429,7 +429,7 @@ struct LogScriptTests {
             """)
     }
 
-    /// R10 also applies when a duplicate append arrives while its entries are being written.
+    /// R10: the responses to a duplicate append and to a heartbeat must also wait for the pending write.
     @Test("A follower responds after its write is durable")
     func followerRespondsAfterItsWriteIsDurable() {
         expect(
@@ -463,7 +463,7 @@ struct LogScriptTests {
             """)
     }
 
-    /// An uncommitted entry is overwritten, and its proposer sees a different term at that index.
+    /// An isolated leader accepts an entry that never commits. The next leader overwrites it.
     @Test("A deposed leader's tail is replaced")
     func aDeposedLeadersTailIsReplaced() {
         expect(

@@ -144,7 +144,8 @@ struct MembershipScriptTests {
             """)
     }
 
-    /// The previous scenario with the own-term rule disabled.
+    /// Disables the rule that a new leader must commit an entry in its own term before it changes the
+    /// membership.
     @Test("Without the own-term rule quorums do not overlap")
     func withoutOwnTermRuleQuorumsDoNotOverlap() {
         expect(
@@ -249,7 +250,7 @@ struct MembershipScriptTests {
             """)
     }
 
-    /// The previous scenario with only one change allowed at a time.
+    /// The leader rejects a second membership change until the first one is committed.
     @Test("Changes do not overlap")
     func changesDoNotOverlap() {
         expect(
@@ -296,7 +297,8 @@ struct MembershipScriptTests {
             """)
     }
 
-    /// The previous scenario without the quorum check: the group can never commit again.
+    /// The leader removes voter 2 without checking that voter 3 still responds. Voter 3 has lost its disk, so
+    /// the group can never commit again.
     @Test("A change without a quorum probe blocks the group")
     func changeWithoutQuorumProbeBlocksGroup() {
         expect(

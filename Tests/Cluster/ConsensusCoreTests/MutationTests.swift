@@ -16,7 +16,8 @@ struct MutationTests {
         }
     }
 
-    /// Several times the number of seeds that the hardest mutant needs.
+    /// The maximum number of seeds to try per mutation. The hardest mutation to detect needs only a fraction
+    /// of them.
     static let seedsMax: UInt64 = 400
 
     static let mutants = [

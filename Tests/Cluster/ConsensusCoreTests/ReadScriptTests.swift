@@ -74,7 +74,7 @@ struct ReadScriptTests {
             """)
     }
 
-    /// The previous scenario without the confirmation round.
+    /// An isolated leader serves a read without confirming with a quorum that it is still the leader.
     @Test("Without the confirmation round, a read is stale")
     func withoutTheRoundAReadIsStale() {
         expect(
@@ -155,7 +155,7 @@ struct ReadScriptTests {
             """)
     }
 
-    /// The previous scenario with the own-term rule for reads disabled.
+    /// Disables the rule that a new leader must commit an entry in its own term before it serves reads.
     @Test("Without the own-term rule, a read is stale")
     func withoutTheOwnTermAReadIsStale() {
         expect(
@@ -211,7 +211,6 @@ struct ReadScriptTests {
             """)
     }
 
-    /// A sole voter forms a quorum.
     @Test("A single voter serves reads immediately")
     func aSingleVoterReadsAtOnce() {
         expect(

@@ -9,7 +9,7 @@ import Testing
 struct Script {
     private var cluster = Cluster(voters: 1, traced: true)
     private var mutations: Mutations = []
-    /// Messages saved by `keep` for duplicate delivery.
+    /// Messages saved by the script command `keep`, which the command `again` sends a second time.
     private var savedMessages: [Raft.Message] = []
 
     static func run(_ text: String) -> String {

@@ -199,7 +199,8 @@ struct Simulation {
         tally.wipes += 1
     }
 
-    /// Whether every configuration that may still be in use would keep a majority of its disks.
+    /// Returns whether this node's disk can be wiped safely: every configuration that may still be in use
+    /// must keep a majority of voters with intact disks.
     private func mayWipe(_ number: Int) -> Bool {
         var configurations = cluster.nodes.compactMap { $0.raft?.configuration }
         for node in cluster.nodes {

@@ -9,8 +9,9 @@ import Testing
 @Suite struct CrashTests {
     private let scratch = TempDirectory()
 
-    /// Stores the writes of a random group's first voter, and calls `visit` with the states before and after
-    /// each write. The directories `before` and `after` contain the corresponding crash images.
+    /// Applies random Raft writes to a store, and calls `visit` with the expected states before and after
+    /// each write. During that call, the directories `before` and `after` contain copies of the store's
+    /// files.
     private func forEachWrite(
         _ count: Int, seed: UInt64, logBytesMax: Int,
         _ visit: (_ old: Raft.PersistentState, _ new: Raft.PersistentState) throws -> Void
@@ -66,7 +67,8 @@ import Testing
             for place in (0..<4).map({ _ in Int.random(in: sound...log.count, using: &random) }) + [log.count]
             {
                 scratch.copy("before", to: "crash")
-                // The length of the file may have reached the disk before its contents.
+                // In half of the cases, pad the WAL with zeros, as if its length had reached the disk before
+                // its contents.
                 let tail = [UInt8](repeating: 0, count: place % 2 == 0 ? 0 : log.count - place)
                 scratch.write(log[..<place] + tail, to: "crash/control.db-wal")
                 let state = try contents(scratch.subpath("crash"))
@@ -148,7 +150,7 @@ import Testing
         }
         #expect(failure == .full(path: scratch.subpath("data/control.db")))
         #expect(disk.entries.count > 10)
-        // The store rejects even a write that would fit.
+        // After the failure, the store must reject all writes, even those that need no extra space.
         var small = Raft.Write(number: 1)
         small.removeFrom = 2
         #expect(throws: try #require(failure)) { try store.apply(small) }

@@ -38,7 +38,8 @@ import Testing
         return disk
     }
 
-    /// Opens `crash`. Returns true if the state is intact, or false if damage was reported.
+    /// Opens the store in the `crash` directory. Returns true if its state is intact, or false if it reports
+    /// damage.
     private func opensIntact(_ disk: Raft.PersistentState, _ what: Comment) -> Bool {
         do throws(ConsensusStoreError) {
             #expect(try contents(scratch.subpath("crash")) == disk, what)
@@ -115,8 +116,8 @@ import Testing
             for count in [0, 1, 31, 33, bytes.count / 2, bytes.count - 1] {
                 scratch.copy("data", to: "crash")
                 scratch.write(Array(bytes[..<count]), to: "crash/\(file)")
-                // Some truncations are harmless: the WAL still has the database's pages and ends with stale
-                // frames.
+                // Require an error only if the witness file or the start of the WAL is cut off. Other
+                // truncations may remove only stale frames, or pages that the WAL still contains.
                 let isOpen = opensIntact(last, "\(count) bytes of \(file)")
                 let isNeeded = file == "witness" || file == "control.db-wal" && count < 34
                 #expect(!isOpen || !isNeeded, "\(count) bytes of \(file)")

@@ -72,7 +72,7 @@ final class DiskHarness {
         if kind == 1, disk.hasFailed { faultCount += 1 }
         store = nil
         crashCount += 1
-        // Kind 3 is a process crash without a power loss.
+        // Simulate a power loss, except for fault kind 3, in which only the process crashes.
         if kind != 3 { disk.crash(seed: random.next()) }
         disk.heal()
     }
@@ -110,7 +110,7 @@ final class DiskHarness {
         } catch {
             trace.append("stopped: \(error)".replacing(disk.root, with: ""))
             guard disk.hasFailed else { throw makeViolation("stopped on a sound disk: \(error)") }
-            // After an error, nothing is acknowledged (R14).
+            // Check that the store rejects further writes after an error (R14).
             if (try? store.apply(write)) != nil { throw makeViolation("continues after an error") }
             return false
         }

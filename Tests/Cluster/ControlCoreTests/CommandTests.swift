@@ -9,7 +9,7 @@ import Testing
         .nodeDown(instance.node, instance.incarnation, .operator)
     }
 
-    /// A follower has not executed the command, so the client retries at the leader immediately.
+    /// A follower rejects the command without executing it, so the client can safely retry at the leader.
     @Test("A command is redirected to the leader")
     func commandIsRedirectedToLeader() throws {
         var voterGroup = try InMemoryVoterGroup()
@@ -17,7 +17,7 @@ import Testing
             &voterGroup, InMemoryVoterGroup.registration(node: 0, store: 1))
         let instance = try #require(client.instance)
         let leader = voterGroup.elect()
-        // The client starts with the first voter of a new list.
+        // Replace the voter list so that the client contacts a follower first.
         client.setVoters([InMemoryVoterGroup.peer(leader)])
         client.setVoters((0..<3).map { InMemoryVoterGroup.peer((leader + 1 + $0) % 3) })
         let emitted = voterGroup.run(
@@ -160,8 +160,8 @@ import Testing
         #expect(receiver(of: &client) == InMemoryVoterGroup.peer(isLeader ? 1 : 2))
     }
 
-    /// Without a confirming round trip to the leader, a node that can send but not receive could become the
-    /// only in-sync replica (D25).
+    /// The client sends an empty proposal first, and drops the replica only after the response. Otherwise, a
+    /// node that can send but not receive could make itself the only in-sync replica (D25).
     @Test("Dropping a replica requires a response from the leader")
     func droppingReplicaRequiresResponseFromLeader() throws {
         var voterGroup = try InMemoryVoterGroup()
@@ -272,7 +272,7 @@ import Testing
     func aLeaderHoldsABoundedNumberOfRequests() throws {
         var voterGroup = try InMemoryVoterGroup()
         let leader = voterGroup.elect()
-        // An isolated leader keeps its role for a while but commits nothing.
+        // Isolate the leader, so that it accepts requests but cannot commit them.
         voterGroup.isolated = [leader]
         let requester = ControlPeer(rawValue: 50)
         for id in 0..<4_200 as Range<UInt64> {

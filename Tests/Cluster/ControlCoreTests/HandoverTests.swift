@@ -25,7 +25,7 @@ import Testing
         let entry = try #require(map[partition])
         owner = 0
         successor = try #require(map[InMemoryVoterGroup.node(1)]).instance
-        // Node 1 has the partition's initial replica.
+        // Make node 1, which has the initial replica, the owner. Then add the successor to the in-sync set.
         let instance = try #require(map[InMemoryVoterGroup.node(0)]).instance
         var commands: [Command] = [.promote(partition, entry.revision, to: instance)]
         Self.run(commands, &voterGroup, leader)

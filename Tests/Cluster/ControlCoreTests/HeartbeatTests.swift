@@ -44,7 +44,7 @@ import Testing
         run(ticks: 40, silent: [victim])
         let found = evidence[InMemoryVoterGroup.node(victim)]
         #expect(evidence.count == 1)
-        // Both the leader and the other voter observed the silence. The other voter reports it in heartbeats.
+        // Expect two observations: the leader's own, and one that the other voter reported in its heartbeats.
         #expect(found?.silentTicks.count == 2)
         #expect(found?.silentTicks.allSatisfy { 30...45 ~= $0 } == true)
         run(ticks: 10)
@@ -66,7 +66,7 @@ import Testing
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.reporters == [])
         clients[other].unreachableNodes[0].incarnation = incarnation
         run(ticks: 10, silent: [victim])
-        // The reporter also falls silent, so its report expires.
+        // Stop the reporting node's heartbeats too, so that its complaint expires.
         run(ticks: 60, silent: [victim, other])
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.reporters == [])
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.silentTicks.count == 1)

@@ -25,7 +25,8 @@ import Testing
         return client
     }
 
-    /// R5, R12, R15: an incarnation is durable before it is confirmed, and in the map before it is used.
+    /// R5, R12, R15: a node must persist its incarnation before confirming it, and must not use it until it
+    /// appears in the partition map.
     @Test("An incarnation is persisted before it is confirmed, and then appears in the map")
     func incarnationIsPersistedThenConfirmedThenSeenInMap() throws {
         var voterGroup = try InMemoryVoterGroup()

@@ -47,7 +47,8 @@ struct GossipUpdateTests {
 
     @Test("The time to refute shrinks with independent confirmations")
     func confirmationsShortenSuspicion() throws {
-        // The timeout ranges from 4 x max(1, log10 N) periods to six times that.
+        // For N nodes, confirmations reduce the timeout from 6 x T to T, where T is 4 x max(1, log10 N) probe
+        // periods.
         let table: [(size: UInt64, confirmations: Int, seconds: Double)] = [
             (3, 0, 4), (3, 1, 4), (10, 0, 24), (10, 1, 11.38), (10, 2, 4), (10, 3, 4), (100, 0, 48),
             (100, 2, 8), (1_000, 0, 72), (1_000, 1, 34.14), (1_000, 2, 12),
@@ -162,7 +163,7 @@ struct GossipUpdateTests {
         #expect(harness.swim.members[SwimHarness.node(2)]?.status == MemberStatus(.alive, Self.second, 0))
         let late = harness.receive(2, .ping(1), swim: 9)
         #expect(late.isEmpty)
-        // A new incarnation in the map has the same effect.
+        // A new incarnation in the partition map also resets the member to alive.
         harness.receive(
             3, .gossip, [SwimHarness.update(2, .unreachable(by: SwimHarness.node(3)), incarnation: 2)])
         #expect(harness.state(2) == .unreachable)
@@ -172,7 +173,8 @@ struct GossipUpdateTests {
                 .init(SwimHarness.node(3), Incarnation(rawValue: 1), isUp: true),
             ]))
         #expect(harness.state(2) == .alive)
-        // Gossip about a newer incarnation of this node is only reported. The control plane decides.
+        // If gossip mentions a newer incarnation of the local node, the detector reports it but keeps its
+        // own. Only the control plane assigns incarnations.
         let effects = harness.receive(
             2, .gossip, [SwimHarness.update(1, .left, incarnation: 4)], incarnation: 3)
         #expect(effects.contains(.succeeded(by: Incarnation(rawValue: 4))))

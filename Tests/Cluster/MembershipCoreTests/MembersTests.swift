@@ -16,7 +16,8 @@ struct MembersTests {
         #expect(effects.contains(.stalled(.seconds(20))))
         #expect(harness.state(2) == .suspect && harness.state(3) == .alive)
         #expect(harness.swim.probes.isEmpty && harness.swim.localHealth >= 1)
-        // The node has time to read refutations that are buffered in its sockets.
+        // Suspicions must not expire right after the stall, because refutations may be waiting in socket
+        // buffers.
         harness.tick(for: .milliseconds(200))
         #expect(harness.state(2) == .suspect && harness.state(3) == .alive)
         harness.receive(2, .gossip, swim: 1)
@@ -28,7 +29,8 @@ struct MembersTests {
         var harness = SwimHarness(8)
         while !harness.swim.isIsolated, harness.now < .seconds(200) { harness.tick(for: .milliseconds(100)) }
         #expect(harness.effects.contains(.isolationChanged(true)))
-        // Suspicions from before the isolation was detected are already being spread.
+        // Check only the nodes that still appear alive. Suspicions of the others were queued for gossip
+        // before this node detected its isolation.
         let later = (2...8 as ClosedRange<UInt64>).filter { harness.state($0) == .alive }
         // The node relays other nodes' suspicions without confirming them.
         let other = try #require(later.first)
@@ -40,7 +42,8 @@ struct MembersTests {
                 #expect(rumour == SwimHarness.suspect(other, by: 99))
             }
         }
-        // An incoming ping does not prove that this node's messages arrive.
+        // An incoming ping must not end the isolation, because it does not prove that outgoing messages
+        // arrive.
         harness.receive(2, .ping(1), swim: 8)
         harness.tick(for: .milliseconds(100))
         #expect(harness.swim.isIsolated)
@@ -97,7 +100,8 @@ struct MembersTests {
         #expect(harness.state(3) == .unreachable)
         harness.handle(.members([second, .init(third, Incarnation(rawValue: 1), isUp: true)]))
         #expect(harness.state(3) == .alive)
-        // A later verdict by the control plane does not change the gossip state.
+        // Once the node has been alive, marking it down in the partition map does not change its gossip
+        // state.
         harness.handle(.members([second, .init(third, Incarnation(rawValue: 1), isUp: false)]))
         #expect(harness.state(3) == .alive)
     }

@@ -6,8 +6,8 @@ import Testing
 /// D30: while a node's process is responsive, a second process that uses a copy of the node's data directory
 /// is rejected.
 @Suite("Two processes with one node's identity") struct CopiedProcessTests {
-    /// Returns a mesh in which node 1 is connected to node 2. Core 2 is a second, unconnected process of node
-    /// 1.
+    /// Returns a mesh of three processes. Index 0 (node 1) is connected to index 1 (node 2). Index 2 is an
+    /// unconnected duplicate of node 1.
     private static func mesh(incarnation: UInt32 = 5) -> VirtualMesh {
         var (first, second) = (HandshakeTests.identity(1), HandshakeTests.identity(1))
         (first.process, second.process) = (11, 12)

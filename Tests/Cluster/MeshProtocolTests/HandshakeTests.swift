@@ -25,7 +25,7 @@ struct HandshakeTests {
             for case .refuse(let refusal)? in [acceptor, dialler] { return refusal }
             return nil
         }
-        /// The rejection that the rejected side received.
+        /// The reason for the rejection, as received by the rejected peer.
         var receivedRejection: HandshakeRejection? {
             for case .refused(let refusal)? in [dialler, acceptor] { return refusal }
             return nil
@@ -159,8 +159,7 @@ struct HandshakeTests {
         #expect(Set(rings.map { MapConstants($0) }).count == 3)
     }
 
-    /// In the simulator, the mismatch appears as two instances of one counter actor (`simulate --without
-    /// R16`).
+    /// To see the consequence, run `simulate --without R16`: one counter actor then has two instances.
     @Test("Without R16, nodes connect although they hash actors to different partitions")
     func otherConstantsUnnoticed() throws {
         let rings = try [UInt64(2), 3].map { try #require(HashRing(partitionCount: 256, seed: (1, $0))) }

@@ -88,7 +88,7 @@ import Testing
             }
             if let wire = mesh.wires.keys.sorted().randomElement(using: &random) {
                 let side = Int.random(in: 0...1, using: &random)
-                // A socket may not accept the response immediately.
+                // Block both sockets, so that responses sometimes stay queued while more input arrives.
                 mesh.blockedEnds.formUnion(mesh.wires[wire]?.ends ?? [])
                 mesh.deliver(wire, side: side, count: Int.random(in: 1...pieceMax, using: &random))
                 if Bool.random(using: &random) { mesh.unblock(wire) }
@@ -211,7 +211,7 @@ import Testing
     func newIncarnationReplacesOld() {
         var mesh = VirtualMesh(
             [1, 2, 2].enumerated().map { HandshakeTests.identity($1, incarnation: UInt32($0) + 5) })
-        // Core 1 is the old process of node 2, core 2 the new one.
+        // Indices 1 and 2 are the old and the new process of node 2.
         mesh.connect(1, to: 0, lanes: [.control, .data])
         mesh.run()
         mesh.connect(2, to: 0, lanes: [.data])

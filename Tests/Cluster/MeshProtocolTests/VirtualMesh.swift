@@ -2,7 +2,7 @@ import ApusBase
 
 @testable import ApusClusterCore
 
-/// Nodes whose connections are queues of bytes, for tests of `MeshCore` without sockets.
+/// An in-memory network of `MeshCore` instances. Byte queues replace the sockets.
 struct VirtualMesh {
     /// One endpoint of a connection.
     struct End: Hashable {
@@ -129,8 +129,9 @@ struct VirtualMesh {
         handle(.secured(other.link, nil), at: target)
     }
 
-    /// Delivers up to `count` bytes to one end, or the end of the stream.
-    /// - Returns: false if there was nothing to deliver.
+    /// Delivers up to `count` bytes to one endpoint. If no bytes remain and the peer has closed the
+    /// connection, delivers end-of-stream instead.
+    /// - Returns: False if there was nothing to deliver.
     @discardableResult
     mutating func deliver(_ wire: Int, side: Int, count: Int = .max) -> Bool {
         guard let state = wires[wire], !state.isSilent else { return false }

@@ -98,7 +98,7 @@ import Darwin
 
     @Test("A70: key files are readable only by their owner, and wider permissions are rejected")
     func keyFilesAreOwnerOnly() throws {
-        // Backup commands that other tests run in this process change the umask.
+        // Set a known umask, because backup tests in the same process change it.
         let mask = umask(0o022)
         defer { umask(mask) }
         try withDirectory { directory in
@@ -149,7 +149,7 @@ import Darwin
         let token = try JoinToken(text: try JoinToken(for: authority.certificate).text)
         let key = try PrivateKey()
         let sent = try JoinRequest(with: token, key: key)
-        // The member knows the token's id and key only.
+        // Act as the admitting member, which stores only the token's ID and member key.
         let request = try JoinRequest(decoding: sent.encoded)
         #expect(request == sent && request.tokenID == token.id)
         try request.verify(memberKey: token.memberKey)

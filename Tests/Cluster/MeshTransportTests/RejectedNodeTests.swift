@@ -95,7 +95,7 @@ struct RejectedNodeTests {
         await #expect(throws: MeshTransportError.self) {
             _ = try await lab.node(1, credentials: lab.credentials(3))
         }
-        // If a client skips the local check, its peer detects the mismatch.
+        // Use a raw TLS client, which does not check its own certificate. The peer must detect the mismatch.
         let other = try await lab.node(2)
         let socket = try TLSClient(try lab.credentials(3), port: other.address.port)
         try await runBlocking { try socket.performHandshake(as: TestMesh.identity(1)) }
@@ -231,7 +231,7 @@ struct RejectedNodeTests {
             socket.write(nonsense + [UInt8](repeating: 0, count: 4 << 20))
             return socket.read()
         }
-        // A fatal alert: unexpected message (RFC 8446, section 6).
+        // Expect a fatal `unexpected_message` TLS alert (RFC 8446, section 6).
         #expect(answer.first == 0x15 && answer.suffix(2) == [2, 10])
         await node.transport.close()
     }

@@ -57,12 +57,11 @@ final class EventLog: Sendable {
 
     func first<Value: Sendable>(_ pick: @escaping @Sendable (MeshEvent) -> Value?) async -> Value {
         await wait { pick($0) != nil }
-        // The wait above guarantees a match.
+        // The force unwrap is safe because `wait` returns only after a matching event.
         return events.lazy.compactMap(pick).first!
     }
 }
 
-/// A test node's transport and event log.
 struct LoopbackNode: Sendable {
     let identity: NodeIdentity
     let transport: MeshTransport

@@ -25,8 +25,8 @@ struct TransportTests {
         for node in nodes {
             for other in nodes where other.id != node.id {
                 await node.waitForConnection(to: other, lanes: Self.allLanes)
-                // Simultaneous connections may still replace each other. Only frames queued on the surviving
-                // connection arrive.
+                // Retry each send until it is queued, because the nodes may still be closing duplicate
+                // connections. Frames queued on a closed duplicate are lost.
                 for index in 0..<100 {
                     while await node.transport.send(frame([UInt8(index)]), to: other.id, on: .data) != .queued
                     {
@@ -90,7 +90,7 @@ struct TransportTests {
         }
         await node.log.wait { if case .connected = $0 { true } else { false } }
         let payload = [UInt8](repeating: 1, count: 1 << 18)
-        // The kernel buffers a few megabytes. After that, the queue stays full until the connection closes.
+        // Keep the kernel's buffer and the send queue full until the write deadline closes the connection.
         var outcome = SendOutcome.full
         while outcome == .full {
             outcome = await flood(
@@ -335,7 +335,7 @@ struct TransportTests {
         #expect(found.node == echo.id)
         #expect(await node.transport.send(frame([5]), to: echo.id, on: .control) == .queued)
         #expect(await node.payloads(from: echo, count: 1) == [[5]])
-        // The resolver rejects an empty label without sending a query.
+        // Use a host name with an empty label, which fails to resolve without a DNS query.
         await node.transport.discoverNode(MeshAddress(host: "name..invalid", port: 1))
         let sentence = await node.log.first { event -> String? in
             if case .dialFailed(nil, _, _, .transport(let sentence), _) = event { sentence } else { nil }

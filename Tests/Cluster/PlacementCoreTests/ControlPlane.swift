@@ -12,7 +12,8 @@ struct ControlPlane {
     private(set) var follower = MapFollower()
     private(set) var log = MapLog()
 
-    /// Creates running nodes and stores numbered from 1. Node 1 has an in-sync replica of every partition.
+    /// Creates a cluster of `nodes` running nodes, with node and store IDs starting at 1. Node 1 has an
+    /// in-sync replica of every partition.
     init(nodes: Int = 0, partitions: Int = 4, settings: ClusterSettings = ClusterSettings()) {
         guard nodes > 0 else { return }
         let instance = instance(of: run(Self.initialization(partitions: partitions, settings: settings)))

@@ -26,7 +26,8 @@ struct ControllerTests {
             group = Controller.Group(voters: [plane.instance(1).replica], learners: [])
         }
 
-        /// Ticks the controller and applies its decisions, unless `isLost` is true.
+        /// Ticks the controller and applies its decisions. If `isLost` is true, the decisions are returned
+        /// but not applied, as if the proposals were lost.
         @discardableResult
         mutating func tick(_ count: Int = 1, isLost: Bool = false) -> [Controller.Decision] {
             decisions = []
@@ -139,7 +140,8 @@ struct ControllerTests {
             let drained = cluster.plane.run([.drain(second.node, second.incarnation, true)])
             #expect(drained == [.accepted])
             var granted = 0
-            // These ticks stay within the handover timeout, which starts when the controller next plans.
+            // Tick until just before the handover timeout. The controller must not force an ownership change
+            // yet.
             for _ in 0..<8 {
                 cluster.tick()
                 granted += cluster.grantCount
@@ -176,7 +178,8 @@ struct ControllerTests {
         #expect(cluster.grantCount == 0)
         cluster.tick(isLost: true)
         #expect(cluster.grantCount == 2)
-        // One grant is eventually committed, while the other is still pending.
+        // Commit the grant of partition 0, then restart its owner. Only that partition is proposed again,
+        // because the other proposal has not timed out.
         cluster.plane.promote(0, to: 1)
         cluster.plane.join(store: 1, last: 1)
         cluster.tick(isLost: true)

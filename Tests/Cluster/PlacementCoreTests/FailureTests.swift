@@ -27,7 +27,8 @@ struct FailureTests {
         ]
     }
 
-    /// Ticks the controller. Returns the nodes declared down, with reasons, and the nodes spared.
+    /// Ticks the controller. Returns the nodes that it declared down, with their evidence, and the nodes
+    /// whose declaration it deferred.
     private mutating func decide(
         _ evidence: [NodeID: Evidence], ticks: Int = 1
     ) -> (down: [UInt64: DownEvidence], spared: [UInt64]) {
@@ -101,7 +102,7 @@ struct FailureTests {
         let evidence = evidence(3, reporters: [1, 2], silent: [40, 40])
         let before = plane.map
         #expect(decide(evidence).down.count == 1)
-        // The proposal was lost.
+        // Simulate a lost proposal by giving the controller the map from before the proposal.
         let group = Controller.Group(voters: [plane.instance(1).replica], learners: [])
         var proposals = 0
         for _ in 0..<Int(controller.settings.retryTicks) {

@@ -3,8 +3,8 @@ import Testing
 
 @testable import ApusClusterCore
 
-/// A cluster for planner tests, with an ideal controller and owners: plans are applied, learners catch up,
-/// and unowned partitions are granted.
+/// A simulated cluster for planner tests, without failures of its own. It applies every plan, lets learners
+/// catch up, and assigns owners to unowned partitions.
 struct Fleet {
     var state = ClusterState()
     var index: UInt64 = 0
@@ -106,9 +106,10 @@ struct Fleet {
         if !commands.isEmpty { run(commands) }
     }
 
-    /// Simulates owners dropping departing replicas and some learners catching up.
+    /// Acts as the partition owners: drops departing replicas, and adds randomly chosen learners to the
+    /// in-sync sets.
     ///
-    /// - Returns: Whether any such replicas or learners existed.
+    /// - Returns: True if any partition had a departing replica or a live learner.
     private mutating func catchUp() -> Bool {
         var commands: [Command] = []
         var pending = false

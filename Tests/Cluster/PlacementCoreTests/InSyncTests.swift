@@ -64,7 +64,8 @@ struct InSyncTests {
         withoutRule.state.disabledRules = .identitiesInChanges
         #expect(withoutRule.changeInSync(0, .add(caughtUp)) == .accepted)
 
-        // The disk was replaced, and the controller made the empty one a learner again.
+        // Replace node 2's disk. Adding the old incarnation must fail, even after the new disk becomes a
+        // learner.
         plane.join(node: 2, store: 22)
         #expect(plane.partition(0).learners.isEmpty)
         #expect(plane.changeInSync(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
@@ -133,7 +134,7 @@ struct InSyncTests {
         #expect(leaving() == [2])
         plane.declareDown(3)
         #expect(leaving() == [3])
-        // A node that is restarting counts as present.
+        // A node that has registered again is no longer marked as leaving, even before it confirms.
         plane.register(store: 3, last: 1)
         #expect(leaving() == [])
         let former = plane.instance(3).replica

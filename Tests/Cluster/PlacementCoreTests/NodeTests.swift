@@ -34,7 +34,8 @@ struct NodeTests {
     @Test("R19: a replica declared down can still take over after the other replica's disk is lost")
     func downReplicaCanTakeOver() {
         var plane = replicatedPlane()
-        // Node 1 has lost its disk, but the map does not show this yet.
+        // Declare node 2 down while node 1's disk loss is still undetected. Node 2 then returns with its
+        // data, and node 1 with an empty disk.
         plane.declareDown(2)
         plane.join(store: 2, last: 1)
         plane.join(node: 1, store: 11)

@@ -120,7 +120,8 @@ struct PromotionTests {
             .nodeDown(NodeID(rawValue: 1), plane.instance(1).incarnation, .unreachable)
         ]
         for number in 0..<4 {
-            // Declaring the owner down increments the revision.
+            // The `nodeDown` command increments each revision. Omit the increment for partition 2, so that
+            // its promotion is stale.
             let revision = plane.partition(number).revision.rawValue + (number == 2 ? 0 : 1)
             commands.append(
                 .promote(PartitionID(number), Revision(rawValue: revision), to: plane.instance(2)))
@@ -175,7 +176,7 @@ struct PromotionTests {
                         acceptsDataLoss: true)) == .accepted)
         }
         #expect(plane.partition(0).inSync == [plane.instance(1).replica])
-        // No partition refers to the old disk now.
+        // The map forgets the old disk once no partition refers to it.
         #expect(plane.map[NodeID(rawValue: 1)]?.formerDisks == [])
     }
 }

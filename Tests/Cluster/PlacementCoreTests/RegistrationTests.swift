@@ -68,7 +68,8 @@ struct RegistrationTests {
         #expect(plane.instance(of: plane.register(store: 2)).incarnation.rawValue == 1)
         #expect(plane.instance(of: plane.register(store: 2)).incarnation.rawValue == 2)
         #expect(plane.instance(of: plane.register(store: 2, last: 1)).incarnation.rawValue == 3)
-        // The disk has already reported incarnation 1.
+        // Registering without a last incarnation is now a rollback, because this disk has already reported
+        // incarnation 1.
         #expect(
             plane.register(store: 2) == .refused(.rolledBack(held: Incarnation(rawValue: 1))))
         #expect(plane.map.nodes.count == 2)
@@ -105,7 +106,7 @@ struct RegistrationTests {
         #expect(plane.partition(0).owner == nil && plane.partition(0).inSync == before.inSync)
         #expect(plane.partition(0).epoch == before.epoch && plane.partition(0).revision > before.revision)
         #expect(plane.partition(1).revision.rawValue == 0)
-        // A request from the old incarnation arrives late.
+        // A late in-sync change from the old incarnation must be rejected.
         #expect(
             plane.run(
                 .changeInSync(

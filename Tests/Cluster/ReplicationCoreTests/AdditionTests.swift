@@ -147,7 +147,8 @@ import Testing
         #expect(pair.owner.commitPosition == pair.end.position)
     }
 
-    /// A delayed acknowledgment from a former replica arrives. All later records must still be sent.
+    /// A new learner's first response is a delayed acknowledgment of record 1. The owner must still send it
+    /// all later records.
     @Test("A stale response does not end log matching")
     func staleResponseDoesNotEndLogMatching() throws {
         var pair = Pair()
@@ -168,7 +169,8 @@ import Testing
         )
     }
 
-    /// Skipping the member is safe, because a replica that left the in-sync set cannot own the next epoch.
+    /// A read needs no confirmation from a replica that has left the in-sync set, because that replica cannot
+    /// own the next epoch.
     @Test("A read does not wait for a member that was removed")
     func aReadDoesNotWaitForAMemberThatWasRemoved() throws {
         var pair = Pair()
@@ -185,8 +187,8 @@ import Testing
         #expect(pair.effects.contains(.readConfirmed(9)))
     }
 
-    /// If the member stayed in sync, a partition without writes would be unreadable while its follower is
-    /// down.
+    /// A pending read must trigger the drop. Otherwise, a partition without writes would be unreadable while
+    /// its follower is down.
     @Test("A member that confirms no read is dropped, like a member that acknowledges no write")
     func memberThatConfirmsNoReadIsDropped() throws {
         var pair = Pair()
@@ -203,7 +205,7 @@ import Testing
         #expect(!pair.effects.contains(.readConfirmed(9)), "R2: it counts until its removal is confirmed")
     }
 
-    /// If the learner's node never returns, no other event would complete the read.
+    /// The rejection itself must complete the pending read, because the learner may never respond again.
     @Test("A read does not wait for an addition that was rejected")
     func readDoesNotWaitForAdditionThatWasRejected() throws {
         var pair = Pair()

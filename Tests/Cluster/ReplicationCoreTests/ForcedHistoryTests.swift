@@ -2,8 +2,8 @@ import ApusBase
 import ApusReplicationCore
 import Testing
 
-/// A forced promotion continues the log from a replica that lacked committed records. Other replicas then
-/// return with a longer, divergent log, of which only the tail is in memory.
+/// Tests replicas that rejoin after a forced promotion has discarded committed records. Their logs diverge
+/// from the new owner's log, and their older records are no longer in memory.
 @Suite("Replicas that return after a forced promotion") struct ForcedHistoryTests {
     private static func mark(_ position: UInt64, _ epoch: UInt64) -> LogMark {
         LogMark(

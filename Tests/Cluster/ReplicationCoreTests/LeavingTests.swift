@@ -105,7 +105,7 @@ import Testing
                 == Array(repeating: .drop(Self.instance(3).replica), count: 3))
         configuration.leavingReplicas = []
         Self.configure(&node, configuration, now: 3)
-        // The removal is not requested again, because the acknowledgment timeout has not expired yet.
+        // Node 3 is no longer leaving and has not yet timed out, so its removal must not be requested again.
         node.handleAll(.tick, now: 1_400_000)
         #expect(Self.requests(&node, 1_400_000).isEmpty)
         // The earlier request does not delay the removal of another member.

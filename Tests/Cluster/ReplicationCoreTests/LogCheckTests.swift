@@ -149,7 +149,8 @@ import Testing
         #expect(owner.hasStartedEpoch)
     }
 
-    /// The log check is an append whose previous record the follower does not have.
+    /// The owner checks a log by sending an append that cannot match, so that the follower responds with the
+    /// end of its log.
     @Test("A follower persists the new epoch before it reports the end of its log")
     func followerRespondsToLogCheck() {
         var owner = Owner()

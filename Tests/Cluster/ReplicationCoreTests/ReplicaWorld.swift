@@ -79,7 +79,7 @@ struct ReplicaWorld {
     var now: UInt64 = 1_000_000
     var nodes: [Node] = []
     var network: [(to: Int, packet: Packet)] = []
-    /// Every configuration that the control plane has decided, indexed by `Process.map`.
+    /// Every configuration that the control plane has decided, indexed by `Process.mapIndex`.
     var maps: [PartitionConfiguration] = []
     var registeredInstances: [NodeIncarnation] = []
     var requests: [MembershipRequest] = []
@@ -324,7 +324,8 @@ struct ReplicaWorld {
         addTrace("\(process.instance) knows \(position.rawValue) as committed")
     }
 
-    /// Records the values that the owner's output gate releases to clients.
+    /// Records the hashes up to `position` as acknowledged to clients, and checks them against earlier
+    /// acknowledgments.
     private mutating func release(through position: LogPosition, at index: Int) {
         guard let process = nodes[index].process else { return }
         var next = acknowledgedEnd.next

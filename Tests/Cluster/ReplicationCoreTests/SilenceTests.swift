@@ -2,7 +2,8 @@ import ApusBase
 import ApusReplicationCore
 import Testing
 
-/// An unresponsive learner must cost the owner little, because it may be silent for hours in every partition.
+/// Tests that an owner does little work for an unresponsive learner, which may be down for hours and have
+/// replicas of every partition.
 @Suite("Silent learners") struct SilenceTests {
     private typealias Pair = AdditionTests.Pair
 
@@ -24,7 +25,7 @@ import Testing
         effects.compactMap { if case .readLog(_, let position, _) = $0 { position } else { nil } }
     }
 
-    /// Advances the clock while the connection repeatedly changes.
+    /// Ticks for 36 simulated seconds, and reports a change of the connection to node 2 every 6 seconds.
     private static func wait(_ pair: inout Pair) {
         for round in 0..<60 {
             if round % 10 == 0 { pair.handle(.linkChanged(NodeID(rawValue: 2))) }

@@ -56,7 +56,7 @@ import Testing
         var replica = follower()
         let ready = replica.handle(.snapshotReady(Self.mark(10), epoch: Self.epoch), now: 1)
         #expect(ready == [.installSnapshot(Self.mark(10))])
-        // These records extend the log that is about to be replaced.
+        // Records that arrive during the installation must be ignored, because the snapshot replaces the log.
         let meanwhile = replica.handle(Self.append(after: 3, count: 2), now: 1)
         #expect(meanwhile.isEmpty)
         #expect(replica.log.end == Self.mark(3))

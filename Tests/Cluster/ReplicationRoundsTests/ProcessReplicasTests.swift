@@ -4,7 +4,7 @@ import Testing
 
 @testable import ApusClusterCore
 
-/// A one-node cluster whose records consist of a single byte that holds their time.
+/// A test harness for `ProcessReplicas` in a one-node cluster. Each test record is one byte: its timestamp.
 struct SingleNodeProcess {
     private var state = ClusterState()
     private var entryCount: UInt64 = 0
@@ -12,7 +12,8 @@ struct SingleNodeProcess {
     private(set) var replicas: ProcessReplicas
     let environment = RecordingEnvironment()
 
-    /// Creates an empty log for each element of `times`, which is that partition's latest record time.
+    /// Creates one partition with an empty log for each element of `times`. The element is the partition's
+    /// latest record timestamp.
     init(times: [UInt64]) throws {
         var settings = ClusterSettings()
         settings.replicationFactor = 1
