@@ -34,7 +34,8 @@ struct CapturedPagesTests {
         #expect(cut.changes.isEmpty)
         try write(pages, [5], 8)
         let growth = try #require(try pages.commit())
-        // The table still has the old page.
+        // Page 4 must read as zeros, although the page table still has its contents from before the
+        // truncation.
         #expect(table.pages[4]?.first == 7)
         #expect(try firstByte(pages, 4) == 0)
         try write(pages, [4], 9)

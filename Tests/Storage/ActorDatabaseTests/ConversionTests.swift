@@ -43,7 +43,7 @@ struct ConversionTests {
                 "Date": "1798761601.0",
             ]
         ),
-        // Milliseconds, YYYYMMDD and a Julian day are not Unix times.
+        // Millisecond timestamps, YYYYMMDD integers and Julian days must not decode as `Date`.
         (
             "1798761600001",
             ["Int": "1798761600001", "Double": "1798761600001.0", "Bool": "true", "Decimal": "1798761600001"]

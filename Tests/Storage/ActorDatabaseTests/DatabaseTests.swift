@@ -166,7 +166,7 @@ struct DatabaseTests {
         let database = ActorDatabase(source: table)
         try runTurn(database) { try $0.execute("CREATE TABLE a (b); INSERT INTO a VALUES (1)") }
         var file = try database.page(1) + database.page(2)
-        // Byte 21 is the maximum payload fraction. SQLite rejects any value other than 64.
+        // Corrupt byte 21 of the SQLite header (the maximum payload fraction), which must be 64.
         file[21] = 99
         #expect(try database.receive(.init(offset: 0, size: file.count, bytes: file)))
         database.beginBulk(BulkOptions(.migration), at: context)

@@ -54,7 +54,8 @@ struct FaultTests {
             let result = Result { try turn() }
             database.faultInjector = nil
             guard let failed else {
-                // Every call of the turn has now been tested.
+                // No fault was injected, so earlier iterations have already failed each of the transaction's
+                // I/O calls.
                 try #require(try result.get()).apply(to: table)
                 break
             }

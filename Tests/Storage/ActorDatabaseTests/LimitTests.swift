@@ -11,7 +11,7 @@ struct LimitTests {
         let database = ActorDatabase(source: PageTable(), limits: limits)
         database.begin(at: Self.context)
         try database.execute("CREATE TABLE a (b UNIQUE NOT NULL, c REFERENCES a (b))")
-        // This puts the internal BEGIN and COMMIT in the statement cache.
+        // Commit once, so that the tests run with the internal BEGIN and COMMIT statements already cached.
         #expect(try database.commit() != nil)
         database.begin(at: Self.context)
         return database

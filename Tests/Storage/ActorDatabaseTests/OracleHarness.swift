@@ -110,7 +110,7 @@ final class OracleHarness {
             return try expect(error.code == right, "COMMIT fails with \(error), and not with \(right)")
         }
         if let change, sql.randomBool(3) {
-            // Simulate a record that is rejected.
+            // Revert the commit, as the host does when it rejects a turn's record.
             history.append("-- taken back")
             try expect(database.revertCommit(), "\(change.changes.count) changes cannot be taken back")
             return
@@ -121,7 +121,8 @@ final class OracleHarness {
         if let change { unappliedCommits.append((change, database.revision)) }
     }
 
-    /// Applies some of the commits, closes or replaces the captured database, or vacuums both.
+    /// Applies a random number of pending commits. Then may close or reopen the actor database, or vacuum
+    /// both databases.
     func runMaintenance() throws {
         while !unappliedCommits.isEmpty, sql.randomBool(60) { try applyOne() }
         switch sql.number(0...19) {
@@ -187,7 +188,8 @@ final class OracleHarness {
         ]
         for row in try rows("SELECT name FROM sqlite_schema WHERE type = 'table'") {
             guard case .text(let name)? = row.first else { continue }
-            // ANALYZE writes its rows in the order in which the connection has read the schema.
+            // Sort the statistics table, because the order in which ANALYZE writes its rows differs between
+            // connections.
             let order = name == "sqlite_stat1" ? " ORDER BY tbl, idx" : ""
             dump[name] = try rows("SELECT * FROM \"\(name)\"" + order)
         }

@@ -21,7 +21,7 @@ final class PlainDatabase {
 
     var isInTransaction: Bool { sqlite3_get_autocommit(handle) == 0 }
 
-    /// - Returns: the extended result code; 0 for success.
+    /// Executes the SQL, and returns SQLite's extended result code, or 0 on success.
     @discardableResult
     func execute(_ sql: String) -> Int32 {
         sqlite3_exec(handle, sql, nil, nil, nil) == SQLITE_OK ? 0 : sqlite3_extended_errcode(handle)

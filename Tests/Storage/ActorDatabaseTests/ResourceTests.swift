@@ -13,7 +13,7 @@ struct ResourceTests {
             WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100)
             SELECT count(*) FROM (SELECT DISTINCT zeroblob(100000) || i FROM n)
             """,
-            // Without a loop, SQLite never calls the progress handler.
+            // These statements have no loop, so they test the limit without SQLite's progress handler.
             "SELECT length(max(randomblob(3000000), randomblob(3000001)))",
             "SELECT zeroblob(3000000), zeroblob(3000001)",
         ])

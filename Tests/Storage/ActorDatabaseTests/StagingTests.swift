@@ -33,8 +33,8 @@ private final class ItemTable: PageStore {
         }
     }
 
-    /// Runs the cleanup, or only its first `limit` records.
-    /// - Returns: whether the cleanup is complete.
+    /// Runs crash recovery for a staged change, writing at most `limit` cleanup records.
+    /// - Returns: True if the recovery is complete.
     @discardableResult
     func recover(pagesMax: Int, limit: Int = .max) throws -> Bool {
         guard let body = items[PageItems.pages(from: StagingMarker.id, through: StagingMarker.id).lowerBound]
@@ -97,7 +97,7 @@ struct StagingTests {
         for offset in stride(from: 0, to: file.count, by: 30_000) {
             let bytes = Array(file[offset..<min(file.count, offset + 30_000)])
             let piece = DatabaseDocuments.Chunk(offset: offset, size: file.count, version: "v", bytes: bytes)
-            // A client repeats a chunk if the response was lost.
+            // Send each chunk twice, as a client does after a lost response.
             for _ in 0..<2 { #expect(try database.receive(piece) == (offset + 30_000 >= file.count)) }
         }
     }
@@ -119,10 +119,10 @@ struct StagingTests {
             let table = ItemTable()
             table.items = old.items
             for record in records.prefix(written) { table.apply(record) }
-            // Recovery is interrupted too, each time a little later.
+            // Interrupt the recovery too: after one record, then after two, and so on until it completes.
             for limit in 1... where try table.recover(pagesMax: 3, limit: limit) { break }
             var expected = (written == records.count ? new : old).items
-            // Migrating rewrites the counters in the header.
+            // Exclude page 1 from the comparison after a complete import, which rewrites its header counters.
             if written == records.count { expected[1] = table.items[1] }
             #expect(table.items == expected, "after \(written) records")
         }

@@ -91,7 +91,8 @@ private struct ReferenceStateStore {
         return log.turn(actor, operations)
     }
 
-    /// Writes and deletes pages directly, as a restore and a change that spans several records do.
+    /// Returns an operation that overwrites or deletes a random page directly, as restores and staged changes
+    /// do.
     private func pageItems(_ pages: [[UInt8]: [UInt8]], _ random: inout SplitMix64) -> [TurnOperation] {
         guard let count = try? PageItems.decodePageCount(pages[PageItems.countID]), count > 0 else {
             return []

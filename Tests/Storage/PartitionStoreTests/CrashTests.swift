@@ -13,7 +13,8 @@ import Testing
         let listener = Listener()
         let round = Atomic<Int>(0)
         let promised = Mutex<[[DurableMark]]>([])
-        // The journal's thread waits for its callback, so the copy shows exactly what a crash would leave.
+        // Copy the data directory inside the commit callback. The journal thread is blocked meanwhile, so the
+        // copy is exactly what a crash would leave.
         listener.start(store) { marks in
             let number = round.add(1, ordering: .relaxed).oldValue
             guard number < 24 else { return }

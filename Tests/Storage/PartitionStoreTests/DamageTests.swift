@@ -135,7 +135,8 @@ import Testing
             for left in [0, 1, 31, 32, 33, count / 2, count - 1] where left < count {
                 try corruptFile(file) { $0.removeLast(count - left) }
                 let isOpen = open(logs, "\(file) with \(left) of \(count) bytes")
-                // Here the write-ahead log still has every page of the database.
+                // Only a truncated `journal.db` may still open, because the write-ahead log has copies of all
+                // its pages.
                 #expect(!isOpen || file == "lanes/0/journal.db")
             }
             let crash = scratch.copy("data", to: "crash")
@@ -218,7 +219,7 @@ import Testing
         try corruptFile("parts/0002/state.db") { bytes in
             for index in bytes.indices { bytes[index] = 0xAA }
         }
-        // The write-ahead log has intact copies of all pages that opening reads.
+        // Remove the write-ahead log, whose intact copies of the pages would hide the damage.
         try FileManager.default.removeItem(atPath: scratch.subpath("crash/parts/0002/state.db-wal"))
         do {
             _ = try PartitionStore.open(.test(scratch.subpath("crash"), partitions: 4))

@@ -33,7 +33,8 @@ extension DiskHarness {
                     logs.logs[Int($0.partition.rawValue)].end.position == $0.position
                 }
         }
-        // A row has at least one entry.
+        // Consume pending entries until the model matches the commit. Every commit contains at least one
+        // entry.
         repeat {
             guard count < pendingEntries.count else {
                 throw makeViolation("reported as durable, and was never appended: \(commit)")
@@ -53,7 +54,7 @@ extension DiskHarness {
         commitPositions[partition] = LogPosition(rawValue: UInt64(records.count))
     }
 
-    /// Reads records back from the journal.
+    /// Starts a journal read at a random position. `processEvents` checks the result.
     func read(_ store: PartitionStore) {
         let partition = Int.random(in: 0..<partitions, using: &random)
         let end = durableLogs.logs[partition].end.position.rawValue
@@ -64,7 +65,7 @@ extension DiskHarness {
     }
 
     private func check(_ records: [LogRecord]?, _ partition: Int, _ after: LogPosition) throws {
-        // The records were applied and deleted, or the disk failed.
+        // A nil result is valid only if committed records may have been trimmed, or the disk has failed.
         guard let records else {
             guard after < commitPositions[partition] || disk.hasFailed else {
                 throw makeViolation("what is not applied was deleted")

@@ -7,7 +7,8 @@ import Synchronization
 
 /// Snapshot imports and exports.
 extension DiskHarness {
-    /// Imports a snapshot that contains the locally committed records and some more.
+    /// Imports a snapshot of a random partition. The snapshot contains the partition's committed records,
+    /// followed by new random records.
     func importSnapshot(into store: PartitionStore) throws {
         let partition = Int.random(in: 0..<partitions, using: &random)
         guard !installingPartitions.contains(partition) else { return }
@@ -51,7 +52,8 @@ extension DiskHarness {
         var logs = appendedLogs
         let surplus = logs.logs[partition].records.count - kept
         logs.logs[partition].records.removeLast(surplus)
-        // Make the new log longer than the local log has ever been, because commits are matched by position.
+        // Extend the snapshot beyond all durable and pending records. The harness identifies commits by
+        // position, so the snapshot's position must be unique.
         var highest = durableLogs.logs[partition].records.count
         for case .record(partition, let record) in pendingEntries {
             highest = max(highest, Int(record.end.position.rawValue))
@@ -105,7 +107,8 @@ extension DiskHarness {
         return answer.withLock { $0 }
     }
 
-    /// Starts or finishes an export, which pins the state store and the journal in between.
+    /// Starts a snapshot export, or reads and ends the open export. An open export pins the state store and
+    /// the journal while other steps run.
     func exportSnapshot(from store: PartitionStore) throws {
         if let reader, randomBool(2, of: 3) {
             let answers = Mutex<[SnapshotError]>([])

@@ -60,9 +60,10 @@ final class DiskHarness {
     var configuration: StoreConfiguration
     let partitions: Int
     var isReplicated: Bool { configuration.isReplicated }
-    /// Whether the disk silently ignores syncs, from the second incarnation on.
+    /// Whether the disk silently ignores syncs after the store's first restart.
     var ignoresSyncs = false
-    /// Whether to erase the witness before flipping a bit, which leaves detection to the write-ahead log.
+    /// Whether to erase the witness file before flipping a bit, so that only the write-ahead log's own checks
+    /// can detect the damage.
     var erasesWitness = false
 
     var store: PartitionStore?
@@ -145,7 +146,8 @@ final class DiskHarness {
 
     // MARK: Incarnations
 
-    /// Runs this many incarnations, and then possibly flips a bit.
+    /// Opens, exercises and stops the store `incarnations` times. In half of the runs, also tests recovery
+    /// from a flipped bit.
     func run(incarnations: Int) throws {
         for incarnation in 0..<incarnations {
             if ignoresSyncs { disk.setIgnoresSyncs(incarnation > 0) }

@@ -13,7 +13,7 @@ private final class SteppedStore {
     let freeSpace = FreeSpace()
     private(set) var store: PartitionStore
     private var log = LogMaker(0)
-    /// The largest size of the file and its write-ahead log together, since the last reset.
+    /// The highest value of `bytes` observed so far. Tests can reset it.
     var peakBytes = 0
 
     var path: String { scratch.subpath("data/parts/0000/state.db") }

@@ -62,7 +62,7 @@ func address(_ kind: String, _ key: String...) -> ActorAddress {
 }
 
 extension StoreConfiguration {
-    /// A configuration with few partitions and no periodic application.
+    /// Returns a test configuration whose apply interval is so long that the timer never applies records.
     static func test(_ directory: String, partitions: Int = 4) -> StoreConfiguration {
         var configuration = StoreConfiguration(directory: directory)
         configuration.partitionCount = partitions

@@ -17,7 +17,8 @@ struct FormatVersionTests {
         return try PartitionStore.open(configuration)
     }
 
-    /// Appends one record to the journal. The next opening applies it.
+    /// Opens the store, appends one record and closes the store. The record is applied when the store is next
+    /// opened.
     private func append(keeping version: FormatVersion = .current, _ body: [UInt8]) throws {
         let store = try open(keeping: version)
         var log = LogMaker(0, end: store.logEnd(of: partition))

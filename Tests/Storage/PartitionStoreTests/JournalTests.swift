@@ -161,7 +161,8 @@ import Testing
                 store.append([turn])
                 listener.waitUntilDurable(turn)
                 store.commit([turn.mark])
-                // This wait also covers the checkpoints that the journal requested earlier.
+                // Every tenth round, wait for the applier, so that it also completes the checkpoints that the
+                // journal has requested.
                 guard round % 10 == 9 else { continue }
                 store.requestApply([turn.partition])
                 listener.waitUntilApplied(turn)

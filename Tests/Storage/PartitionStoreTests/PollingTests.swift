@@ -2,7 +2,8 @@ import ApusStorage
 import Testing
 
 @Suite struct PollingTests {
-    /// Returns how many of 5,000 waits spin. Each check for work takes 50 microseconds.
+    /// Calls `wait` 5,000 times and returns how many of the calls busy-waited. Each check for work advances
+    /// the clock by 50 microseconds.
     private func countSpins(_ polling: inout SpinWaiter, arrivesInTime: (Int) -> Bool) -> Int {
         var now = ContinuousClock.now
         return (0..<5_000).count { index in

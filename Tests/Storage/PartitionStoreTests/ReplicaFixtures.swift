@@ -28,7 +28,7 @@ extension LogMaker {
     }
 }
 
-/// Numbers the batches of a store and lets a test wait for them.
+/// Appends writes to a store with consecutive batch numbers, and lets a test wait until they are durable.
 final class ReplicaListener: Sendable {
     let listener = Listener()
     private let store: PartitionStore

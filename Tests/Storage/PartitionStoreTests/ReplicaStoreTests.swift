@@ -275,7 +275,7 @@ import Testing
             #expect(read.withLock { $0 } == tail.dropFirst(committed).map(\.logRecord))
             store.abandon()
         }
-        // The replica joins its partition again.
+        // Reopen the store and commit the retained records, as if the replica had rejoined its partition.
         let store = try PartitionStore.open(configuration)
         _ = ReplicaListener(store)
         store.commit(tail.map(\.mark))

@@ -7,7 +7,7 @@ import Testing
 
 @testable import ApusStorage
 
-/// A crash leaves the old replica or the new one, never a mix (D21, D22).
+/// Tests that a crash during a snapshot import leaves either the old or the new data, never a mix (D21, D22).
 @Suite struct SnapshotCrashTests {
     private let scratch = Scratch()
     private let owner: TestReplica
@@ -38,7 +38,8 @@ import Testing
         let half = scratch.copy("data", to: "half")
         try writer.write(Array(chunks.dropFirst(3)))
         let whole = scratch.copy("data", to: "whole")
-        // A reader blocks the replacement of the state store while the directory is copied.
+        // Hold a read open, so that the installation pauses after its journal commit but before it replaces
+        // the state store. Copy the directory at that point.
         let isReading = DispatchSemaphore(value: 0)
         let mayContinue = DispatchSemaphore(value: 0)
         let tables = replica.store.applier.storeSet[Int(partition.rawValue)]
@@ -66,7 +67,7 @@ import Testing
         let store = try PartitionStore.open(.snapshots(path))
         let found = store.recoveredLog(of: partition)
         #expect(found.tail.end.position.rawValue == UInt64(Self.initialRecordCount), comment)
-        // Not every record is known to be committed.
+        // Check only the applied records. The last records may not be marked as committed after the crash.
         let applied = found.appliedPosition.rawValue
         #expect(applied <= UInt64(Self.initialRecordCount), comment)
         for id in 1...UInt64(Self.initialRecordCount) where id <= applied {
@@ -142,7 +143,8 @@ import Testing
         let missing = scratch.copy("decided", to: "missing")
         try FileManager.default.removeItem(atPath: missing + "/incoming")
         expectDamage(missing, "decided, and the file gone")
-        // A state store and a log from different sides of the snapshot must never be combined.
+        // Combining the state store from before the snapshot with the log from after it must be reported as
+        // damage.
         let mixed = scratch.copy("done", to: "mixed")
         try move("/parts", from: crashes.whole, to: mixed)
         expectDamage(mixed, "the old tables under the new log")
@@ -154,7 +156,8 @@ import Testing
         let crashes = try makeCrashImages()
         let replica = try TestReplica(.snapshots(crashes.done))
         let writer = try replica.store.importSnapshot(reader.header, replacingDamaged: true)
-        // The second import has the same bytes as the first.
+        // Append newer records, then write the same snapshot again without installing it. The newer records
+        // must survive a restart.
         replica.follow(owner)
         owner.fill(5)
         let records = try owner.log(after: reader.header.mark.position)

@@ -83,7 +83,7 @@ final class TestReplica {
         return records ?? []
     }
 
-    /// Adopts the owner's model, to continue as its follower.
+    /// Copies the owner's expected log and actor states. The store itself is not changed.
     func follow(_ owner: TestReplica) {
         (log, states, epochStarts) = (owner.log, owner.states, owner.epochStarts)
     }

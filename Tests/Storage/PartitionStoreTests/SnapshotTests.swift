@@ -38,7 +38,7 @@ import Testing
         #expect(reader.header.epochs.map(\.epoch.rawValue) == [1, 2])
         var chunks = [try reader.chunk(0)]
         for index in 1..<reader.header.chunkCount {
-            // These records are applied immediately, and exceed the checkpoint threshold.
+            // Between chunk reads, write enough data to exceed the state store's checkpoint threshold.
             owner.fill(5, bytes: 40_000)
             chunks.append(try reader.chunk(index))
         }
@@ -137,7 +137,8 @@ import Testing
         #expect(try damaged.matchesState(of: owner, through: LogPosition(rawValue: 10)))
         damaged.follow(owner)
         owner.fill(2)
-        // The old commit position must not apply to the new log.
+        // Append two records without committing them. They must stay unapplied, although the replaced log was
+        // committed beyond their positions.
         damaged.replica.append([
             (damaged.partition, .append(try owner.log(after: reader.header.mark.position)))
         ])
@@ -222,7 +223,7 @@ import Testing
     }
 }
 
-/// Journal and state store retention during snapshots, and its limits.
+/// Tests how long snapshots prevent journal trimming and state store checkpoints.
 @Suite struct SnapshotLimitTests {
     private let scratch = Scratch()
 
@@ -267,7 +268,7 @@ import Testing
             _ = try reader.chunk(0)
             #expect(owner.store.snapshots.pins.oldestPinned == [owner.partition: mark.position])
         }
-        // The snapshot thread releases the reader after its last reply.
+        // Wait for the snapshot thread to release its reference to the reader.
         owner.store.snapshots.queue.drain()
         #expect(owner.store.snapshots.pins.oldestPinned.isEmpty)
         write(owner)
@@ -366,7 +367,7 @@ import Testing
     @Test("Nothing is applied or counted as synced while a reset is pending")
     func nothingIsAppliedOrCountedAsSyncedWhileResetIsPending() throws {
         var configuration = configuration
-        // Checkpoint after every application.
+        // Checkpoint the state store each time records are applied.
         configuration.stateLogBytesMax = 0
         let replica = try TestReplica(configuration)
         replica.fill(3)
@@ -391,7 +392,8 @@ import Testing
         queue.endReset(1)
         #expect(queue.take(1, recordsMax: 9).map(\.hash) == [third.hash])
         try replica.store.close()
-        // The applier has stopped, so the state right after the reset's commit can be observed.
+        // Queue the reset on the stopped applier, so that it stays pending. The synced position must drop to
+        // zero.
         replica.store.applier.add([entry], marks: [])
         #expect(synced() == 0)
     }

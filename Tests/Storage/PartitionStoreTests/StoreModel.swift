@@ -10,7 +10,7 @@ struct ModelRecord {
     var operations: [TurnOperation]
 }
 
-/// A journal entry in the model.
+/// A journal entry in the model. The `Int` in each case is the partition index.
 enum ModelEntry {
     case record(Int, ModelRecord)
     case truncate(Int, LogPosition)

@@ -17,7 +17,8 @@ struct TornLogTests {
         do {
             let connection = try Connection(path: path, create: false)
             try connection.keepLogOnClose()
-            // Write several frames, so that the commit frame stays intact.
+            // Write a transaction of several frames, so that corrupting the first frame leaves the commit
+            // frame intact.
             try connection.execute("INSERT INTO log VALUES (1, zeroblob(20000))")
         }
         let file = try #require(FileHandle(forUpdatingAtPath: path + "-wal"))

@@ -72,7 +72,7 @@ struct DurableConnectionTests {
         let connection = try Connection(durable: path)
         try insert([1], connection)
         disk.fail(fault, after: count)
-        // This commit takes four writes.
+        // This row needs four disk writes, so the test arguments fail each of them in turn.
         #expect(throws: SQLiteError.self) { try insert(Self.row(220_000), connection) }
     }
 
