@@ -124,7 +124,8 @@ import Testing
     @Test("D14: machines that start simultaneously form one cluster")
     func simultaneousStartsFormOneCluster() throws {
         let all = [0, 1, 2]
-        // Stop the automatically started processes before they do any work.
+        // The simulator starts the machines by itself. Stop them at once, and restart them all at the same
+        // instant.
         let report = try Simulation.run(
             Self.settings(
                 1,

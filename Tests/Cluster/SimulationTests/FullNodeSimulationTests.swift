@@ -32,7 +32,7 @@ import Testing
     @Test("The same seed produces the same run")
     func sameSeedProducesSameRun() throws {
         var hashes: Set<UInt64> = []
-        // The second seed uses real files.
+        // Seed 4 also covers a configuration that uses real files.
         for seed: UInt64 in [2, 4] {
             let settings = SimulationSettings.whole(seed: seed)
             let first = try Simulation.run(settings)
@@ -60,9 +60,9 @@ import Testing
 
     struct Case: CustomTestStringConvertible, Sendable {
         var rule: String
-        /// The invariant codes, any one of which may report the violation.
+        /// Invariant codes. The reported violation must mention at least one of them.
         var invariants: [String]
-        /// The number of seeds to try: several times the number normally needed.
+        /// The maximum number of seeds to try. A violation normally appears after a fraction of them.
         var seedCount: UInt64
         /// The first seed to try. Earlier seeds do not expose the violation.
         var firstSeed: UInt64 = 0

@@ -3,7 +3,8 @@ import Simulator
 import Testing
 
 @Suite("Failure detection in simulated clusters") struct GossipTests {
-    /// The limits, in virtual seconds, cover one probe round, the failed probe and the suspicion timeout.
+    /// `limit` is the allowed detection time in virtual seconds: one probe round, plus the failed probe, plus
+    /// the suspicion timeout.
     @Test("All nodes detect a silent node in bounded time", arguments: [(3, 8.0), (40, 17.0)])
     func allNodesDetectSilentNode(nodes: Int, limit: Double) {
         for isKilled in [true, false] {
@@ -49,7 +50,7 @@ import Testing
     func idleNodeSendsLittleGossip(nodes: Int) {
         let report = GossipScenario(nodes: nodes, .loss(percent: 0), seconds: 20, seed: 1).run()
         #expect(report.messagesPerSecond > 1.9 && report.messagesPerSecond < 3)
-        // The design allows 3 kB per second.
+        // This bound is far below the design budget of 3 kB per second.
         #expect(report.bytesPerSecond < 200)
     }
 

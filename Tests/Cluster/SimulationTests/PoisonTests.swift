@@ -1,7 +1,7 @@
 import Simulator
 import Testing
 
-/// Each real trap permanently blocks a thread, so these tests run only a few plans.
+/// These tests run only a few seeds, because each trap permanently blocks a thread of the test process.
 @Suite("Whole nodes with an actor whose code traps") struct PoisonTests {
     /// The first seeds whose plans include a trapping actor.
     private static let seeds: [UInt64] = {

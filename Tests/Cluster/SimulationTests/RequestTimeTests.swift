@@ -40,14 +40,15 @@ import Testing
     @Test("No call waits more than one second beyond the failover", arguments: Fault.allCases)
     func callsResumeSoonAfterFailover(fault: Fault) throws {
         for seed in 0..<(SeedBudget.environmentNumber("APUS_SIMULATION_FAILOVERS") ?? 1) {
-            // Machine 0 bootstraps the cluster and usually leads it.
+            // Rotate the failing machine. Seed 0 selects machine 0, which is usually the leader.
             let victim = Int(seed % 3)
             var settings = Self.settings(seed, until: 11 * Self.second, fault.script(victim))
             settings.extremes.refusesConnections = fault != .poweredOff
             let report = try Simulation.run(settings)
             let end = try #require(report.failoverEnds[victim], "seed \(seed)")
             try #require(Self.failureMicros..<settings.faultyMicros - 2 * Self.second ~= end, "seed \(seed)")
-            // Every third client is configured to ignore the map for ten seconds at a time.
+            // Exclude every third client, because those clients ignore partition map updates for ten seconds
+            // at a time.
             let calls = report.callTimes.filter { $0.key % 3 != 2 }.values.joined()
             var latest: UInt64 = 0
             for call in calls

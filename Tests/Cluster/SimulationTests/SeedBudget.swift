@@ -73,7 +73,6 @@ private final class SeedSearchState: Sendable {
     /// The lowest failing seed so far. Starts at the end of the range rather than `UInt64.max`, which would
     /// never be replaced because `Atomic<UInt64>.min` uses a signed comparison (Swift 6.3).
     let lowestFailure: Atomic<UInt64>
-    /// The next seed to try.
     let nextSeed: Atomic<UInt64>
 
     init(of seeds: Range<UInt64>) {

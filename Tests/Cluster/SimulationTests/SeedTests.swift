@@ -41,7 +41,7 @@ import Testing
         settings.keptFaults = []
         let report = try Simulation.run(settings)
         #expect(report.faults.isEmpty)
-        // Four clients wait 30 ms between calls, and each response takes a few milliseconds.
+        // Expect many responses, because each of the four clients completes a call about every 30 ms.
         #expect(report.acknowledgedCount > 1_000)
     }
 
