@@ -124,8 +124,8 @@ import Testing
     @Test("D14: machines that start simultaneously form one cluster")
     func simultaneousStartsFormOneCluster() throws {
         let all = [0, 1, 2]
-        // The simulator starts the machines by itself. Stop them at once, and restart them all at the same
-        // instant.
+        // The simulator starts the machines automatically. Stop them immediately, and restart them all at the
+        // same instant.
         let report = try Simulation.run(
             Self.settings(
                 1,
