@@ -8,7 +8,8 @@ public struct ActorHTTPRequest: Sendable {
     public var head: HTTPRequest
     /// The body, exactly as the client sent it.
     public var body: [UInt8]
-    /// Whether the request is a webhook delivery. If so, `decode` also accepts forms and Unix times.
+    /// Whether the request is a webhook delivery. For webhooks, `decode` also accepts a URL-encoded form as
+    /// the body, and reads numeric dates as Unix times.
     var isWebhook: Bool = false
 
     /// Creates a request from its head and body.
@@ -80,7 +81,8 @@ public struct ActorHTTPRequest: Sendable {
         let json = try bodyAsJSON()
         do throws(JSONError) {
             _ = try JSONScanner.validate(json.span)
-            // Reject duplicate JSON keys, except in webhooks, whose keys can come from the provider's users.
+            // Reject duplicate JSON keys. Webhooks are exempt, because a provider's end users may control the
+            // keys in its events.
             if !isWebhook, let duplicate = DuplicateMembers.first(in: json.span) { throw duplicate }
         } catch {
             throw ActorError.validation("the body is \(UserJSON.explain(error, in: json))", field: "body")

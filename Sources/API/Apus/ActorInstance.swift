@@ -282,7 +282,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         /// current type's encoding.
         var collections: EncodedCollections?
         var unreadValues: UnreadValues?
-        /// See `Turn.scheduleNumber`.
+        /// The counter from which turns generate names for unnamed schedules.
         var scheduleNumber: UInt64 = 0
     }
 
@@ -354,8 +354,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         throw .stateTooLarge(limit: stateBytesMax)
     }
 
-    /// Whether both the declared and the stored state are empty. An actor that uses only its database can
-    /// then wake without any JSON coding.
+    /// Whether the state type is `NoState` and the stored JSON is `{}`. Such an actor can wake without
+    /// encoding or decoding any JSON.
     static func isEmptyState(_ encoded: [UInt8]) -> Bool {
         Definition.State.self == NoState.self && encoded.elementsEqual("{}".utf8)
     }
@@ -408,7 +408,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             state: state, key: key, now: now, caller: caller, db: Database(database, .read), instance: self)
     }
 
-    /// Runs a turn on a copy of the state and keeps the copy if it succeeds.
+    /// Runs `body` as a turn on a copy of the state. The copy replaces the state only if the turn succeeds.
     func runTurn<Result>(
         now: Timestamp, scheduledAt: Timestamp? = nil, caller: RequestContext? = nil,
         _ body: (inout Turn<Definition>) throws -> Result

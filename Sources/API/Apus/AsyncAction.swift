@@ -131,8 +131,8 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// returns its recorded result instead of executing again.
     /// - Parameters:
     ///   - name: Identifies the turn within the action. Pass a name if the order of turns can vary.
-    ///   - body: The changes.
-    /// - Throws: The error of `body`. Nothing is changed or recorded in that case.
+    ///   - body: A closure that changes the actor.
+    /// - Throws: Any error that `body` throws. Nothing is changed or recorded in that case.
     @discardableResult
     public func turn<Value: Codable & Sendable>(
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value

@@ -13,7 +13,8 @@ extension AttributeCondition {
 
     /// Creates a condition that compares an attribute with a value.
     public init<Value: SearchValue>(_ name: String, _ comparison: Comparison, _ value: Value) {
-        // A value that cannot be indexed, such as NaN, is sent as its description, and the node rejects it.
+        // If the value cannot be indexed, such as NaN, send its description. The node then rejects the
+        // condition.
         let content = value is any BinaryInteger ? nil : Value.searchEncoding.encode(value)
         self.init(name: name, comparison, text: content?.text ?? "\(value)")
     }

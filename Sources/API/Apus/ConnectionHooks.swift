@@ -28,7 +28,7 @@ package struct ConnectionRules: Sendable {
 
 /// Runs the `onConnect` and `onDisconnect` hooks of an actor, each in its own turn.
 package protocol ConnectionHooks: Sendable {
-    /// Runs `onConnect`, and throws its error.
+    /// Runs `onConnect` in a turn. Rethrows any error from the hook.
     func connect(
         _ record: ConnectionRecord, parameters: [UInt8], now: Timestamp, caller: RequestContext?
     )

@@ -11,8 +11,8 @@ import Foundation
 /// The date strategies for user values. Decoding accepts numbers and common text formats. Encoding uses the
 /// `DateMarker` format.
 enum DateCoding {
-    /// A random prefix for date placeholders, which are needed because Foundation cannot emit custom number
-    /// formats. It never leaves the process, so user strings cannot be mistaken for dates.
+    /// A random prefix that marks encoded dates for later replacement, because Foundation cannot emit custom
+    /// number formats. The prefix never leaves the process, so user strings cannot be mistaken for dates.
     private static let placeholderPrefix: String = {
         (0..<4).map { _ in String(UInt32.random(in: 1 << 31 ... .max), radix: 16) }.joined()
     }()

@@ -1,7 +1,7 @@
 import Synchronization
 
-/// Uniquely identifies a declaration. Key paths to zero-sized properties all compare equal, so declarations
-/// without storage would be indistinguishable.
+/// Gives each declaration a unique identity and a nonzero size. Key paths to zero-sized properties all
+/// compare equal, so they could not distinguish declarations.
 package final class Identity: Sendable {
     package init() {}
 }
@@ -306,8 +306,8 @@ private enum DeclarationTables {
         if let table = cache.withLock({ $0[ObjectIdentifier(type)] }) as? DeclarationTable<Group> {
             return table
         }
-        // Create the table outside the lock, because the initializer is user code. In a race, the first table
-        // wins.
+        // Create the table outside the lock, because the initializer is user code. If two threads race, both
+        // use the table that was cached first.
         let made = DeclarationTable<Group>()
         return cache.withLock { tables in
             if let table = tables[ObjectIdentifier(type)] as? DeclarationTable<Group> { return table }

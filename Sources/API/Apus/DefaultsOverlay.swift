@@ -148,7 +148,7 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
             type, from: try base.superDecoder(forKey: key), inherited: inner, trace: trace)
     }
 
-    // Manually nested containers and enum cases have no defaults of their own.
+    // Nested containers get no defaults, because they have no type of their own to provide any.
 
     func nestedContainer<Nested: CodingKey>(
         keyedBy type: Nested.Type, forKey key: Key

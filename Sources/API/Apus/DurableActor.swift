@@ -110,10 +110,11 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     func onConnect(
         _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: OnConnectParameters
     ) throws -> ConnectOutput
-    /// Called exactly once for each accepted connection, after it has ended.
+    /// Called exactly once for each accepted connection, after the connection has ended.
     ///
     /// A lost socket, hibernation, a deploy or a failover does not end a connection. If the method throws,
-    /// its changes are discarded. In the turn that destroys the actor, its error fails that turn.
+    /// its changes are discarded. If it throws while the actor is being destroyed, the whole turn fails and
+    /// the actor is not destroyed.
     func onDisconnect(
         _ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason
     ) throws

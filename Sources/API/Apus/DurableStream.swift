@@ -73,9 +73,9 @@ extension Turn {
 
     /// Ends a stream when the turn commits. Does nothing if the stream has already ended.
     ///
-    /// Running attempts that have written to the stream are abandoned, and later calls of
-    /// ``StepAttempt/emit(_:to:)`` throw. In the `commit:` closure of a step, that step's attempt counts as
-    /// completed.
+    /// Running step attempts that have written to the stream are marked as abandoned, and later calls of
+    /// ``StepAttempt/emit(_:to:)`` throw. If you call this method in a step's `commit:` closure, that step's
+    /// attempt is marked as completed instead.
     public mutating func finish<Value>(_ stream: DurableStream<Value>, _ end: StreamEnd = .finished) {
         effects.streams.append(.finish(stream.settings, end))
     }

@@ -134,7 +134,7 @@ public struct RunFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// The error message.
     public var message: String
 
-    /// Whether an awaited run was cancelled instead of failing.
+    /// Whether this error reports that an awaited run was cancelled, rather than that it failed.
     public let wasCancelled: Bool
 
     package init(_ subject: Subject, type: String, message: String, wasCancelled: Bool = false) {

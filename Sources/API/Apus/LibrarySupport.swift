@@ -72,7 +72,7 @@ extension Turn {
     /// and metrics.
     package mutating func report(attention reasons: Set<AttentionReason>) { effects.attention = reasons }
 
-    /// Returns the messages in a queue that are not delayed, as they were before this turn.
+    /// Returns the messages in a queue that are ready for delivery. Changes from this turn are not included.
     package func waitingMessages(
         in queue: KeyPath<Definition.Queues, some NamedDeclaration>
     ) throws -> [(number: UInt64, body: [UInt8])] {

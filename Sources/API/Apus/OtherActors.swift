@@ -88,7 +88,7 @@ package struct OutgoingPost: Sendable {
     package var isCall: Bool = false
     package var body: [UInt8]
     package var delay: Duration
-    /// The delivery options. Their delay is ignored in favor of the more precise `delay` property.
+    /// The delivery options. The delay in these options is ignored; use the more precise `delay` property.
     package var options: MessageOptions
     /// The trace context of the sending turn.
     package var trace: TraceContext?

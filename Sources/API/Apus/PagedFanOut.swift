@@ -1,6 +1,6 @@
 import ApusWorkflowCore
 
-/// A paged `forEach`: a loop over pages that keeps no finished iteration in the history.
+/// Implements the paged `forEach` as a loop over pages. Finished pages are removed from the history.
 struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: Codable & Sendable>: Sendable {
     private struct Position: Codable, Sendable {
         var cursor: Cursor

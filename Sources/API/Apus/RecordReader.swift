@@ -39,8 +39,8 @@ extension Workflow {
 }
 
 extension RecordReader {
-    /// Decodes a loop's state. Keeps the members that its type does not read, and reports them to a deploy
-    /// check.
+    /// Decodes a loop's state, and preserves any stored members that `Value` does not decode. During a deploy
+    /// check, reports each such member as a problem.
     func load<Value>(_ stored: [UInt8], with coding: inout EvolvingValue<Value>) throws -> Value {
         let value = try read(Value.self) { try coding.load(stored) }
         for path in coding.unreadPaths {

@@ -11,7 +11,8 @@ package protocol RunDriver: AnyObject, Sendable {
     var runName: [UInt8] { get }
     /// The time of the last record that the branch has executed or replayed (W8).
     func historyTime(in branch: WorkflowCore.Node) -> Timestamp
-    /// Returns the digest of all input that a branch has received so far.
+    /// Returns a hash of the input that a branch has received so far. Idempotency keys and random numbers are
+    /// derived from this hash.
     func inputDigest(in branch: WorkflowCore.Node) -> InputDigest
     /// Stalls the run until compatible code is deployed. No further operation of this execution is performed.
     func stall(_ reason: String, in scope: WorkflowCore.Node)
@@ -84,7 +85,7 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func endScope(
         _ scope: WorkflowCore.Node, _ failure: (any Error)?, rollsBack: Bool
     ) async throws
-    /// Returns the code version that the run follows from this point, and records it on the first visit.
+    /// Returns the code version that is recorded under `name`. See `Workflow.version(_:latest:)`.
     @concurrent func version(
         _ name: String, in scope: WorkflowCore.Node, latest: UInt64
     ) async throws -> UInt64

@@ -37,7 +37,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     let instance: TypedInstance<Definition>
     /// The pending connection changes, or nil until the turn changes a connection or sends to one.
     var connectionDraft: ConnectionDraft?
-    /// The counter for generated schedule names in this activation.
+    /// The counter from which names for unnamed schedules are generated. It restarts in each activation.
     var scheduleNumber: UInt64
     /// A deferred error from a non-throwing method, such as `send`. It fails the whole turn.
     var deferredError: (any Error)?
@@ -205,7 +205,7 @@ package struct OutgoingMessage: Sendable {
     package var body: [UInt8]
     package var rules: QueueRules
     package var delay: Duration
-    /// The delivery options. Their delay is ignored in favor of the more precise `delay` property.
+    /// The delivery options. The delay in these options is ignored; use the more precise `delay` property.
     package var options: MessageOptions
     /// The encoded context of the client whose request caused the message.
     package var sender: [UInt8]?

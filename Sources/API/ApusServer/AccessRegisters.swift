@@ -85,7 +85,8 @@ final class ClusterAccess: TokenRegistry {
         guard map.constants.formats.supportsAccessTokens else {
             throw .upgradePending("managing tokens", needs: .v2)
         }
-        // Reject newer scopes until the cluster is upgraded, because older nodes do not recognize them.
+        // Reject the `follow` and `cancel` scopes before format version 3, because older nodes do not
+        // recognize them.
         for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
             guard map.constants.formats.version < .v3 else { continue }
             throw .upgradePending("a token with the follow or cancel scope", needs: .v3)

@@ -23,7 +23,8 @@ package struct ClusterConfiguration: Sendable {
     /// Overrides how much journal is retained for offline nodes. A node that falls further behind receives
     /// full snapshots.
     package var journalBytesMax: Int?
-    /// Joins a cluster automatically if the data directory is empty. If nil, the node waits for an operator.
+    /// The settings for joining a cluster automatically when the data directory is empty. If nil, the node
+    /// waits for an operator.
     package var join: UnattendedJoin?
 
     package init(

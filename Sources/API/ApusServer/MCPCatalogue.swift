@@ -5,7 +5,8 @@ import ApusRuntime
 
 /// Derives the MCP tools of a node from the declarations of its kinds.
 enum MCPCatalogue {
-    /// A name in the configuration or in `toolDescriptions` that the program does not declare.
+    /// The error thrown if the MCP configuration or `toolDescriptions` contains a name that the program does
+    /// not declare.
     struct UnknownName: Error, CustomStringConvertible {
         let description: String
 

@@ -47,13 +47,13 @@ package final class MemberNode: Sendable {
     /// The TLS client port, or nil if TLS is not configured.
     package var securePort: Int? { gateway.securePort }
 
-    /// Accepts requests for any actor in the cluster, like the client port.
+    /// The service through which in-process callers send requests to any actor in the cluster.
     package var actorService: any ActorService { service }
 
     /// The host of this node's actors, for tests; nil until the node is a member.
     package var host: ActorHost? { startedHost.withLock { $0 } }
 
-    /// The continuous backup, if the node has one and is a member.
+    /// The continuous backup, or nil if none is configured or the node is not yet a cluster member.
     package var backup: ContinuousBackup? { startedBackup.withLock { $0 } }
 
     /// The traffic counters since this process started, or nil until it is a member.
@@ -176,8 +176,8 @@ package final class MemberNode: Sendable {
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings
-        // Identify the backup's source by the CA's key, which changes when the cluster is restored but not
-        // when certificates are renewed.
+        // Use the certificate authority's public key to identify the cluster in the backup. That key changes
+        // when the cluster is restored, but not when certificates are renewed.
         let backup = settings.configuration.continuousBackup(
             of: store, origin: membership.credentials.authorities.first?.publicKeyDigest ?? [],
             logger: settings.logger)

@@ -65,8 +65,8 @@ extension NodeConfiguration {
         return configuration
     }
 
-    /// The gateway settings, plus the API documents, webhooks, allowed hosts and `authorize`
-    /// hooks.
+    /// Returns the gateway settings after adding the allowed hosts and the API documents, webhooks, aliases
+    /// and authorization hooks of `kinds`.
     func gatewayConfiguration(
         _ kinds: [any ActorKindDefinition], _ logger: Logger
     ) throws -> GatewayConfiguration {
@@ -108,7 +108,6 @@ package final class Node: Sendable {
     /// The size of the records that the journal has committed since the start.
     package var committedBytes: UInt64 { store.committedBytes }
 
-    /// The number of open state stores.
     package var openStateStoreCount: Int { store.openTablesCount }
 
     /// The port that clients connect to.

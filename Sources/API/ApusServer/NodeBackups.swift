@@ -129,8 +129,8 @@ final class NodeBackups: BackupSource {
         var ends = await host.pauseIncomingMessages(for: Self.deliveryPauseMax - (.now - since))
         store.requestApply(Array(ends.keys))
         while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
-            // Near the deadline, skip the partitions that are still behind, so that the rest can be backed
-            // up.
+            // If the delivery pause is about to expire, skip the partitions whose logs are not fully applied,
+            // so that the others can still be backed up.
             if .now - since > Self.deliveryPauseMax * 3 / 4 {
                 ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
             }

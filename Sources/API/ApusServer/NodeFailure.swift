@@ -30,7 +30,7 @@ package enum NodeFailure: Error, Sendable, CustomStringConvertible {
         switch self {
         // EX_IOERR: an operator must check the disk.
         case .member(.store), .member(.consensus), .member(.identity): 74
-        // EX_TEMPFAIL: this incarnation was fenced, and a restart is sufficient.
+        // EX_TEMPFAIL: the cluster no longer accepts this process, but the node can rejoin after a restart.
         case .member(.refused(.staleIncarnation)), .member(.refused(.notUp)): 75
         default: 1
         }

@@ -4,8 +4,8 @@ import ApusRuntime
 import ApusStorage
 import Logging
 
-/// Passes the actor host's records and ownership changes on to the continuous backup. A node without a
-/// continuous backup uses its store directly.
+/// Wraps a store and forwards the actor host's records and partition ownership changes to the continuous
+/// backup. A node without a continuous backup does not use this wrapper.
 final class TappedStore: StoreOnDisk {
     let base: PartitionStore
     private let store: any StoreOnDisk

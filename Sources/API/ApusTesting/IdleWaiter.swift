@@ -24,8 +24,8 @@ struct IdleWaiter {
                 } ?? false
             idleStreak = isStillIdle ? idleStreak + 1 : 0
             last = activity ?? last
-            // Require more idle polls if messages are undelivered: they may be in transit, or blocked
-            // indefinitely by a full queue.
+            // Poll for longer if messages are undelivered. They may be about to arrive, but a full queue can
+            // also block them indefinitely, so the wait must be bounded.
             if idleStreak >= (last.hasMessagesInFlight ? 200 : 3) { return last }
             if idleStreak == 0 { try await Task.sleep(for: .microseconds(100)) } else { await Task.yield() }
         } while ContinuousClock.now < end

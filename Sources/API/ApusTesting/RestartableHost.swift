@@ -17,8 +17,7 @@ final class RestartableHost: ActorService {
     private struct Call {
         var request: ActorRequest
         var reply: @Sendable (Result<ActorReply, ActorError>) -> Void
-        /// The token for abandoning the request on the current host, or nil until it has been submitted
-        /// there.
+        /// The token for abandoning the request, or nil until the request is submitted to the current host.
         var token: RequestToken?
         /// The incarnation that last received the call. It prevents a duplicate send if the host crashes
         /// during `submit`.
@@ -165,8 +164,8 @@ final class RestartableHost: ActorService {
     func recordRunningAttempts() async {
         let instance = instance
         instance.host.recordRunningAttempts()
-        // Wait for two round trips to the host: one until the records exist, and one until their batch is
-        // written.
+        // Make two round trips to the host. The first waits until the records are created, and the second
+        // waits until they are written.
         for _ in 0..<2 { _ = await activity(of: instance) }
     }
 

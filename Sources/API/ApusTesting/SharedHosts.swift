@@ -297,7 +297,8 @@ extension SharedHosts: ActorSearching {
 
 /// Delivers messages between actors directly to the host that owns the destination partition.
 private final class DirectCarrier: PartitionCarrier {
-    /// Holds the lookup closure. A closure stored directly in a `Mutex` would gain a thunk on each access.
+    /// Wraps the closure that finds a partition's owner. If the closure were stored directly in a `Mutex`,
+    /// Swift would wrap it in another reabstraction thunk on each access.
     struct OwnerLookup {
         var find: @Sendable (PartitionID) -> ActorHost? = { _ in nil }
     }

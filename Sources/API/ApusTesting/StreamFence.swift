@@ -8,8 +8,8 @@ import Synchronization
 final class StreamFence: Sendable {
     private let latestAttempt = Mutex(0)
 
-    /// Returns a copy of the request that resumes its stream as `attempt`. From now on, writes from earlier
-    /// attempts are dropped.
+    /// Prepares attempt number `attempt` of a request. The returned request resumes the streamed reply where
+    /// it stopped, and further writes from earlier attempts are dropped.
     func prepare(_ request: ActorRequest, attempt: Int) -> ActorRequest {
         guard let stream = request.stream else { return request }
         latestAttempt.withLock { $0 = max($0, attempt) }

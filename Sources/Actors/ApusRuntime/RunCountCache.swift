@@ -8,7 +8,7 @@ import ApusStorage
 ///
 /// Run counts come from the search index. Only partitions that have changed are read again.
 actor RunCountCache {
-    /// The metrics of one partition at a log position.
+    /// The metrics of one partition, and the log position at which they were computed.
     private struct PartitionCounts {
         var position: LogPosition
         var runs: [String: [String: Int]] = [:]

@@ -93,7 +93,8 @@ actor MeshCarrier: PartitionCarrier {
         let frame = Frame(
             ClusterFrames.messagesResponse, MessageBatchFrame(id: id, result.encoded()).encoded())
         guard transport.assumeIsolated({ $0.send(frame, to: node, on: .data) }) == .full else { return }
-        // The send queue is full. Retry, because the sender would otherwise wait forever.
+        // The send queue is full. Retry later, because the node that sent the batch would otherwise wait
+        // forever for the result.
         transport.assumeIsolated { transport in
             _ = transport.schedule(after: .milliseconds(50)) { [weak self] _ in
                 self?.assumeIsolated { $0.sendResult(id, result, to: node) }
@@ -107,7 +108,8 @@ actor MeshCarrier: PartitionCarrier {
         }
     }
 
-    /// Fails the batches sent to nodes that are down, and resends waiting messages to new owners immediately.
+    /// Fails the pending batches that were sent to nodes that are not up. Also asks the host to retry the
+    /// messages for each partition that has a new remote owner.
     func applyMap(_ map: ClusterMap) {
         // Do not wait for the connection to an unresponsive node to time out. That takes seconds, during
         // which each pending batch blocks later messages between its two partitions.

@@ -115,7 +115,8 @@ final class MeshEventRouter: Sendable {
         case .dialFailed(let node, let address, let lane, let reason, _):
             if let node { drivers.control.assumeIsolated { $0.dialFailed(node, at: address, reason) } }
             let name = node.map { "node \($0.rawValue)" } ?? "a node"
-            // Log a warning if an operator must intervene. Such failures are retried infrequently.
+            // Log a warning only if an operator must intervene. The mesh rarely retries such dials, so the
+            // warnings do not flood the log.
             logger.log(
                 level: reason.needsOperator ? .warning : .debug,
                 "cannot reach \(name) at \(address) on lane \(lane): \(reason)")

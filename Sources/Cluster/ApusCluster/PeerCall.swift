@@ -24,8 +24,8 @@ package struct PeerCall: Sendable {
     }
 
     package static let version: UInt8 = 2
-    /// The maximum flow-control credit, in bytes. It exceeds any stream's window, but is small enough that
-    /// adding credits cannot overflow.
+    /// The maximum flow-control credit, in bytes. The limit is larger than any stream needs, and prevents
+    /// overflow when credits are added.
     static let creditMax = 1 << 30
     static let listMax = 1_000
 
@@ -154,9 +154,9 @@ package struct PeerResponse: Sendable {
         case reply(ActorReply)
         case failure(ActorError)
         /// An event for a subscription. `at` is the event's position, and is nil unless the subscription
-        /// included an `EventStart`.
+        /// included an `EventStart`. For `isPartial`, see `EventDelivery`.
         case event(Payload, at: String? = nil, isPartial: Bool = false)
-        /// Ends a subscription.
+        /// Ends a subscription with the given error.
         case ending(ActorError)
         /// A part of a streamed reply. This is the only response that is encoded as version 2, and it is sent
         /// only for version 2 calls.

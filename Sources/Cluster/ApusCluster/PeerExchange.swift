@@ -21,8 +21,8 @@ actor PeerExchange {
     /// The subscriptions and unsent responses that this node holds for one calling peer.
     private struct PeerServingState {
         var subscriptions: [UInt64: SubscriptionID] = [:]
-        /// Responses that did not fit into the send queue: at most one per call or subscription, and one
-        /// window of parts per stream.
+        /// Responses that did not fit into the send queue. The list is bounded: each call or subscription
+        /// adds at most one final response, and flow control limits the parts of each streamed reply.
         var unsentResponses: [PeerResponse] = []
     }
 
@@ -201,8 +201,9 @@ actor PeerExchange {
         for node in map.nodes where !node.isUp { dropPeer(node.id) }
     }
 
-    /// Ends all calls to and from `node`. Incoming calls get a `moved` response, because the node may still
-    /// be connected and waiting, for example while it joins.
+    /// Ends all calls and subscriptions between this node and `node`. Responds to incoming calls with a
+    /// `moved` error, because a node that is not up (such as a joining node) may still be connected and
+    /// waiting.
     private func dropPeer(_ node: NodeID) {
         let loss = callTable.dropPeer(node)
         streams.dropPeer(node)
@@ -294,7 +295,8 @@ actor PeerExchange {
     }
 
     private func serveDocument(_ id: UInt64, _ body: PeerCall.Body, for node: NodeID) {
-        // A list or search cannot be cancelled, so the token is a placeholder.
+        // Register the call with a placeholder cancellation token, because a list or search cannot be
+        // cancelled.
         callTable.serve(id, for: node, as: RequestToken(rawValue: .max))
         Task { [weak self, host] in
             let result: Result<ActorReply, ActorError>

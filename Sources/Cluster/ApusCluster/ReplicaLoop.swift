@@ -38,9 +38,11 @@ actor ReplicaLoop {
     let logger: Logger
     private let onFailure: @Sendable (MemberFailure) -> Void
     private let environment: MemberEnvironment
-    /// The replicas, or nil before the process has registered and after it has stopped.
+    /// This node's replicas. The value is nil until the process has registered, and again after the loop
+    /// stops.
     var replication: ProcessReplicas?
-    /// Each partition's recovered log and latest record time. Released once the replicas are created.
+    /// The log recovered from disk for each partition, and the timestamp of its latest record. The array is
+    /// cleared once the replicas are created.
     private var recoveredLogs: [(log: RecoveredLog, time: UInt64)]
     private var earlyFrames = EarlyFrames()
     private var isRoundPosted = false

@@ -77,7 +77,7 @@ final class ReplicaWorkQueue: Sendable {
         }
     }
 
-    /// Rejects further work and fails the pending reads.
+    /// Closes the queue. Discards the queued work, fails the queued reads, and rejects further work.
     func close() {
         let reads = state.withLock { state in
             state.isClosed = true

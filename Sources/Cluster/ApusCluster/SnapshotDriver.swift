@@ -29,8 +29,9 @@ actor SnapshotDriver {
         var outgoingMax = 2
         /// The maximum number of concurrent incoming snapshots. Others are rejected as busy.
         var incomingMax = 4
-        /// How long, in ticks, the owner's journal keeps the records after a snapshot once a replica has
-        /// installed it. The replica needs these records to catch up.
+        /// The number of ticks for which the owner's journal stays pinned after a replica installs a
+        /// snapshot. The pin retains the records that follow the snapshot, which the replica needs to catch
+        /// up.
         var pinTicks = 1_200
         /// The delay before a failed transfer is retried.
         var retryDelay = Duration.seconds(1)
@@ -67,7 +68,7 @@ actor SnapshotDriver {
     private let logger: Logger
     private var replicas: ReplicaCallbacks?
     private var queuedTransfers: [QueuedTransfer] = []
-    /// The target replica of each export in progress. An export pins its partition's state.
+    /// For each partition whose snapshot is being prepared, the replica that will receive the snapshot.
     private var activeExports: [PartitionID: ReplicaID] = [:]
     private var outgoing: [UInt64: OutgoingTransfer] = [:]
     private var incoming: [PartitionID: IncomingTransfer] = [:]
@@ -311,7 +312,7 @@ actor SnapshotDriver {
         transport.assumeIsolated { _ = $0.send(frame, to: node, on: .bulk) }
     }
 
-    /// Installs a complete snapshot, ordered after all pending journal writes.
+    /// Installs the partition's fully received snapshot after all pending journal writes have completed.
     func install(_ partition: PartitionID) {
         guard let stream = incoming[partition], stream.isComplete else { return }
         let header = stream.receiver.header

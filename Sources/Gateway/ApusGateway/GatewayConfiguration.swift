@@ -8,7 +8,8 @@ package struct GatewayConfiguration: Sendable {
     package var threadCount = 1
     /// The number of processors that the process's cgroup and CPU affinity allow.
     package static var processorCount: Int { System.coreCount }
-    /// The maximum number of connections, also capped by the open file limit. Further clients receive a 503.
+    /// The maximum number of client connections. The process's open file limit can lower it. Clients that
+    /// connect beyond the limit receive a 503 response.
     package var connectionsMax = 20_000
     /// The length of the listen backlog.
     package var backlog: Int32 = 1024

@@ -33,7 +33,7 @@ extension HTTPConnectionHandler {
     private func route(_ exchange: HTTPExchange) {
         if let refusal = authenticationError(for: exchange) { return respond(GatewayResponse(refusal)) }
         switch exchange.route {
-        // Do not count monitoring requests as traffic, because they would prolong draining.
+        // Do not count health, metrics or cluster requests as traffic. They would delay a graceful shutdown.
         case .success(.health), .success(.readiness), .success(.status), .success(.metrics),
             .success(.cluster):
             break
@@ -100,8 +100,8 @@ extension HTTPConnectionHandler {
         }
     }
 
-    /// Runs `body` in a task and responds with its result. Rejects the request unless the caller has `scope`
-    /// for all actors.
+    /// Runs `body` in a task and responds with its result. If `scope` is not empty, the caller must have that
+    /// scope for all actors, or the request is rejected.
     func respondInTask(
         needing scope: AccessScopes = [],
         _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload

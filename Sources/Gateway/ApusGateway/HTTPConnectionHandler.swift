@@ -204,7 +204,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
                 [inbox] result in inbox.post(.reply(id: number, result), to: receiver)
             }
         } catch {
-            // If the path ends in `/database`, retry it as the database route, which may be authorized.
+            // The request failed with `/database` as part of the key. Retry it as a database request.
             guard case .success(.databaseUnlessActor(let owner, _)) = exchange.route,
                 !exchange.isDatabaseRoute
             else { return respond(GatewayResponse(error)) }
@@ -326,8 +326,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     // MARK: Events
 
-    /// Starts an event stream. A path that ends in `/events/{name}` may instead be the key of the actor
-    /// `other`. If the kind has no such event, this responds with the description of `other`.
+    /// Starts an event stream for a path that ends in `/events/{name}`. If the kind has no such event,
+    /// describes the actor `other` instead, whose key includes those two path segments.
     func startEventStream(
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.SubscriptionRequest,
         unlessActor other: ActorAddress?
@@ -428,8 +428,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if !canContinue { endStream() }
     }
 
-    /// Ends a streamed response. Closes the connection if the body cannot report `error`, so that the client
-    /// can tell that the response is incomplete.
+    /// Ends a streamed response. If `error` is set and the body's format cannot represent errors, closes the
+    /// connection so that the client can tell that the response is incomplete.
     private func endStream(_ error: ActorError? = nil) {
         guard case .streaming(let stream, let keepAlive) = phase else { return }
         let isComplete = error.map(stream.fail) ?? true

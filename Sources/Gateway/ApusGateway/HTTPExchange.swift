@@ -32,7 +32,8 @@ final class HTTPExchange {
     let isPreflight: Bool
     let declaredBytes: Int?
     private let isMultipart: Bool
-    /// Whether the `Host` header may result from DNS rebinding. If so, the caller counts as unauthenticated.
+    /// Whether the `Host` header may result from DNS rebinding. Public routes treat such a request as
+    /// unauthenticated, and all other routes reject it.
     let hasForeignHost: Bool
     /// Whether the token expired or was revoked during the request.
     var hasOutlivedToken = false
@@ -53,7 +54,8 @@ final class HTTPExchange {
     var channel: ReplyChannel?
     /// Whether the request is waiting for a queued message or a workflow run to complete.
     var awaitsCompletion = false
-    /// Whether a trailing `/database` is now treated as a route instead of as part of the key.
+    /// Whether an ambiguous path that ends in `/database` is being retried as a database request. The first
+    /// attempt treats that segment as part of the actor's key.
     var isDatabaseRoute = false
     /// The error from subscribing to `/events/{name}`. The whole path is then retried as an actor key, and
     /// this error is returned if that actor does not exist.
@@ -93,7 +95,7 @@ final class HTTPExchange {
                 try HTTPRoute(method: head.method.rawValue, uri: head.uri))
             if let hostRejection, !route.isPublic { throw HTTPRoute.Rejection(error: hostRejection) }
             switch route {
-            // These routes pass the body to their handlers unchanged, so it may be compressed.
+            // Allow a compressed body on these routes, because they pass it to user code without parsing it.
             case .actor(_, .request, _), .webhook: break
             default:
                 if headers.hasContentEncoding, let rejection = head.encodingRejection {
@@ -126,15 +128,15 @@ final class HTTPExchange {
         }
     }
 
-    /// The error for a body that exceeds `bodyBytesMax`. A multipart request that was already rejected gets
-    /// that rejection instead, because it is more helpful.
+    /// The error for a body that exceeds `bodyBytesMax`. If a multipart request also failed routing, this is
+    /// the routing error instead, because it is more helpful.
     var oversizedBodyError: ActorError {
         if isMultipart, case .failure(let rejection) = route { return rejection.error }
         return .tooLarge("the body", limit: bodyBytesMax)
     }
 
-    /// The position after which a streamed reply resumes. It is `nil` for `onRequest`, which reads
-    /// `Last-Event-ID` itself.
+    /// The position from the `Last-Event-ID` header, after which a streamed reply resumes. It is `nil` if the
+    /// header is missing or empty, and for raw requests, whose handlers can read the header.
     var streamPosition: String? { raw == nil && lastEventID?.isEmpty == false ? lastEventID : nil }
 
     /// Notifies the service that the client is no longer waiting for the reply.
@@ -255,8 +257,8 @@ final class HTTPExchange {
             timeLeftMillis: timeLeftMillis)
     }
 
-    /// Converts an actor's reply into an HTTP response. The output of an operator command is returned as is,
-    /// without the `{"output": …}` wrapper.
+    /// Converts an actor's reply into an HTTP response. If the operation declares a `verbatim` reply, its
+    /// output becomes the body without the `{"output": …}` wrapper.
     func response(for reply: ActorReply) -> GatewayResponse {
         var definition = isDatabaseRoute ? DatabaseRequest(.describe).definition : nil
         if case .success(.actor(_, let routed, _)) = route { definition = routed }

@@ -224,7 +224,8 @@ package enum HTTPRoute: Hashable, Sendable {
             throw Rejection(error: .badRequest("cancel-message applies to one actor; use the actor's path"))
         }
         let search = try parseSearch(query: query, ignoring: ["command"])
-        // Require key order. A command can change other sort values, so actors could reappear on later pages.
+        // Reject `sort` and `fields`. If a command changed an actor's sort value, the actor could reappear on
+        // a later page.
         guard search.sort == ActorSort(), search.filter.fields.isEmpty else {
             throw Rejection(error: .badRequest("a bulk command does not accept sort or fields"))
         }

@@ -1,8 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// Adds limit details to an actor's description: for each flow control limit that the run is waiting for, the
-/// steps that currently hold its slots.
+/// Extends an actor's description with the steps that hold slots of the flow control limits that its run is
+/// waiting for.
 ///
 /// The gateway adds these details because they name other actors, which not every caller may see.
 enum LimitHolders {

@@ -7,8 +7,8 @@ enum Delivery: Sendable {
     case reply(id: UInt64, Result<ActorReply, ActorError>)
     /// A part of the streamed reply to a request.
     case part(id: UInt64, ReplyPart)
-    /// An event for subscription `id`. `pauses` is the subscription's pause count when it last started, which
-    /// is used to drop events from before a pause.
+    /// An event for subscription `id`. `pauses` is the subscription's `pauseCount` at the time of
+    /// subscribing. The receiver drops the event if the subscription has been paused since.
     case event(id: UInt64, pauses: Int, EventDelivery)
     case verdict(KindDecision, then: NIOLoopBound<(KindDecision) -> Void>)
     case result(Result<ActorReply, ActorError>, then: NIOLoopBound<(Result<ActorReply, ActorError>) -> Void>)

@@ -24,7 +24,8 @@ struct RawExchange {
         return request
     }
 
-    /// Allows any method and headers that a CORS preflight requests, because `onRequest` may accept any.
+    /// Adds response headers that allow the method and headers named in a CORS preflight request. The gateway
+    /// cannot know which of them `onRequest` accepts.
     func allowPreflight(in headers: inout HTTPHeaders) {
         for (asked, allowed) in [("method", "methods"), ("headers", "headers")] {
             guard let value = head.headers.first(name: "access-control-request-\(asked)") else { continue }
@@ -48,7 +49,8 @@ struct RawExchange {
             head.headers.add(name: "vary", value: "Origin")
         }
         head.headers.replaceOrAdd(name: "x-request-id", value: exchange.requestID)
-        // Disable MIME sniffing. Data interpreted as HTML would run with the inspector's origin.
+        // Disable MIME sniffing. If a browser treated the body as HTML, its scripts would run with the
+        // inspector's origin.
         head.headers.replaceOrAdd(name: "x-content-type-options", value: "nosniff")
         // Respond as HTTP/1.0 to disable chunking. For HEAD, NIO would otherwise send an unexpected final
         // chunk.

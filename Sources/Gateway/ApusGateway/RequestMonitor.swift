@@ -42,7 +42,7 @@ final class RequestMonitor: Sendable {
                 if error != nil { series[operation]?.errorCount += 1 }
             }
             observer?(.requests, operation, micros)
-            // Tracing backends index span names, so keep unknown kinds and actions out of them.
+            // Rename the span only for known kinds and actions, because tracing backends index span names.
             if let name, error?.isUnknownName != true { span?.rename(to: name) }
             if let error { span?.end(throwing: error) } else { span?.end() }
             reply(result)

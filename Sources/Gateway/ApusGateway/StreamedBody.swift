@@ -22,7 +22,7 @@ protocol StreamedBody: AnyObject {
     /// Reports an error in the body, if the body's format supports errors.
     /// - Returns: `false` if the caller must close the connection to signal that the body is incomplete.
     func fail(with error: ActorError) -> Bool
-    /// Stops the producer.
+    /// Stops the source of the body's data.
     func end()
 }
 

@@ -40,7 +40,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private var outputFrames = 0
     private var isReadPending = false
     private var mapRequests: [UInt64: Task<Void, Never>] = [:]
-    /// The channels of the requests that accept a streamed reply.
+    /// The reply channels of the requests that accept a streamed reply, keyed by request ID.
     private var channels: [UInt64: ReplyChannel] = [:]
     private lazy var connectionID = session.session.map(ConnectionID.init(hashing:))
     var pendingDeliveries: Int = 0
@@ -178,7 +178,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token) = frame, !session.hasReceivedHello {
             credentials.setToken(token)
-            // Mark the token as accepted now, so that its expiry also closes an idle connection.
+            // Validate the token now, so that its expiry closes the connection even if no request is sent.
             let then = { [self] (_: KindDecision) in credentials.markAccepted(ifValidAt: gateway.access) }
             awaitsAuth = gateway.access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, then))
             if !awaitsAuth { then(.notEvaluated) }

@@ -31,7 +31,7 @@ public struct ActorError: Error, Hashable, Sendable, Codable {
 extension ActorError {
     /// The actor does not exist.
     public static func notFound(_ address: ActorAddress) -> ActorError {
-        // An empty last key part usually results from a trailing slash in the path.
+        // Add a hint for two common mistakes: a trailing slash, and key parts joined into one string.
         let isCutOff = address.key.parts.count > 1 && address.key.parts.last == ""
         var hint = isCutOff ? "; the last part of its key is empty" : ""
         if address.key.parts.count == 1, address.key.parts[0].utf8.contains(UInt8(ascii: "/")) {

@@ -28,8 +28,8 @@ public struct ActorFilter: Hashable, Sendable {
     /// The statuses of a run that is in progress and not blocked.
     public static let going = ["pending", "running", "sleeping", "waiting", "retrying"]
 
-    /// Expands `statuses` to include every in-progress status if it contains any of them, because a run in
-    /// progress alternates between these statuses.
+    /// Returns `statuses`, plus all in-progress statuses if at least one is present. They count as equivalent
+    /// because a run in progress keeps switching between them.
     package static func statuses(equivalentTo statuses: Set<String>) -> Set<String> {
         statuses.isDisjoint(with: going) ? statuses : statuses.union(going)
     }
@@ -122,8 +122,8 @@ public struct ActorFilter: Hashable, Sendable {
         missing.filter { $0.hasPrefix("attr.") }.map { String($0.dropFirst(5)) }.sorted()
     }
 
-    /// Validates the filter for a bulk command. An empty attribute value is an error here, although lists and
-    /// counts treat it as `missing`.
+    /// Throws if an attribute condition has an empty value. Lists and counts use such a condition to select
+    /// actors without the attribute, but bulk commands must use `missing` explicitly.
     package func validateForCommand() throws(ActorError) {
         guard let name = attributes.first(where: \.text.isEmpty)?.name else { return }
         throw .validation(
@@ -131,8 +131,8 @@ public struct ActorFilter: Hashable, Sendable {
             field: "attr.\(name)")
     }
 
-    /// Whether the filter is specific enough for a bulk command. Time conditions alone are not, because they
-    /// could match every actor.
+    /// Whether the filter has a condition other than an age or a creation time. Bulk commands require such a
+    /// condition, because time conditions could match every actor.
     package var isSelective: Bool {
         var times = ActorFilter(fields: fields)
         (times.olderSeconds, times.newerSeconds) = (olderSeconds, newerSeconds)
@@ -147,8 +147,8 @@ public struct ActorFilter: Hashable, Sendable {
             : .object(description.members(["kind", "key"] + fieldNames.filter(fields.contains)))
     }
 
-    /// Returns up to `limit` matching actors of a page, with the cursor for the next page. `now` is in
-    /// microseconds since 1970.
+    /// Filters the page in `document` by status and minimum age. Returns up to `limit` actors and the cursor
+    /// for the next page. `now` is in microseconds since 1970.
     package func selectMatches(
         from document: Payload, limit: Int, now: UInt64
     ) throws(ActorError) -> ActorPage {

@@ -4,7 +4,8 @@ import ApusBase
 package struct ActorPage {
     package var actors: [(address: ActorAddress, description: Payload)] = []
     package var hasMore = false
-    /// The cursor for the next page. After filtering, it can be beyond the last returned actor.
+    /// The cursor for the next page. It can point past the last returned actor if a filter excluded the
+    /// actors that followed.
     package var nextCursor: SearchPosition?
     /// The minimum age by which the page was filtered. The response echoes it so that clients can detect an
     /// older node that ignores this filter.
@@ -38,8 +39,8 @@ package struct ActorPage {
     /// Merges disjoint pages and keeps the first `limit` actors.
     package init(merging pages: [ActorPage], limit: Int) {
         var all = pages.flatMap(\.actors).sorted { $0.address < $1.address }
-        // Drop actors that sort after the earliest end of any truncated page. That page's next actors are not
-        // known yet, and could precede them.
+        // A page with `hasMore` is complete only up to its last address. Cut the merged list at the smallest
+        // such address, so that the next page does not skip any actors.
         let horizon = pages.filter(\.hasMore).compactMap(\.actors.last?.address).min()
         if let horizon { all.removeAll { $0.address > horizon } }
         actors = Array(all.prefix(limit))

@@ -46,8 +46,8 @@ package struct ActorRequest: Sendable {
         case action(String, input: Payload)
         /// Enqueues a message; creates the actor if it is absent.
         case send(queue: String, body: Payload, options: MessageOptions = MessageOptions())
-        /// Enqueues a message and waits for its completion. A timeout of 0 returns `timedOut` unless the
-        /// message is already complete, and `nil` waits until the caller disconnects.
+        /// Enqueues a message and waits for its completion. If `timeoutMillis` is 0, the reply is `timedOut`
+        /// unless the message is already complete. If it is `nil`, there is no timeout.
         case request(
             queue: String, body: Payload, timeoutMillis: UInt64?, options: MessageOptions = MessageOptions())
         /// Reads a durable stream as a streamed reply. Never wakes or creates the actor.
@@ -74,8 +74,9 @@ package struct ActorRequest: Sendable {
     /// The client's remaining timeout when the node received the request, if it sent one. The node does not
     /// start a request after its timeout (A63).
     package var timeLeftMillis: UInt64?
-    /// The partition epoch in which a routing client believes this node to be the owner. If the node knows a
-    /// newer epoch with another owner, it redirects the client instead of forwarding the request (A60).
+    /// The partition's epoch in the client's routing map, or `nil` if the client does not route requests
+    /// itself. If this node knows a newer epoch with another owner, it redirects the client instead of
+    /// forwarding the request (A60).
     package var assumedEpoch: Epoch?
     /// The authenticated sender's identity, to which the idempotency key is bound. `nil` if the sender is
     /// unknown.
@@ -186,9 +187,10 @@ package protocol ActorService: Sendable {
 
     /// Subscribes to an event. `deliver` receives the events in order, on any thread.
     ///
-    /// The retained events after `position` come first, or all of them if the position is `nil` or unknown.
-    /// Subscribing neither creates the actor nor keeps it awake. If the actor moves to another node, the last
-    /// delivery has an `ending`, and the subscriber must still call `unsubscribe`.
+    /// Delivery starts with the retained events after `position`. If `position` is `nil` or unknown, it
+    /// starts with the oldest retained event. Subscribing neither creates the actor nor keeps it awake. If
+    /// the actor moves to another node, the last delivery has an `ending`, and the subscriber must still call
+    /// `unsubscribe`.
     func subscribe(
         to event: String, of actor: ActorAddress, after position: String?,
         deliver: @escaping @Sendable (EventDelivery) -> Void

@@ -48,7 +48,7 @@ package struct CBORWriter {
         let text = bytes.extracting(place).withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) }
         if let whole = UInt64(text) { return appendHead(major: 0, whole, to: &cbor) }
         if let whole = Int64(text), whole < 0 { return appendHead(major: 1, UInt64(-1 - whole), to: &cbor) }
-        // Clamp on overflow, because infinity could not be converted back to JSON.
+        // Clamp numbers that overflow a `Double`, because infinity cannot be converted back to JSON.
         let number = Double(text) ?? 0
         let double =
             number.isFinite

@@ -35,8 +35,8 @@ package enum ClientFrame: Hashable, Sendable {
     case cancel(id: UInt64)
     /// Grants the node credit to send this number of additional values on stream `id`.
     case credit(id: UInt64, UInt64)
-    /// Requests the routing map's changes since version `after`, or the whole map if it is `nil`. The node
-    /// waits up to `waitMillis` for a change. Requires version 2.
+    /// Requests the routing map's changes since version `after`. If `after` is `nil`, requests the whole map.
+    /// The node waits up to `waitMillis` for a change. Requires protocol version 2.
     case map(id: UInt64, after: UInt64?, waitMillis: UInt64)
     case ping(id: UInt64)
     /// Replaces the connection's token. It is sent as a `ping` with a `token`, which older nodes ignore.
@@ -70,8 +70,8 @@ public struct RequestFrame: Hashable, Sendable {
     public var acknowledged: UInt64
     /// The client's remaining timeout when it sent the frame, if any.
     public var timeLeftMillis: UInt64?
-    /// The partition epoch in which the client believes this node to be the owner. If set, the node can
-    /// redirect the client. If `nil`, the node forwards the request.
+    /// The partition's epoch in the client's routing map. If it is set, a node that does not own the
+    /// partition can redirect the client. If it is `nil`, the node forwards the request to the owner.
     public var epoch: Epoch?
     /// The initial number of stream values that the node may send, or `nil` if the client does not accept a
     /// streamed reply.

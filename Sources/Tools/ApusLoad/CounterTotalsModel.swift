@@ -46,7 +46,7 @@ package struct CounterTotalsModel: Sendable {
         counters[counter].ranges.insert(joining: max(0, before)..<max(0, total))
     }
 
-    /// Records an increment with an unknown outcome, which may have been applied at most once.
+    /// Records an increment with an unknown outcome. It was applied either once or not at all.
     package mutating func recordUnknown(_ counter: Int, by amount: Int) {
         grow(to: counter)
         counters[counter].indeterminateAmounts.append(amount)

@@ -11,7 +11,7 @@ package struct LoadModel: Sendable {
         /// The actor is parked or its code trapped, so the call had no effect. A queued message may still be
         /// processed after the actor is released.
         case halted
-        /// No attempt got a response. The call may have been applied at most once.
+        /// No attempt got a response. The call was applied either once or not at all.
         case unknown(String)
     }
 

@@ -197,7 +197,7 @@ extension StepAttempt {
 }
 
 extension ActionContext {
-    /// The actor's blobs. A retry of the request that stores the same content gets the same blob.
+    /// The actor's blobs. If a retried request stores the same content again, it gets the existing blob.
     public var blobs: BlobStore {
         BlobStore(isBinary: true) { [driver] in try await driver.perform($0, at: $1) }
     }

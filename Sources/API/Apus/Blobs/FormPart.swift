@@ -26,7 +26,8 @@ public struct FormPart: Hashable, Sendable {
         let parameters = Self.parameters(of: header("content-disposition:") ?? "")
         guard let name = parameters["name"] else { return nil }
         self.name = name
-        // Browsers and curl write a quotation mark as %22. Some libraries use the encoding of RFC 8187.
+        // Prefer the RFC 8187 `filename*` parameter. In a plain `filename`, browsers and curl escape a
+        // quotation mark as %22.
         let encoded = parameters["filename*"]?.split(
             separator: "'", maxSplits: 2, omittingEmptySubsequences: false)
         fileName = encoded?.last?.percentDecoded ?? parameters["filename"]?.replacing("%22", with: "\"")

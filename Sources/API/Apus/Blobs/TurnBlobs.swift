@@ -1,7 +1,7 @@
 import ApusBase
 import ApusProtocol
 
-/// Lets a turn look up the actor's blobs, on any thread.
+/// Looks up an actor's blob metadata for a turn. It can be called from any thread.
 package protocol BlobSource: Sendable {
     func record(of id: String) throws -> BlobRecord?
 }

@@ -130,7 +130,8 @@ extension JSONOutput {
         own?.entries.append(new)
     }
 
-    /// Copies the cached JSON for the longest prefix of `sources` whose old indices are consecutive.
+    /// Copies the cached JSON of the next contiguous range of unchanged elements. `sources` contains the
+    /// index in `old` of each remaining element.
     private func copy(_ sources: ArraySlice<Int?>, from old: Entry, to new: inout Entry) {
         guard let first = sources.first ?? nil, let end = new.startOffsets.last else { return }
         var next = first
@@ -163,8 +164,8 @@ extension JSONOutput {
 }
 
 extension ValueLayout {
-    /// Maps each new element to an identical old element, if any. It looks just after the previous match,
-    /// then at the same distance from the start, then at the same distance from the end.
+    /// Returns the index of an identical old element for each new element, or nil if none is found. Tries the
+    /// indices just after the previous match, then the same index, then the same offset from the end.
     fileprivate func matchingIndices(
         of new: UnsafeRawBufferPointer, in old: UnsafeRawBufferPointer, stride: Int
     ) -> [Int?] {

@@ -154,7 +154,8 @@ final class JSONOutput {
     /// The number of values in the container at `place`.
     func count(at place: Position) -> Int { isOpen(place) ? openContainers[place.level].count : 0 }
 
-    /// Returns the coding path and triggers the fallback, because path-dependent output cannot be cached.
+    /// Returns the coding path. Also sets `needsFallback`, because output that depends on its path cannot be
+    /// cached.
     func path(to place: Position) -> [any CodingKey] {
         needsFallback = true
         return openContainers.prefix(place.level).map {
@@ -200,7 +201,7 @@ final class JSONOutput {
         bytes.removeLast()
     }
 
-    /// Compares the keys at two offsets by their UTF-8 bytes. A duplicate key triggers the fallback.
+    /// Compares the keys at two offsets by their UTF-8 bytes. Sets `needsFallback` if the keys are equal.
     func keyPrecedes(_ one: Int, _ other: Int) -> Bool {
         func next(_ offset: inout Int) -> Int {
             offset += 1

@@ -79,7 +79,7 @@ struct JSONOutputEncoder: Encoder {
 }
 
 extension JSONOutputEncoder: SingleValueEncodingContainer {
-    /// The output. Triggers the fallback if a value has already been written at this position.
+    /// Returns `output`. Sets `needsFallback` if a value has already been written at this position.
     private var checkedOutput: JSONOutput {
         if output.bytes.count != position.offset { output.needsFallback = true }
         return output

@@ -49,7 +49,8 @@ struct JSONContainer {
         return bytes
     }
 
-    /// Returns the JSON after applying `change` to each container at a `PropertyChange` path.
+    /// Applies `change` to each object or array at `path`, and returns the edited JSON. A `*` in the path
+    /// matches every member or element.
     static func editing(
         _ json: [UInt8], at path: ArraySlice<String>, _ change: (inout JSONContainer) -> Void
     ) -> [UInt8] {

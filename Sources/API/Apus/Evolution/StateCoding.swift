@@ -35,7 +35,7 @@ package final class StateCoding: Sendable {
         removals = changes.filter { $0.formerName == nil }
     }
 
-    /// Whether the stored form equals the type's own encoding, apart from unread values.
+    /// Whether the state's `Codable` encoding can be stored without renaming properties or adding a version.
     var storesNativeJSON: Bool { migrations.isEmpty && renames.isEmpty }
 
     /// Throws if the migrations do not form a chain that ends at the state type, or if a property change is
@@ -128,7 +128,8 @@ package final class StateCoding: Sendable {
             state: try PayloadCoding.decodeWithPaths(State.self, from: json), nativeJSON: json)
         loaded.collections = EncodedCollections()
         do {
-            // If the re-encoded state equals the stored bytes, which is the usual case, no values are unread.
+            // If re-encoding reproduces the stored bytes, the type decoded every member, so skip the search
+            // for unread members.
             guard let plain = try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections)
             else {
                 return loaded

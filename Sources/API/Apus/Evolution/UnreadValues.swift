@@ -38,7 +38,8 @@ struct UnreadValues: Sendable {
 
     private init(json: [UInt8]) { self.json = json }
 
-    /// Collects the members of `stored` that are missing from the trace, unless they are declared as removed.
+    /// Collects the members of `stored` that the decoder did not read, according to `trace`. Drops null
+    /// members and members that are listed in `removed`.
     init(in stored: [UInt8], _ trace: DecodingTrace, removed: [PropertyChange], path: [String] = []) throws {
         json = stored
         guard var container = JSONContainer(stored) else { return }

@@ -47,8 +47,8 @@ struct AnthropicBlock: Sendable {
             return piece.isEmpty ? [] : [.reasoning(piece)]
         default:
             if callID == nil, delta["partial_json"] == nil, delta["type"] != .string(type) {
-                // Merge the delta into the block, because types such as `compaction` send their fields this
-                // way.
+                // Merge the delta's fields into the block, because block types such as `compaction` send
+                // their fields in delta events.
                 let members = delta.filter { $0.key != "type" }.sorted { $0.key < $1.key }
                 initialJSON = initialJSON.merging(.object(members.map { ($0, $1) }))
             }

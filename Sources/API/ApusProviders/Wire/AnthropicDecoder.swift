@@ -22,7 +22,8 @@ package struct AnthropicDecoder: ResponseDecoder {
         switch fields["type"]?.string ?? event.name {
         case "message_start":
             guard blocks.isEmpty else { throw ModelError(.invalidResponse, "the message started twice") }
-            // For a programmatic tool call, this event already contains the complete message.
+            // Read the message's content too. If server-side code called the tool (a programmatic tool call),
+            // this event contains the complete message.
             let message = fields["message"]?.fields ?? [:]
             stopReason = message["stop_reason"]?.nonEmptyString
             containerID = message["container"]?["id"]
@@ -77,7 +78,8 @@ package struct AnthropicDecoder: ResponseDecoder {
         guard let fields = json?.fields else { return [] }
         let iterations = fields["iterations"]?.elements ?? []
         for name in Self.inputCounters + ["output_tokens"] {
-            // Also sum the per-iteration counts, because the top-level counts exclude server-side compaction.
+            // The top-level token counts exclude server-side compaction, so use the sum over
+            // `usage.iterations` if it is larger.
             let total = iterations.reduce(0) { $0 + ($1[name]?.tokenCount ?? 0) }
             tokenCounts[name] = max(
                 tokenCounts[name] ?? 0, fields[name]?.tokenCount ?? 0, min(total, 1 << 30))

@@ -2,7 +2,7 @@ import ApusModels
 
 /// Writes the body of a streamed request to the Anthropic messages API.
 package struct AnthropicRequest {
-    /// The value of `ProviderFields.provider`.
+    /// The provider name that marks stored `ProviderFields` as belonging to this API.
     static let provider = "anthropic"
     /// The value of `ProviderFields.provider` for the message part that stores the ID of the server-side tool
     /// container.
@@ -76,8 +76,8 @@ package struct AnthropicRequest {
             if turns.last?.isAssistant != isAssistant { turns.append((isAssistant, [])) }
             turns[turns.count - 1].blocks += blocks(of: message.parts, in: request, ids: &ids)
         }
-        // Mark the last block, which caches the whole request. API gateways accept this form, but not a
-        // top-level `cache_control`.
+        // Set `cache_control` on the last block to cache the whole prompt. API gateways do not accept
+        // `cache_control` at the top level of the request.
         if caches, turns.last?.isAssistant == false, let last = turns[turns.count - 1].blocks.popLast() {
             turns[turns.count - 1].blocks.append(last.merging(["cache_control": ["type": "ephemeral"]]))
         }

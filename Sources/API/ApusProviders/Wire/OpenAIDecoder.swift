@@ -81,8 +81,8 @@ package struct OpenAIDecoder: ResponseDecoder {
         try ResponseLimits.check(parts: otherContent.count)
     }
 
-    /// The delta members that are not kept as unknown fields, because the decoder interprets them or because
-    /// servers reject them in a request.
+    /// The delta members to exclude from `unknownFields`. Either the decoder interprets them, or servers
+    /// reject them when they are sent back in a request.
     private static let knownNames: Set = [
         "role", "content", "refusal", "reasoning", "reasoning_content", "tool_calls", "function_call",
         "annotations", "audio", "index", "channel", "token_id", "token_ids",
@@ -121,7 +121,7 @@ package struct OpenAIDecoder: ResponseDecoder {
         if !text.text.isEmpty { parts.append(.text(text.text)) }
         parts += toolCalls.map(MessagePart.toolCall)
         if let fields = unknownFields.providerFields(OpenAIRequest.provider) { parts.append(.opaque(fields)) }
-        // Override "stop" if there are tool calls, because Gemini and vLLM report it even then.
+        // Gemini and vLLM report the finish reason "stop" even after tool calls, so correct it here.
         return ModelResponse(
             message: ChatMessage(role: .assistant, parts: parts + otherContent),
             finishReason: reason == .stop && !toolCalls.isEmpty ? .toolCalls : reason, usage: usage)
@@ -134,7 +134,8 @@ extension TokenUsage {
     mutating func update(from counts: [String: RawJSON], input: String, output: String) {
         inputTokens = counts[input]?.tokenCount ?? inputTokens
         cachedInputTokens = counts["\(input)_details"]?["cached_tokens"]?.tokenCount ?? cachedInputTokens
-        // Derive the output from `total_tokens` too, because xAI and Gemini include reasoning only there.
+        // xAI and Gemini count reasoning tokens only in `total_tokens`, so use the total minus the input if
+        // that exceeds the reported output.
         let visible = counts[output]?.tokenCount ?? outputTokens
         outputTokens = max(visible, (counts["total_tokens"]?.tokenCount ?? 0) - inputTokens)
         let hidden = counts["\(output)_details"]?["reasoning_tokens"]?.tokenCount ?? outputTokens - visible

@@ -3,7 +3,7 @@ import ApusModels
 
 /// Writes the body of a streamed chat completions request.
 package struct OpenAIRequest {
-    /// The value of `ProviderFields.provider`.
+    /// The provider name that marks stored `ProviderFields` as belonging to this API.
     static let provider = "openai"
 
     private let model: String

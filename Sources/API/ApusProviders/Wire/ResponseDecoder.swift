@@ -40,7 +40,7 @@ struct ResponseLimits: Sendable {
 }
 
 extension RawJSON {
-    /// The non-null members of an object by name, for reading several of them in one pass.
+    /// An object's non-null members, keyed by name. Use it to read several members with a single scan.
     package var fields: [String: RawJSON] {
         Dictionary((members ?? []).filter { !$0.value.isNull }, uniquingKeysWith: { first, _ in first })
     }

@@ -2,7 +2,7 @@ import ApusModels
 
 /// Writes the body of a streamed, stateless request to the OpenAI Responses API.
 package struct ResponsesRequest {
-    /// The value of `ProviderFields.provider`.
+    /// The provider name that marks stored `ProviderFields` as belonging to this API.
     static let provider: String = "openai-responses"
 
     private let model: String

@@ -28,7 +28,8 @@ struct UnknownFields: Sendable {
         }
     }
 
-    /// Joins the fragments of each block of reasoning, because its signature covers the whole text.
+    /// Joins the streamed fragments of each reasoning block. The provider's signature is valid only for the
+    /// block's complete text.
     private static func joined(_ fragments: [RawJSON]) -> [RawJSON] {
         var blocks: [(json: RawJSON, textName: String?, text: StreamedText)] = []
         for fragment in fragments {

@@ -32,7 +32,8 @@ struct ClaimRules {
             digest: [], name: identity.callerName, scopes: try scopes(own["may"]),
             kinds: own["kinds"] ?? issuer.kinds, keys: try keys(own["keys"], claims), createdAt: issuedAt,
             expiresAt: expiresAt)
-        // An empty list means "all" in a grant but "none" in a token, so remove all scopes.
+        // An empty `kinds` or `keys` claim must allow nothing, but `AccessGrant` treats an empty list as
+        // unrestricted. Remove all scopes to deny access.
         if own["kinds"] == [] || own["keys"] == [] { grant.scopes = [] }
         return VerifiedJWT(
             grant: grant, claims: identity, operations: own["operations"].map(Set.init), key: key)
@@ -41,8 +42,8 @@ struct ClaimRules {
     /// Rejects logout, event, refresh and key-bound tokens by their claims, because not all providers
     /// identify them in the `typ` header.
     private static func checkPurpose(of claims: JSONObject) throws(ActorError) {
-        // Detect security events by their URI names (RFC 8417), and Keycloak's token types by its `typ`
-        // claim.
+        // A security event token has URIs as the member names of its `events` claim (RFC 8417). Keycloak
+        // identifies logout and refresh tokens in the `typ` claim.
         let isEvent = claims.object("events")?.names.contains { $0.contains(":") } ?? false
         guard !isEvent, !["Logout", "Refresh", "Offline"].contains(claims.string("typ") ?? "") else {
             throw .invalidJWT("is a logout, event or refresh token; use an access token or an ID token")
@@ -136,7 +137,9 @@ struct ClaimRules {
         return patterns
     }
 
-    /// Replaces each `{NAME}` with a claim, escaped so that `*` and `/` in its value match only themselves.
+    /// Builds key patterns from a template by replacing each `{NAME}` with the value of that claim. Values
+    /// are escaped, so `*` and `/` in them match literally. Returns nil if a claim is missing or empty, or if
+    /// the template is invalid.
     private static func patterns(_ template: String, claim: (String) -> String?) -> [KeyPattern]? {
         var (text, rest) = ("", template[...])
         while let open = rest.firstIndex(of: "{") {

@@ -39,11 +39,14 @@ public struct JWTIssuer: Sendable {
     public var algorithms: [String] = []
     /// The scopes of tokens that have no `apus.may` claim.
     public var scopes: AccessScopes = []
-    /// The kinds that tokens without an `apus.kinds` claim are restricted to. Empty means all kinds.
+    /// The actor kinds that a token can access if it has no `apus.kinds` claim. An empty list allows all
+    /// kinds.
     public var kinds: [String] = []
-    /// The keys that tokens without an `apus.keys` claim are restricted to. Empty means all keys.
+    /// Patterns for the actor keys that a token can access if it has no `apus.keys` claim. An empty list
+    /// allows all keys.
     ///
-    /// `{sub}` in a pattern stands for the token's subject, and `{NAME}` for any other string claim.
+    /// In a pattern, `{sub}` is replaced with the token's subject, and `{NAME}` with the string claim of that
+    /// name.
     public var keyPatterns: [String] = []
 
     /// Creates an issuer whose tokens are verified with `keys`.

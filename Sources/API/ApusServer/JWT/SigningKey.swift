@@ -3,7 +3,8 @@ import ApusCrypto
 
 /// A verification key that is bound to a single algorithm, which prevents algorithm confusion attacks.
 struct SigningKey: Sendable {
-    /// The fingerprint of all statically configured keys, which cannot be revoked while the node runs.
+    /// The fingerprint shared by all statically configured keys. Unlike downloaded keys, they cannot be
+    /// revoked while the node runs.
     static let permanentFingerprint: UInt64 = 0
     static let secretAlgorithms = ["HS256", "HS384", "HS512"]
     static let publicAlgorithms = [

@@ -8,13 +8,13 @@ import ApusBase
 struct KindSchema {
     static let versionKey: String = "state migrations"
 
-    /// The entries of one type or declaration.
+    /// The schema entries that describe one type or declaration, keyed by path.
     struct Table {
         var entries: [String: String] = [:]
         /// The keys of the properties that stored values must contain.
         var requiredKeys: Set<String> = []
-        /// The property path for each state entry, using the current property names instead of the stored
-        /// ones.
+        /// Maps each state entry's key to its property path in the current code. The two differ if a property
+        /// was renamed.
         var currentPaths: [String: [String]] = [:]
     }
 
@@ -83,7 +83,8 @@ extension KindSchema.Table {
             entries[key] = shape == .array(element) ? "array" : "dictionary"
             add(element, at: "\(key).*", path: path + ["*"], renames: renames)
         case .object(let fields, let isWhole):
-            // `TypeProbe.storedShape` describes an enum's cases as the optional fields of an open object.
+            // Detect enums. `TypeProbe.storedShape` represents an enum as an object with `isWhole` set to
+            // false and one optional field for each case.
             let isEnum = !isWhole && fields.allSatisfy(\.isOptional)
             entries[key] = isEnum ? "enum object" : "object"
             for field in fields {

@@ -36,7 +36,7 @@ struct SchemaComparison {
     private func problem(at key: String) -> String? {
         let path = key.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         let parent = path.dropLast().joined(separator: ".")
-        // Report only the outermost difference.
+        // Skip this entry if its parent changed, so that only the outermost difference is reported.
         if path.count > 1 {
             guard let before = old[parent], let after = new.entries[parent],
                 Self.nonOptional(before) == Self.nonOptional(after)

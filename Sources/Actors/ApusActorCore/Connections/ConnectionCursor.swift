@@ -7,8 +7,8 @@ import ApusProtocol
 package struct ConnectionCursor: Sendable {
     private enum Presence {
         case ignored
-        /// A snapshot is due once the feed's `flushCount` reaches `afterFlush`. The delay ensures that the
-        /// snapshot includes the client's own presence.
+        /// The client needs a presence snapshot. It is sent once `PresenceFeed.flushCount` reaches
+        /// `afterFlush`, so that it includes the client's own presence.
         case snapshot(afterFlush: UInt64)
         case batch(UInt64)
     }

@@ -167,7 +167,8 @@ package struct ConnectionTable: Sendable {
         if index[name]?.isEmpty == true { index[name] = nil }
     }
 
-    /// Returns a change that deletes the events that exceed the limits or have no readers, if there are any.
+    /// Returns a change that trims the replay log to `eventsMax` events and to its size limit, or clears the
+    /// log if no client needs it. Returns nil if there is nothing to delete.
     package func trimChange(keeping eventsMax: Int) -> ConnectionChange? {
         guard let last = events.last else { return nil }
         if openRecords.isEmpty {

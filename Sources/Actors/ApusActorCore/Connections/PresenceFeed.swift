@@ -38,8 +38,9 @@ package struct PresenceFeed: Sendable {
         if let old, old.presence != nil { changedUsers.insert(old.user.exact) }
     }
 
-    /// Publishes the changes as a batch. Users whose presence is the same as before are omitted.
-    /// - Parameter hasReaders: if false, no batch is kept.
+    /// Publishes the pending presence changes as a batch, omitting users whose presence is unchanged.
+    /// - Parameter hasReaders: Whether any client follows presence. If false, the changes only affect later
+    ///   snapshots.
     package mutating func flush(_ table: ConnectionTable, hasReaders: Bool = true) {
         var changes: [(user: String, value: [UInt8]?)] = []
         for user in exchange(&changedUsers, with: []).sorted() {

@@ -26,8 +26,8 @@ package struct ClaimRecord: Hashable, Sendable {
     package var step: String
     /// The limit's key, or nil if the step waits only for node capacity.
     package var limitKey: String?
-    /// The sequence number of the `acquire` message sent to the limit's partition, which identifies the
-    /// request there.
+    /// The sequence number of the step's `acquire` message. The limit's partition uses it to identify the
+    /// request.
     package var number: UInt64
     /// The slots that a step with several limits has acquired so far. Requires format version 4.
     package private(set) var heldSlots: [Slot] = []

@@ -20,8 +20,8 @@ package struct LimitDemand: Hashable, Sendable {
     /// The step's cost for each rate of `rule`.
     package private(set) var costs: [UInt64] = []
     package var group: Group = Group()
-    /// Whether the step must acquire another limit after this one. If so, its rate costs are reserved at the
-    /// grant, and enter the rate window only when the step starts.
+    /// Whether the step must acquire another limit after this one. If so, granting the slot only reserves the
+    /// step's costs. They are recorded as rate usage when the step starts.
     package var isReserving: Bool = false
 
     package init(concurrency: UInt64? = nil) { rule = LimitRule(concurrency: concurrency) }

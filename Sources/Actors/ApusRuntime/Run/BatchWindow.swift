@@ -19,8 +19,8 @@ struct BatchWindow {
             clamping: min(window, rules?.retention.map { $0 / 2 } ?? window).wholeMicroseconds)
     }
 
-    /// Returns the earlier of the time at which the batch became full and the end of its window. Returns nil
-    /// if no message is available.
+    /// Returns when the batch is due: the time at which it became full or its window ends, whichever is
+    /// earlier. Returns nil if no message is available.
     func dueTime(in mailbox: MailboxCore) -> UInt64? {
         let arrivals = mailbox.readyMessages(in: queue).prefix(size).map(\.availableAt)
         guard let first = arrivals.min(), let last = arrivals.max() else { return nil }

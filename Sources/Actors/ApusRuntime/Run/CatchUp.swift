@@ -50,8 +50,8 @@ struct CatchUp {
             || run.forks.isEmpty && run.host.nextScheduleTime.map { $0 > run.now } ?? true
     }
 
-    /// Whether a step may have been running at the last crash that the replay has not reached and recorded
-    /// yet.
+    /// Whether the replay may still reach a step that the last crash interrupted. Such a step's attempt is
+    /// not recorded until the replay reaches it.
     private var hasUnrecordedSteps: Bool {
         run.state.catchUp != nil && !run.state.core.isClosed && run.state.core.hasUnreachedCrashSite
     }
@@ -63,8 +63,8 @@ struct CatchUp {
         return true
     }
 
-    /// Defers a branch's completion until interrupted steps are recorded, because completing it could end a
-    /// race.
+    /// Calls `end` to complete a branch. During a catch-up, the call is deferred until the steps that a crash
+    /// interrupted are recorded, because completing the branch could end a race and cancel those steps.
     func delayEnd(of branch: WorkflowCore.Node, _ end: @escaping () -> Void) {
         guard let catchUp = run.state.catchUp, run.isOpen(branch) else { return end() }
         run.state.core.history.recordEnd(of: branch)
@@ -90,8 +90,9 @@ struct CatchUp {
         }
     }
 
-    /// Advances the catch-up.
-    /// - Returns: the time up to which due events may be handled now; nil if the code is not ready for any.
+    /// Advances the catch-up to its next overdue event, or ends the catch-up if none remains.
+    /// - Returns: The time up to which due events may be handled, or nil if the workflow has not yet reached
+    ///   its next step or wait.
     func advanceHorizon(at time: Timestamp) -> Timestamp? {
         guard let catchUp = run.state.catchUp else { return time }
         let isOver = run.state.core.isClosed || time.rawValue >= catchUp.deadline

@@ -34,10 +34,10 @@ struct ChildRuns {
         // Add the child to the run record. This needs no immediate write, because after a crash the child is
         // found by replay or in `startingChildren`.
         try await performIfOpen(scope) {
-            // An actor that already existed is not this run's child.
+            // The actor already existed and is not this run's child, so stop tracking it.
             guard isOwn else { return run.state.core.stopExpecting(child: child) }
-            // Replay also reaches children that have ended and were pruned, so only a new child may stall the
-            // run.
+            // At the child limit, stall the run only for a new child. A replay also reaches children that
+            // have already ended and been pruned.
             let isLinked = progress == .answered && run.host.formatVersion >= .v3
             if !run.state.core.adopt(child: child, isKnownLinked: isLinked), progress == .new {
                 run.stall(Self.tooManyChildren)
@@ -108,8 +108,8 @@ struct ChildRuns {
     private static let probesMax = 32
     private static let tooManyChildren = "the run has more than \(RunCore.childrenMax) child runs"
 
-    /// Makes room under the child limit by removing children whose runs have ended. Stalls the run if none
-    /// have.
+    /// Makes room under the child limit by removing children whose runs have ended. Stalls the run if all
+    /// children are still running.
     @concurrent private func pruneEndedChildren(in scope: WorkflowCore.Node) async throws {
         var candidates: [String] = try await performIfOpen(scope) {
             run.state.core.record.startingChildren + run.state.core.record.children

@@ -76,7 +76,7 @@ struct Compensations {
         register(request, at: node, result)
     }
 
-    /// Sets `isIncomplete` if a fork is ending before all of its compensation closures have been registered.
+    /// Sets `isIncomplete` if a join or race ends before all of its compensation closures are registered.
     func markIfIncomplete(fork node: WorkflowCore.Node) {
         if run.state.core.history.rollbacks(under: node).contains(where: {
             run.state.compensations.handlers[$0] == nil
@@ -172,8 +172,8 @@ struct Compensations {
 }
 
 extension StepRequest {
-    /// Runs the step again with the same idempotency key, to obtain the unstorable result that its
-    /// compensation needs.
+    /// Repeats a step whose result could not be stored, because its compensation needs that result. The step
+    /// keeps its idempotency key.
     fileprivate func fetchUnstoredResult(as attempt: StepAttempt) async throws -> any Sendable {
         guard retry.retries != 0 else {
             throw Unretryable(

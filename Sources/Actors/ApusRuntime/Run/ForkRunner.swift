@@ -11,7 +11,7 @@ struct ForkRunner {
 
     struct State {
         fileprivate var activeForks: [Node: Execution] = [:]
-        /// The branches whose code has not returned. A cancelled branch may take a while to do so.
+        /// The branches whose code has not returned, including cancelled branches that are still running.
         fileprivate var branches: [RunCore.Ticket: (scope: Node, task: Task<Void, Never>)] = [:]
     }
 
@@ -59,8 +59,8 @@ struct ForkRunner {
         return run.state.core.history.openScopes(in: .root).filter { !ended.contains($0) }
     }
 
-    /// Returns the running fork whose stop branch is `scope`. The stop branch is the first branch, and waits
-    /// for the stop message.
+    /// Returns the running fork whose first branch is `scope`. In `Workflow.run(_:until:)`, the first branch
+    /// waits for the stop message.
     func fork(stoppedBy scope: Node) -> Node? {
         run.state.forks.activeForks.values.first { $0.scopes[0] == scope }?.node
     }

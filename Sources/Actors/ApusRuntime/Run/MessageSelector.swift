@@ -7,7 +7,7 @@ final class MessageSelector {
     private let filter: MessageFilter
     private let queue: String
     private var rejectedNumbers: Set<UInt64> = []
-    /// Whether an evaluation is queued on the shard.
+    /// Whether a job that runs the filter is already queued on the shard.
     var isScheduled = false
 
     init(_ filter: MessageFilter, in queue: String) { (self.filter, self.queue) = (filter, queue) }

@@ -25,8 +25,8 @@ struct OutboxGate {
 
     var gatesAllSteps: Bool { run.state.outbox.hasHookMessages() }
 
-    /// Closes the gate and applies it to all steps. Called when `onFailure`, which can run after any step,
-    /// sends messages.
+    /// Closes the gate, and makes steps without `commit:` wait for it too. Called when `onFailure` sends
+    /// messages, because any step can trigger that hook.
     func markHookMessages() {
         run.state.outbox.markHookMessages()
         run.state.outbox.setClosed(true)

@@ -104,9 +104,9 @@ struct RunCalls {
             RunWaits.Wait(call: call, onDeadline: timeOut, onResponse: { call.resume(.success($0)) }))
     }
 
-    /// Records the response to a call, even if the replay has not reached the call yet, or the run has ended.
-    /// - Parameter note: returns an operation for the same record.
-    /// - Returns: false if the history has no such call without a response. Nothing is recorded then.
+    /// Records the response to a call, even if the replay has not reached the call yet or the run has ended.
+    /// - Parameter note: Returns an additional operation to commit together with the response.
+    /// - Returns: false if no call in the history awaits this response. In that case, nothing is recorded.
     func receiveResponse(
         to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ note: () -> TurnOperation
     ) throws -> Bool {

@@ -279,7 +279,7 @@ struct RunCommands {
 struct RunReset {
     let run: RunContext
 
-    /// Performs a postponed command whose compensations have ended.
+    /// Performs a rewind or restart that was postponed until the interrupted steps were compensated.
     func perform(_ command: PendingCommand) {
         do { run.execution.recordAndReplay(RunChange(operations: try apply(command.action))) } catch {
             let reason = run.host.turns.publicError(error, of: command.name).message

@@ -154,15 +154,15 @@ struct RunContext: Sendable {
         put(state.core.recordOperation(operation, at: node, now), at: node)
     }
 
-    /// Returns the bytes that, together with its path, determine the idempotency key of a new operation in
-    /// `scope`.
+    /// Returns the identity of the run and of its input so far. A new operation in `scope` derives its
+    /// idempotency key from these bytes and its own path.
     func executionName(in scope: Node) -> [UInt8] {
         let digest = state.core.history.inputDigest(in: state.core.history.branch(of: scope))
         return digest.qualifying(state.core.record.lineage.stepKeySeed(state.execution.name, nil))
     }
 
-    /// Publishes the branch's new position, and returns the operation that stores an entry already in the
-    /// in-memory history.
+    /// Returns the operation that stores `entry`, which must already be in the in-memory history. Also
+    /// publishes the branch's new time and input digest to workflow code.
     func put(_ entry: HistoryEntry, at node: Node) -> TurnOperation {
         publishPosition(at: node)
         return TurnOperation(entry)

@@ -163,8 +163,10 @@ struct RunExecution {
         }
     }
 
-    /// Completes the run with `output`. `last` is the operation that ends the run early, if the workflow has
-    /// not returned.
+    /// Completes the run with `output`. Stalls the run instead if the output is too large or the history has
+    /// diverged.
+    /// - Parameter last: The `endIfQueuesAreEmpty` operation that ends the run, or nil if the workflow
+    ///   returned.
     func complete(with output: [UInt8], at last: WorkflowCore.Node? = nil) {
         do throws(Divergence) { try run.state.core.history.leaveRun() } catch {
             return stall(run.explain(error))
@@ -218,7 +220,7 @@ struct RunExecution {
         }
     }
 
-    /// Records the end of the run (W6), together with `change` and the effects of its final hooks.
+    /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks.
     func recordEnd(_ change: RunChange = RunChange()) {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
         var hook =

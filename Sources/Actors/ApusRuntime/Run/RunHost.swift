@@ -15,7 +15,7 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     var replayCheck: ReplayFindings.Reporter? { get }
     var queues: QueuePart { get }
     var streams: StreamPart { get }
-    /// The claims of the partition; nil if nothing limits the steps.
+    /// The partition's claims on limit slots and node capacity, or nil if steps are not limited.
     var claims: StepClaims? { get }
     var traces: TracePart { get }
     var isAwake: Bool { get }
@@ -58,7 +58,8 @@ enum RunEvent {
     /// A step attempt returned or was abandoned after running for `micros`.
     case attemptEnded(micros: UInt64)
     case attemptFailed
-    /// The run's description has changed without a record, so observers must be notified.
+    /// The run's description changed in memory only. The host must notify observers, because no commit
+    /// follows.
     case descriptionChanged
     /// A step keeps failing. Carries a log message, which the host rate-limits.
     case retrying(String, Logger.Metadata)
@@ -69,7 +70,7 @@ enum RunEvent {
     case waitBegan
     /// The catch-up is ready to continue. The host responds by firing the actor's timer.
     case catchUpReady
-    /// The commands that waited for the catch-up can be performed.
+    /// Management commands that were deferred by `CatchUp` can now run.
     case commandsReady
     /// The run stalled. If `cause` is a pending format upgrade, the host resumes the run after the upgrade.
     case stalled(cause: (any Error)?)

@@ -101,7 +101,7 @@ struct RunMessages {
         ticket: RunCore.Ticket, node: Node, queues: [String], limit: Int, selector: MessageSelector?
     )
 
-    /// The waits for messages, oldest first.
+    /// The operations that are waiting for a message, oldest first.
     private var waits: [Wait] {
         run.state.core.waits.compactMap { ticket, wait -> Wait? in
             guard case .message(let queues, let limit) = wait.goal else { return nil }
@@ -168,7 +168,7 @@ struct RunMessages {
         }
     }
 
-    /// When the next delayed message of these queues becomes available, or a batch of their messages is due.
+    /// Returns the earliest time at which a delayed message or a batch becomes available in the named queues.
     func nextVisibility(for names: [String]) -> UInt64? {
         var next = queues.mailbox.nextVisibleTime(in: names)
         for batch in run.state.waits.batches.values where names.contains(batch.queue) {
@@ -298,7 +298,7 @@ struct RunMessages {
         return RunChange(operations: operations) + discard(lost, error)
     }
 
-    /// Moves messages to their dead-letter queues, and fails their senders.
+    /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
     private func discard(_ messages: [TakenMessage], _ error: any Error) -> RunChange {
         let (operations, notify) = queues.fail(messages, error, run.host)
         return RunChange(operations: operations, onCommit: notify)

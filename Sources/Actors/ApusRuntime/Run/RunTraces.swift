@@ -15,7 +15,8 @@ struct RunTraces {
         fileprivate var tracesByScope: [WorkflowCore.Node: TraceContext] = [:]
         /// The size of `tracesByScope` at which the entries of finished scopes are removed.
         fileprivate var pruneThreshold = 16
-        /// False once the actor is known to have been created outside of any trace.
+        /// Whether the actor may have been created within a trace. It is true until a lookup finds no such
+        /// trace.
         fileprivate var mayHaveOrigin: Bool = true
     }
 

@@ -35,7 +35,7 @@ struct RunWaits {
         run.host.report(.waitBegan)
     }
 
-    /// Calls `retry` after a short delay, in which a full outbox may drain.
+    /// Calls `retry` after 250 ms, to give a full outbox time to drain.
     func waitForOutboxSpace(
         to target: String, at node: WorkflowCore.Node, _ call: OpenCall, retry: @escaping () -> Void
     ) {
@@ -43,7 +43,7 @@ struct RunWaits {
         begin(.room(target: target), at: node, until: deadline, Wait(call: call, onDeadline: retry))
     }
 
-    /// Begins a wait without reporting it to the host.
+    /// Registers a wait and returns its ticket. Unlike `begin`, this does not notify the host.
     @discardableResult
     func add(
         _ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, _ wait: Wait
@@ -58,7 +58,7 @@ struct RunWaits {
         run.state.waits.activeWaits[ticket]?.selector
     }
 
-    /// Removes a wait; nil if it has ended already.
+    /// Removes and returns a wait. Returns nil if the wait has already ended.
     func end(_ ticket: RunCore.Ticket) -> Wait? {
         run.state.core.endWait(ticket) ? remove(ticket) : nil
     }

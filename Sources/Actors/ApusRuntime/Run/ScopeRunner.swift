@@ -47,8 +47,8 @@ struct ScopeRunner {
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
         let next = run.state.core.history.enter(iteration: iteration + 1, of: loop)
-        // Leave the progress for the next record, unless a loop that writes no records has accumulated too
-        // many changes.
+        // Normally the loop's progress is written with the next record. Write it now only if too many changes
+        // have accumulated, which happens if the loop body writes no records.
         guard run.host.commit.isLarge else { return call.resume(.success(next)) }
         run.host.record([]) { call.resume(.success(next)) }
     }
@@ -109,7 +109,7 @@ struct ScopeRunner {
             """ + (hasCompensations ? "; iterations with rollbacks are kept until a rollbackCheckpoint" : ""))
     }
 
-    /// Adds an entry that is stored with the next record.
+    /// Adds an entry to the in-memory history, and queues it to be written with the actor's next record.
     private func stage(_ operation: HistoryOperation, at node: Node) {
         let entry = run.addEntry(operation, at: node)
         run.host.commit.replace(entry)

@@ -25,17 +25,17 @@ final class StepExecution: @unchecked Sendable {
     var unsuspendedAttempt: UInt64 = 0
     /// The number of the last abandoned attempt. Its outcome, and those of earlier attempts, are ignored.
     var lastAbandonedAttempt: UInt64 = 0
-    /// When the running effect began, in microseconds of `SystemClock.uptimeMicros`.
+    /// When the step's body started running, in microseconds of `SystemClock.uptimeMicros`.
     var effectStart: UInt64?
-    /// The span of the running effect.
+    /// The tracing span of the running attempt.
     var span: TraceSpan?
     /// Whether the running attempt has sent a heartbeat.
     var hasHeartbeat = false
-    /// How long the running attempt may delay a handover.
+    /// How long a partition handover may wait for the running attempt to finish.
     var handoverDelay = Duration.zero
     /// Whether an attempt counts against the node's capacity.
     var occupiesNode = false
-    /// The claim for the limit slot that the attempt holds.
+    /// The claim through which the attempt holds a slot in the step's concurrency or rate limit.
     var claim: StepClaim?
     var requestedLimitPause: Duration?
     /// The running attempt's stream writer, or nil if it has not written to a stream.
@@ -47,7 +47,7 @@ final class StepExecution: @unchecked Sendable {
     var hasOutput: Bool { streamWriter != nil || holdsBlobs }
     /// The last attempt that is known to have trapped.
     var trappedAttempt: UInt64?
-    /// The value of an effect that succeeded, if that value cannot be stored.
+    /// The result of the step's body, kept in memory if the body succeeded but its result cannot be stored.
     var unstoredResult: OperationResult?
 
     init(

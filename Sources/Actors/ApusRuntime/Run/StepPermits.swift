@@ -101,7 +101,8 @@ struct StepPermits {
             access)
     }
 
-    /// Truncates a path. A collision is harmless: it only swaps the queue positions of two steps of one run.
+    /// Returns the last 200 Unicode scalars of a step's path, which identify its claim. A collision is
+    /// harmless: it only swaps the queue positions of two steps of one run.
     private static func truncatedPath(_ path: HistoryPath) -> String {
         String(String.UnicodeScalarView(path.description.unicodeScalars.suffix(200)))
     }
@@ -119,8 +120,8 @@ struct StepPermits {
             if let limit { claims.redeclare(known, limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
         }
-        // Replace a claim that lacks the step's limit, because the limit is new or its partition lost the
-        // request. Remove the old claim last, so that the step always has a stored claim.
+        // Replace a claim whose limit keys differ from the step's. Either the limit is new, or the limit's
+        // partition lost the request. Remove the old claim last, so that the step always has a stored claim.
         defer { if let known { claims.remove(known) } }
         guard limit != nil || !claims.capacity.hasRoom else { return .granted(nil) }
         guard run.host.formatVersion >= .v3 else {

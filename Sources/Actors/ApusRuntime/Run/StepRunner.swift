@@ -76,7 +76,7 @@ struct StepRunner {
         return step
     }
 
-    /// The recorded outcome of a step; nil if it has not ended.
+    /// Returns the recorded outcome of a step, or nil if the step has not ended.
     private func outcome(
         of request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation
     ) -> Result<OperationResult, any Error>? {
@@ -108,7 +108,7 @@ struct StepRunner {
         perform(move, of: step)
     }
 
-    /// Starts the attempts that were held by a handover or by `StopGate`.
+    /// Starts the attempts that a partition handover or `StopGate` had deferred.
     func beginHeld() {
         guard run.host.isAwake, !run.host.defersSteps else { return }
         for (ticket, move) in run.state.core.releaseHeldSteps(at: run.now) {
@@ -151,7 +151,7 @@ struct StepRunner {
 
     // MARK: Starting an attempt
 
-    /// Starts an attempt after `commit` calls back, unless the step is held or closed by then.
+    /// Starts an attempt after `commit` calls back, unless the step was deferred or cancelled meanwhile.
     private func launch(_ step: StepExecution, after commit: (@escaping () -> Void) -> Void) {
         run.state.core.markCommitting(step.ticket)
         commit {
@@ -184,7 +184,7 @@ struct StepRunner {
         run.catchUp.continueIfReady()
     }
 
-    /// Runs the effect on this thread until it first suspends. Most effects return before that.
+    /// Runs the step's body on this thread until it first suspends. Most bodies return without suspending.
     private func begin(_ step: StepExecution, _ number: UInt64) {
         guard isRunning(step, number) else { return }
         var attempt = attempt(number, at: step.node)
@@ -303,7 +303,7 @@ struct StepRunner {
         if !turn.posts.isEmpty { run.outbox.refresh() }
     }
 
-    /// Stalls the run or fails the step after its commit turn threw. The effect is never repeated.
+    /// Stalls the run or fails the step after its commit turn threw. The step's body is never repeated.
     private func commitFailed(
         _ step: StepExecution, _ error: any Error, _ bytes: [UInt8], _ result: OperationResult
     ) {
@@ -375,7 +375,7 @@ struct StepRunner {
         }
     }
 
-    /// Fails an attempt that has trapped, and reports a strike against its actor. The retry policy applies.
+    /// Fails an attempt that trapped, and counts the trap toward quarantine. The retry policy applies.
     func attemptLost(_ step: StepExecution, _ loss: ThreadLoss) {
         let reason = "\(step.describe(isTurn: false)) \(loss.description)"
         run.host.logger.critical("\(reason)")

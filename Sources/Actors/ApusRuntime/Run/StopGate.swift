@@ -28,7 +28,7 @@ struct StopGate {
 
     func remove(_ fork: Node) { run.state.stopGate.blockedForks.remove(fork) }
 
-    /// Resumes the blocked operations of a fork once it is waiting for its stop message.
+    /// Resumes a fork's blocked operations. Called when the fork starts waiting for its stop message.
     func unblock(_ fork: Node) {
         remove(fork)
         // Resume all blocked operations. Each checks the gate again, because an enclosing fork may still be

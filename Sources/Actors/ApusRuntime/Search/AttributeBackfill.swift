@@ -28,8 +28,8 @@ struct AttributeBackfill {
     private static let trapsMax: Int = 500
     /// A hang counts as this many traps toward the limits, because a hung thread also consumes CPU time.
     private static let hangWeight: Int = 200
-    /// Actors that trapped in an earlier backfill are retried, in case the code was fixed. After this many
-    /// trap again, the rest are skipped.
+    /// The number of repeated traps after which the backfill skips actors that trapped in an earlier
+    /// backfill. Until then, those actors are retried in case the code was fixed.
     private static let repeatedTrapsMax: Int = 3
 
     private let shards: [Shard]

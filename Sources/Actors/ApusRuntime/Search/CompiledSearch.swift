@@ -67,7 +67,7 @@ extension ActorSearch {
         return names
     }
 
-    /// Whether the search can be answered from the index's counts by kind and status, without reading actors.
+    /// Whether the index's counts by kind and status suffice for this search, so that no actors are read.
     var needsOnlyCounts: Bool {
         var plain = ActorFilter(statuses: filter.statuses)
         plain.kinds = filter.kinds

@@ -41,7 +41,8 @@ struct IndexSearch {
         for (kind, byStatus) in counts.byStatus.sorted(by: { $0.key < $1.key }) {
             guard let filter = compiled.filter(for: kind) else { continue }
             let total = counts.total(of: kind)
-            // Hide this count from key-scoped callers, because it reveals actors outside their scope.
+            // Count the actors whose attributes are not indexed yet. Skip this for key-scoped callers,
+            // because the count would reveal actors outside their scope.
             if compiled.usesAttributes, !filter.schema.isEmpty, compiled.search.keyPatterns.isEmpty {
                 unindexedCount += max(0, total - (counts.bySignature[kind]?[filter.schema.signature] ?? 0))
             }
@@ -113,7 +114,7 @@ struct IndexSearch {
         }
     }
 
-    /// Reads ranges in the sort order until no later actor can enter the page.
+    /// Scans index ranges in sort order, and stops when all remaining actors sort after the end of the page.
     private mutating func scan(
         _ ranges: [IndexRange], _ index: any PartitionIndex, _ filter: KindFilter
     ) throws {

@@ -42,7 +42,8 @@ struct PageCollector {
         }
     }
 
-    /// Returns the range of index suffixes in which an actor of this kind can still enter the page.
+    /// Returns the part of a kind's index that can still contribute to the page: after the cursor and, once
+    /// the page is full, before its last match.
     func window(of kind: String) -> IndexRange {
         func edge(_ position: SearchPosition, isLower: Bool) -> [UInt8] {
             let other = position.address.kind.name

@@ -1,7 +1,7 @@
 import ApusProtocol
 import DequeModule
 
-/// Runs searches on threads of their own, a few at a time, so that they never delay a shard.
+/// Runs each search on a dedicated thread, so that searches never delay a shard. Only a few run concurrently.
 actor SearchGate {
     static let runningMax = 4
     static let waitingMax = 256

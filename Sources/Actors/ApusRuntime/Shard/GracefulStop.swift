@@ -2,7 +2,7 @@ import ApusProtocol
 
 /// Stops a shard in two stages: waits for running steps, and then records the status of every run.
 final class GracefulStop {
-    /// Whether new steps are held back. Turns still run.
+    /// Whether new steps are prevented from starting. Turns still run.
     private(set) var defersSteps = false
     /// Whether the shard rejects new work.
     var isStopping = false

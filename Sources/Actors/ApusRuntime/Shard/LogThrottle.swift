@@ -8,9 +8,10 @@ struct LogThrottle {
 
     init(every pause: Duration) { self.intervalMicros = UInt64(clamping: pause.wholeMicroseconds) }
 
+    /// Calls `emit` unless the message was logged too recently.
     /// - Parameters:
-    ///   - time: microseconds of the monotonic clock.
-    ///   - emit: logs the message. It receives the number of messages suppressed since the last one.
+    ///   - time: The current time, in microseconds of the monotonic clock.
+    ///   - emit: Logs the message. It receives the number of messages suppressed since the last call.
     mutating func logIfDue(_ time: UInt64, _ emit: (_ others: Int) -> Void) {
         guard time >= nextLogTime else {
             suppressedCount += 1

@@ -16,7 +16,7 @@ final class OpenDatabases: Sendable {
     func add(_ database: LiveDatabase) {
         entries.withLock { entries in
             entries.append(Entry(database: database))
-            // Second-chance eviction: at most two passes, and amortized constant time for each insertion.
+            // Use second-chance eviction, which takes at most two passes and amortized constant time.
             var stepsLeft = 2 * entries.count
             while entries.count > Self.countMax, stepsLeft > 0, let oldest = entries.popFirst() {
                 stepsLeft -= 1

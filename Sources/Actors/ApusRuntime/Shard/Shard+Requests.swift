@@ -147,7 +147,8 @@ extension Shard {
         try perform(request, partition)
     }
 
-    /// Rejects a request under overload. Stored calls are exempt, because later calls would overtake them.
+    /// Throws `.overloaded` if the store's backlog exceeds its limit. Stored calls from other actors are
+    /// exempt, because rejecting one would let later calls overtake it.
     private func checkBacklog(for request: ShardRequest) throws(ActorError) {
         guard request.isStoredCall || store.backlogBytes <= settings.backlogBytesMax else {
             throw .overloaded

@@ -4,13 +4,13 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// Routes management commands. They take the same path as requests, so they run once, on the partition's
-/// owner, and survive a failover.
+/// Routes management commands. Like requests, commands run once on the partition's owner and survive a
+/// failover.
 extension Shard {
     func performCommand(_ request: ShardRequest, _ partition: OwnedPartition, _ steering: Steering) throws {
         let address = request.request.target
         try DiskAdmission(shard: self).check(request, to: kind(address))
-        // `handle` has already queued the request if the actor is being unloaded.
+        // This actor is not being unloaded, because `handle` would have queued the request instead.
         if let actor = partition.actors[address] {
             return performCommand(
                 actor, steering, request, try steering.condition.violation(by: .live(actor)))
@@ -49,8 +49,8 @@ extension Shard {
         ManagementCommand(steering, request, for: actor).perform(unless: violation)
     }
 
-    /// Whether a command must wake the actor: to find the steps that a crash interrupted, for `onCancel`, or
-    /// to offer redelivered messages to the run.
+    /// Returns whether a command needs the actor's user code. The code is needed to find the steps that a
+    /// crash interrupted, to run `onCancel`, or to pass redelivered messages to the run.
     private func needsCode(
         _ command: Steering.Command, _ stored: StoredActor, _ kind: any ActorKindDefinition
     ) throws -> Bool {

@@ -41,7 +41,7 @@ final class Shard: @unchecked Sendable {
     /// The request or message that the shard is currently processing, if any.
     var caller: TurnCaller?
     var counters = HostCounters()
-    /// Limits the log lines about failing steps, of which there may be thousands at once.
+    /// Rate-limits log messages about failing steps, because thousands of steps can fail at once.
     var retryLogThrottle = LogThrottle(every: .seconds(10))
     /// The random number generator, used for example for retry jitter.
     var generator: SplitMix64
@@ -194,7 +194,8 @@ final class Shard: @unchecked Sendable {
     /// Splits an oversized record into several records that commit together, and appends them.
     private func appendInParts(_ body: TurnBody, to partition: OwnedPartition) -> LogPosition {
         guard let records = try? SplitRecord.records(replacing: body) else {
-            // Unreachable: admission decoded the same bytes. Crashing is safer than acknowledging them.
+            // This is unreachable, because the same bytes were decoded during admission. Crashing is safer
+            // than acknowledging an unwritten record.
             preconditionFailure("an admitted record of \(body.byteCount) bytes cannot be split")
         }
         partition.commitTogether(next: records.count)

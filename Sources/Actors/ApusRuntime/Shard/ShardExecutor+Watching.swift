@@ -13,7 +13,7 @@ struct WatchdogHooks: Sendable {
     /// How long user code may block a thread before a warning is logged, in microseconds.
     var blockedWarningMicros: UInt64
     var warn: @Sendable (String) -> Void
-    /// Calls back when all appended records are committed, or with false if an epoch ends first.
+    /// Calls back with true once all appended records are committed, or with false if an epoch ends first.
     var whenCommitted: @Sendable (@escaping @Sendable (Bool) -> Void) -> Void
     /// Terminates the process with the signal of a fatal trap.
     var endProcess: @Sendable (Int32) -> Void = { apus_guest_end_process($0) }
@@ -38,7 +38,8 @@ extension ShardExecutor {
     static let detachedThreadsMax = 512
     /// The number of trapped threads at which the process exits, because only a restart frees their memory.
     static let trapsMax = 1_024
-    /// Logged if the epoch ended before the strike was committed, so the next owner may not see it.
+    /// The warning to log if the epoch ended before the record of a trap was committed. The partition's next
+    /// owner may not know about that trap.
     private static let uncommittedStrikeWarning =
         """
         the process is exiting with uncommitted records; this failure may not count toward the actor's \
@@ -156,8 +157,8 @@ extension ShardExecutor {
                     detachedThreads[number]?.lowerPriority()
                     lost.append((detached, .held(limit)))
                 } else {
-                    // Lower the priority of a long job, but not of a turn, whose thread takes over the shard
-                    // again.
+                    // Lower the priority of a long-running job. A turn's thread keeps its priority, because
+                    // it runs the shard again after the turn returns.
                     if !detached.isTurn, held > Self.normalPriorityMicrosMax {
                         detachedThreads[number]?.lowerPriority()
                     }
@@ -215,7 +216,8 @@ extension ShardExecutor {
         post { [self] in
             if !isForgotten { userCode.didLoseThread(loss, isTurn: isTurn) }
             guard case .trapped(let trap) = loss, trap.isFatal || isFull else { return }
-            // Commit the strike first, so that the next process knows which actor was at fault.
+            // Commit the record of the trap before exiting, so that the next process knows which actor caused
+            // it.
             watchdogHooks?.whenCommitted { [self] isCommitted in
                 if !isCommitted { watchdogHooks?.warn(Self.uncommittedStrikeWarning) }
                 watchdogHooks?.endProcess(trap.signal)

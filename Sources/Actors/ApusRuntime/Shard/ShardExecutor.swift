@@ -396,7 +396,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
                 other.release()
                 return false
             }
-            // The release may run deinitializers of user types, so it also counts as user code.
+            // Release the object with trap containment, because this may run deinitializers of user types.
             return run(UserCodeCall(userCode: visit.userCode.blamedActor)) { other.release() }
         case .job(let job, nil): job.runSynchronously(on: asUnownedTaskExecutor())
         case .call(let body): body()

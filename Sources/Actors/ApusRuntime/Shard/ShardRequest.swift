@@ -41,8 +41,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         replyHandler = reply
     }
 
-    /// Whether the request needs user code, which a parked actor cannot run. Only an operator's `destroy` may
-    /// skip `onDestroy`.
+    /// Whether the request needs user code, which a parked actor cannot run. A `destroy` from another actor
+    /// must run `onDestroy`, whereas an operator's `destroy` may skip it.
     var needsCode: Bool {
         if case .destroy = request.operation { isStoredCall } else { definition.runsUserCode }
     }

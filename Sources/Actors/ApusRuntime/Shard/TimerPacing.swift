@@ -17,7 +17,7 @@ struct TimerPacing {
         let otherWork = start - min(start, backlogSince ?? start)
         let (budget, elapsed) = (max(Self.batchMicros, otherWork / 2), end - min(end, start))
         backlogSince = hasBacklog ? end : nil
-        // Grow slowly, because expensive timers may follow cheap ones.
+        // Grow the batch by at most one timer, because expensive timers may follow cheap ones.
         let fitting = Int(UInt64(count) * budget / max(1, elapsed))
         batchSize = max(Self.batchSizes.lowerBound, min(fitting, batchSize + 1, Self.batchSizes.upperBound))
     }

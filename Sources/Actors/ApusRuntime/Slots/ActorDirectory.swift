@@ -229,7 +229,7 @@ final class ActorDirectory {
         }
     }
 
-    /// Discards an actor whose code trapped before its first record.
+    /// Discards a new actor whose code trapped before it was first stored, and counts the failed creation.
     func creationTrapped(_ actor: LiveActor) {
         if failedCreations.count >= Self.failedCreationsMax { failedCreations = [:] }
         failedCreations[actor.address, default: 0] += 1

@@ -10,7 +10,8 @@ final class LiveActors {
     private var slots = OpenSet<ActorSlot>()
     private var cursor = 0
     private var hibernationsAtTrim: UInt64 = 0
-    /// Kinds whose runs catch the suspension error. They are not hibernated, because their tasks would leak.
+    /// Kinds whose workflows catch `RunClosed` and keep calling operations. Their actors do not hibernate
+    /// while the run is active, because its task would leak.
     var nonHibernatingKinds: Set<String> = []
     let capacity: StepCapacity
 

@@ -116,7 +116,7 @@ final class WaitQueue {
         }
     }
 
-    /// The earliest timeout of a sender, or `.max`.
+    /// The earliest time at which a waiting sender times out, or `.max` if none has a timeout.
     var nextTimeout: UInt64 { senders?.nextTimeout ?? .max }
 
     func awaitRun(_ request: ShardRequest) {
@@ -130,8 +130,9 @@ final class WaitQueue {
 
     // MARK: All requests
 
-    /// Fails the requests whose deadline has passed, except senders, whose messages are already stored.
-    /// - Parameter now: microseconds of the monotonic clock.
+    /// Fails the queued requests whose deadline has passed. Senders that await a reply are exempt, because
+    /// their messages are already stored.
+    /// - Parameter now: The current time, in microseconds of the monotonic clock.
     func expire(at now: UInt64) {
         guard earliestDeadline <= now else { return }
         earliestDeadline = .max
@@ -159,7 +160,7 @@ final class WaitQueue {
         }
     }
 
-    /// Moves the requests of the address's previous slot into this new queue.
+    /// Takes over the requests that were waiting in `old`, the previous queue for the same actor address.
     func takeRequests(from old: WaitQueue) {
         swap(&blockedRequests, &old.blockedRequests)
         swap(&readyEntries, &old.readyEntries)

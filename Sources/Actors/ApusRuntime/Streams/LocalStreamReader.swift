@@ -5,7 +5,7 @@ import ApusProtocol
 /// Reads a durable stream from code that runs on a node. Deallocating the reader ends its read request.
 final class LocalStreamReader {
     private let channel: ReplyChannel
-    /// The buffered reply parts. The channel's credit bounds their number.
+    /// The buffered reply parts. Flow control limits the size of the buffer.
     private var parts: AsyncThrowingStream<ReplyPart, any Error>.Iterator
 
     /// Starts reading. `submit` must send the request to the node that owns the actor.

@@ -4,7 +4,7 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Connects the attempts of steps with the actor's streams and blobs.
+/// Performs stream writes and blob requests on behalf of step attempts.
 struct StepEmitter {
     let runner: StepRunner
     private var host: any RunHost { runner.run.host }
@@ -18,8 +18,8 @@ struct StepEmitter {
             return call.failAtEpochEnd()
         }
         guard host.formatVersion >= .v3 else {
-            // Stall the run until the upgrade. Retrying the step would repeat its side effects and fail
-            // again.
+            // Stall the run until the format is upgraded. A retry would repeat the step's side effects and
+            // fail again.
             let error = ActorError.upgradePending("writing to a stream", needs: .v3)
             runner.run.execution.stall(error.stallReason, cause: error)
             return call.failAtEpochEnd()

@@ -82,7 +82,7 @@ final class StreamReaders {
         if !readers.isEmpty, let all = readers[address] { advance(Array(all.values), of: address) }
     }
 
-    /// Ends the readers of an actor whose destruction is committed.
+    /// Closes the stream readers of a destroyed actor. Called after the destruction is committed.
     func didDestroy(_ address: ActorAddress, _ registry: StreamRegistry) {
         for reader in (readers.removeValue(forKey: address) ?? [:]).values {
             // The stored events are deleted, so a reader can receive only the events that are still in
@@ -133,7 +133,8 @@ final class StreamReaders {
             if reader.cursor != nil { throw ActorError.streamExpired(streamRequest.name) }
             if case .after = streamRequest.position { throw ActorError.unknownOffset(in: streamRequest.name) }
             guard streamRequest.waitsForCreation else { throw ActorError.streamNotFound(streamRequest.name) }
-            // The stream does not exist yet, so `latest` must include its first event.
+            // The stream does not exist yet, so all its events will be new. Start `latest` at the first
+            // event.
             if streamRequest.position == .latest { reader.streamRequest.position = .oldest }
             reader.request.yield(.opened)
             guard let end = try source.runEnd() else { return false }
@@ -154,7 +155,8 @@ final class StreamReaders {
             partition.shard.logger.error("cannot read a stream of \(reader.address): \(error)")
             return reader.request.reply(.failure(.hostFailure(error)))
         }
-        // Confirm ownership first, so that a stale owner does not reject an offset from its successor.
+        // Confirm partition ownership before replying. Otherwise a former owner could reject a valid offset
+        // that the new owner issued.
         partition.shard.replyToRead(reader.request, with: .failure(error))
     }
 

@@ -1,4 +1,5 @@
-/// The in-memory Raft log: all entries after the snapshot, and some retained entries before it.
+/// The in-memory Raft log. It contains all entries after the snapshot, and may also retain the most recent
+/// entries that the snapshot covers.
 struct Log: Sendable {
     /// The position just before the first retained entry.
     private(set) var base: Raft.Position

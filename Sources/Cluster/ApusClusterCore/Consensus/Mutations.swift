@@ -26,7 +26,7 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     package static let changesBeforeOwnTerm = Mutations(rawValue: 1 << 10)
     /// A membership change starts while another is uncommitted.
     package static let changesInParallel = Mutations(rawValue: 1 << 11)
-    /// Voters are identified by node only, ignoring the store.
+    /// Voters are identified by node ID alone, so a node with a replaced disk still counts as the same voter.
     package static let ignoresStores = Mutations(rawValue: 1 << 12)
     /// A follower truncates its log even when the appended entries match those it already has.
     package static let truncatesMatching = Mutations(rawValue: 1 << 13)

@@ -2,7 +2,8 @@
 struct Persistence: Sendable {
     private struct PendingWrite: Sendable {
         var number: UInt64
-        /// The last log index that this write makes durable. A later truncation lowers it.
+        /// The last log index that this write makes durable. The index is lowered if the log is truncated
+        /// while the write is in flight.
         var lastIndex: Raft.Index
     }
 

@@ -28,7 +28,8 @@ struct Progress: Sendable {
     /// The index of the next entry to send.
     var next: Raft.Index
     var mode = Mode.probe(sent: false)
-    /// The ticks since the follower last responded. Very large if it never has.
+    /// The number of ticks since the follower last responded. The large initial value makes a follower that
+    /// has never responded count as inactive.
     var silentTicks = Int.max >> 1
     /// The latest leadership confirmation round that the follower has acknowledged. See `ReadQueue`.
     var round: UInt64 = 0

@@ -59,11 +59,11 @@ extension Raft {
         }
     }
 
-    /// A single-member configuration change.
+    /// A configuration change that adds, promotes or removes one member.
     package enum Change: Hashable, Sendable {
         /// Adds a member that receives the log but does not vote.
         case addLearner(Member)
-        /// Promotes a learner that has caught up to a voter.
+        /// Promotes a learner to a voter. The learner must have caught up with the committed log.
         case promote(Member)
         /// Removes a voter or learner. A leader must transfer leadership before it can be removed.
         case remove(Member)

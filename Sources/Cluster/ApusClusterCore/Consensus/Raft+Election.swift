@@ -108,7 +108,8 @@ extension Raft {
         tallyVotes()
     }
 
-    /// Counts the votes, once per voter, and acts if the election is decided.
+    /// Counts the votes. With a majority, a pre-candidate starts the real election and a candidate becomes
+    /// the leader. If a majority is no longer possible, this replica becomes a follower.
     mutating func tallyVotes() {
         let voters = configuration.voters
         let granted = voters.count { ballot.votesFor.contains($0) }

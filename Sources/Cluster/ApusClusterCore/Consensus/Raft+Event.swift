@@ -48,7 +48,7 @@ extension Raft {
         /// The node is already a member. To add it with a new store, first remove the existing member.
         case nodeIsAMember
         case tooManyMembers
-        /// The target is the leader. To remove it, transfer leadership first.
+        /// The request would remove the leader, or transfer leadership to the current leader.
         case isLeader
         /// Too few voters of the new configuration are responding to form a quorum.
         case quorumSilent

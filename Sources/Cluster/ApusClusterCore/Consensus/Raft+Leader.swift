@@ -69,7 +69,8 @@ extension Raft {
         }
     }
 
-    /// Counts the voters that have responded within an election timeout, including the leader.
+    /// Counts the leader and the other voters that have responded within an election timeout. The follower
+    /// `other` is not counted.
     func activeVoterCount(without other: Member? = nil) -> Int {
         1
             + leadership.followers.count {
@@ -108,7 +109,8 @@ extension Raft {
         }
     }
 
-    /// Runs after every event: advances the commit index, reads and voter changes, and sends entries.
+    /// Advances the commit index, processes pending reads and voter changes, and sends entries to the
+    /// followers. The leader calls this method after every event.
     mutating func advanceLeader() {
         advanceCommit()
         advanceReads()

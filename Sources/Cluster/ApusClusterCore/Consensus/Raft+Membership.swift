@@ -73,8 +73,8 @@ extension Raft {
             // Require an active majority of the remaining voters, because only they can commit the removal.
             // Otherwise the group would be blocked, even if the removed voter is reachable.
             let remaining = configuration.voters.count - 1
-            // Skip the liveness check under this test mutation, which needs the leader to act before any
-            // follower has responded.
+            // Skip this check if a test has injected the `changesBeforeOwnTerm` bug, which requires the
+            // leader to act before any follower has responded.
             let isTried = mutations.contains(.changesBeforeOwnTerm)
             return isTried || activeVoterCount(without: member) > remaining / 2 ? nil : .quorumSilent
         case .promote(let member):

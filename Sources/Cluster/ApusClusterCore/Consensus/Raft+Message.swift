@@ -3,8 +3,8 @@ extension Raft {
     package struct Message: Hashable, Sendable {
         package var from: Member
         package var to: Member
-        /// The sender's term. In a pre-vote or a granted pre-vote response, it is the term of the proposed
-        /// election.
+        /// The sender's term. Pre-vote requests and granted pre-vote responses carry the term of the proposed
+        /// election instead.
         package var term: Term
         package var body: Body
 

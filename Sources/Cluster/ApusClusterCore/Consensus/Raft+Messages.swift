@@ -4,7 +4,8 @@ extension Raft {
     mutating func receive(_ message: Message) {
         var message = message
         if mutations.contains(.ignoresStores) { message = withoutStores(message) }
-        // Ignore messages for another store, such as this node's previous disk, and messages from this node.
+        // Ignore messages that are addressed to a different node or disk (such as this node's previous disk),
+        // and messages that this node sent.
         guard message.to == id, message.from.node != id.node else { return }
         guard reconcileTerm(message) else { return }
         switch message.body {
@@ -36,7 +37,8 @@ extension Raft {
         }
     }
 
-    /// Adopts the message's term if it is newer and the message type permits that.
+    /// Compares the message's term with the local term. Rejects a message from an older term. Adopts a newer
+    /// term, except from a pre-vote request, a granted pre-vote response, or an ignored vote request.
     ///
     /// - Returns: Whether the message needs further processing.
     private mutating func reconcileTerm(_ message: Message) -> Bool {

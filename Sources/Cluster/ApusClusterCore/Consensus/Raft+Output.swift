@@ -17,7 +17,8 @@ extension Raft {
         /// if an entry with the same index and term is later committed.
         package var acceptances: [Acceptance] = []
         package var rejections: [RejectedRequest] = []
-        /// Whether the driver should send `compact` with the state after applying `committedEntries`.
+        /// Whether the log needs compaction. If so, the driver applies `committedEntries` and then sends
+        /// `Event.compact` with the resulting state.
         package var isCompactionDue = false
         /// If set, the replica has stopped permanently and the process must exit. The other fields are empty.
         package var fault: Fault?

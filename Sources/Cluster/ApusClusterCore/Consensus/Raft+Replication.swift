@@ -1,5 +1,6 @@
 extension Raft {
-    /// Sends each follower its missing entries, as far as flow control allows.
+    /// Sends each follower its missing entries, subject to flow control. Sends a snapshot if those entries
+    /// are compacted, or a heartbeat if one is due and nothing else was sent.
     mutating func replicate() {
         let isHeartbeat = leadership.isHeartbeatDue
         if isHeartbeat { (leadership.isHeartbeatDue, leadership.heartbeatElapsed) = (false, 0) }

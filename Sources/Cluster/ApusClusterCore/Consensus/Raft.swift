@@ -134,8 +134,8 @@ package struct Raft: Sendable {
         return output
     }
 
-    /// Outputs the entries that are committed and locally durable, so the state machine is never ahead of the
-    /// log on disk.
+    /// Adds a pending snapshot, newly committed entries and ready reads to the output. Entries and snapshots
+    /// must first be durable locally, so that the state machine is never ahead of the log on disk.
     private mutating func emitCommitted() {
         if let restore = pendingRestore, persistence.durableIndex >= restore.position.index {
             pendingRestore = nil

@@ -132,7 +132,7 @@ package struct ControlClient: Sendable {
         nextID = seed << 24
     }
 
-    /// Whether this node has lost contact with a majority of the voters.
+    /// Whether this node has had no successful reply from the control plane for `isolationTicks`.
     package var isIsolated: Bool { silentTicks >= Self.isolationTicks }
 
     package var instance: NodeIncarnation? { if case .up(let instance) = phase { instance } else { nil } }
@@ -273,8 +273,8 @@ package struct ControlClient: Sendable {
         if followsHint { send(id, &effects) }
     }
 
-    /// Abandons a request that got no reply. `tick` repeats registration and map requests; proposals are
-    /// reported as unknown.
+    /// Abandons a request that got no reply, and switches to another voter. The outcome of a proposal is
+    /// reported as unknown. `tick` resends registration and map requests later.
     private mutating func abandonRequest(_ id: UInt64, _ effects: inout [Effect]) {
         guard let request = pendingRequests.removeValue(forKey: id) else { return }
         voterSelector.switchVoter(from: request.peer)
@@ -388,7 +388,7 @@ package struct ControlClient: Sendable {
 
     private mutating func completeRegistration(_ effects: inout [Effect]) {
         guard case .waiting(let instance, let version) = phase, follower.version >= version else { return }
-        // The reply may arrive so late that the map already shows this incarnation as ended.
+        // Stop if this process was declared down or replaced while it waited for registration to complete.
         guard !stopIfIncarnationEnded(instance, &effects) else { return }
         phase = .up(instance)
         effects.append(.registered(instance))
@@ -401,7 +401,7 @@ package struct ControlClient: Sendable {
         _ instance: NodeIncarnation, _ effects: inout [Effect]
     ) -> Bool {
         guard let map = follower.map else { return false }
-        // The node is missing if an operator has removed it.
+        // `node` is nil if an operator has removed this node from the cluster.
         let node = map[instance.node]
         if let node, node.instance == instance, node.isUp { return false }
         phase = .stopped

@@ -40,7 +40,8 @@ package struct ControlReply: Hashable, Sendable {
         case votersChanged
         /// This voter is not the leader. Contains the leader, if it is known.
         case notLeader(NodeID?)
-        /// The request could not be completed, and may or may not take effect.
+        /// The request could not be completed, and may or may not take effect. Contains the reason if Raft
+        /// rejected the request.
         case unavailable(Raft.Rejection?)
     }
 

@@ -37,7 +37,8 @@ package struct ControlServer: Sendable {
     static let pendingMax = 4_096
     /// The maximum number of peers that wait for a map change.
     static let watchersMax = ClusterMap.nodesMax
-    /// The ticks after which a map request gets an empty reply.
+    /// The long-poll timeout of a map request, in ticks. When it expires, the reply is empty, or
+    /// `unavailable` if this node has no contact with the leader.
     static let watchTicks = 20
     /// The number of ticks for which a heartbeat's reports about other nodes remain valid.
     static let reportLifetimeTicks: UInt64 = 30
@@ -90,14 +91,15 @@ package struct ControlServer: Sendable {
     /// advance, so it rejects long polls for the map.
     private var hasLeaderContact: Bool { isLeader || raft.hasActiveLeader }
 
-    /// Disables safety rules, for simulations.
+    /// Disables safety rules and injects Raft bugs, so that simulations can verify that they detect the
+    /// resulting failures.
     package mutating func disable(_ rules: DisabledRules, _ mutations: Mutations) {
         state.disabledRules = rules
         raft.mutations = mutations
     }
 
-    /// Processes an event and returns the effects. `time` is recorded in proposed entries, for display and
-    /// grace periods.
+    /// Processes an event and returns the effects. `time` becomes the `ClusterEntry.time` of any proposed
+    /// entry.
     package mutating func handle(_ event: Event, time: Timestamp) -> Output {
         var output = Output()
         let leader = raft.leader

@@ -40,7 +40,8 @@ package struct RouteIndex {
         map = new
     }
 
-    /// Returns whether the routing has changed since `version`.
+    /// Returns whether the routing has changed since `version`. A nil version counts as outdated. Returns
+    /// false until a map has been published.
     package func hasChanges(after version: UInt64?) -> Bool {
         map != nil && version.map { $0 < lastChangeVersion.rawValue } ?? true
     }

@@ -10,7 +10,7 @@ extension Raft.Change {
 }
 
 extension ControlServer {
-    /// The members of the consensus group, for the controller.
+    /// The current Raft voters and learners, in the form that `Controller` takes as input.
     package var group: Controller.Group {
         Controller.Group(voters: raft.configuration.voters, learners: raft.configuration.learners)
     }

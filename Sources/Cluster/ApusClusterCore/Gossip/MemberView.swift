@@ -19,7 +19,8 @@ package struct MemberView: Hashable, Sendable {
 }
 
 extension Swim {
-    /// Returns whether the given incarnation is known and is not considered alive.
+    /// Returns whether this incarnation of the node is suspect, is unreachable or has left. Returns false for
+    /// an unknown incarnation.
     package func isSuspected(_ node: NodeID, _ incarnation: Incarnation) -> Bool {
         members[node].map { $0.incarnation == incarnation && $0.state != .alive } ?? false
     }

@@ -10,7 +10,7 @@ extension Swim {
         /// The nodes in the partition map, which may include this node. Previously listed nodes that are
         /// absent are removed.
         case members([ListedNode])
-        /// Updates the metadata that this node includes in every message.
+        /// Updates the `NodeMeta` values that this node includes in every gossip message.
         case facts(mapVersion: UInt64, health: UInt8, backlog: UInt32)
         /// A connection to the node has opened or closed. This triggers a probe.
         case linkChanged(NodeID)
@@ -39,7 +39,8 @@ extension Swim {
         case send(SwimMessage, to: NodeID)
         /// A member's status has changed.
         case changed(NodeID, MemberStatus)
-        /// This process was suspected, and has refuted the suspicion.
+        /// This process was suspected, and has refuted the suspicion. `by` is the accusing node, or nil if
+        /// the update named this node as the accuser.
         case accused(by: NodeID?)
         /// All peers have stopped responding (`true`), or some respond again (`false`).
         case isolationChanged(Bool)

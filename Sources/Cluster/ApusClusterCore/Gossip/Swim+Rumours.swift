@@ -139,7 +139,8 @@ extension Swim {
         suspicions[node] = Suspicion(start: now, clusterSize: clusterSize, settings: settings)
     }
 
-    /// Records an independent confirmation of a suspicion.
+    /// Records that `accuser` also suspects `node`. Each new accuser, up to `expectedConfirmations`, shortens
+    /// the suspicion timeout and is gossiped to other nodes.
     private mutating func confirmSuspicion(_ node: NodeID, by accuser: NodeID) {
         guard members[node]?.add(accuser) == true, let suspicion = suspicions[node],
             suspicion.confirmations < suspicion.expectedConfirmations
@@ -191,7 +192,8 @@ extension Swim {
 
     // MARK: Refutation
 
-    /// Handles an update about this node, and refutes it if it is a suspicion.
+    /// Handles a gossip update about this node. If the update reports this process as suspect or unreachable,
+    /// increments the SWIM incarnation and gossips that the process is alive.
     private mutating func refute(against rumour: GossipUpdate) {
         guard rumour.incarnation <= presence.incarnation else {
             return effects.append(.succeeded(by: rumour.incarnation))

@@ -33,7 +33,7 @@ package struct Swim: Sendable {
     var unreachableNodes: [NodeID] = []
     var unlistedNodes: [NodeID] = []
 
-    // Probing
+    // The probes in progress, keyed by sequence number.
     var probes: [UInt64: Probe] = [:]
     var relays: [UInt64: Relay] = [:]
     var nextSequence: UInt64
@@ -236,7 +236,7 @@ package struct Swim: Sendable {
         }
     }
 
-    /// Picks up to `count` random nodes that are alive or only suspected.
+    /// Picks up to `count` random nodes whose state is alive or suspect. The node `besides` is never picked.
     mutating func pick(_ count: Int, from nodes: [NodeID], besides: NodeID? = nil) -> [NodeID] {
         var (nodes, picked) = (nodes, [NodeID]())
         var end = nodes.count

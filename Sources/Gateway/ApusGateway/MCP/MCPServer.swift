@@ -171,7 +171,7 @@ struct MCPCall {
     }
 
     func success(_ members: JSONMembers, isCacheable: Bool = false) -> GatewayResponse {
-        // The cache is private, because the list of tools depends on the token.
+        // Forbid shared caching, because the list of tools depends on the caller's token.
         let caching: JSONMembers = isCacheable ? ["ttlMs": 60_000, "cacheScope": "private"] : [:]
         return response(
             .ok, "result", usesCurrentVersion ? members + ["resultType": "complete"] + caching : members)
@@ -180,7 +180,7 @@ struct MCPCall {
     func failure(_ failure: Failure, _ message: String, data: JSONMembers? = nil) -> GatewayResponse {
         let status: HTTPResponseStatus =
             switch failure {
-            // Clients of earlier revisions receive 200, because they interpret 404 as an expired session.
+            // Respond with 200 under earlier MCP revisions, whose clients treat 404 as an expired session.
             case .methodNotFound: usesCurrentVersion ? .notFound : .ok
             case .invalidParameters: usesCurrentVersion ? .badRequest : .ok
             default: .badRequest

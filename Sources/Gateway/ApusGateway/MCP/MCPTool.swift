@@ -106,8 +106,8 @@ package struct MCPTool: Sendable {
 
     // MARK: Calls
 
-    /// Converts the arguments of a call into a request.
-    /// - Returns: The request, and a timeout if the gateway rather than the actor must enforce it.
+    /// Converts the arguments of a tool call into an actor request.
+    /// - Returns: The request, and the timeout that the gateway must enforce, if any.
     func request(with arguments: Payload?) throws(ActorError) -> (request: ActorRequest, timeout: Duration?) {
         guard let members = arguments == nil ? [:] : arguments?.members else {
             throw .validation("the arguments must be an object", field: "arguments")

@@ -13,7 +13,8 @@ package struct ClientSession: Sendable {
         case send(ServerFrame)
         /// Submit the request, then call `recordSubmission`.
         case submit(id: UInt64, ActorRequest)
-        /// Subscribe, record the subscription and send `subscribed`, or send the error.
+        /// Subscribe to the event. On success, record the subscription and send a `subscribed` frame. On
+        /// failure, send an error frame.
         case subscribe(SubscriptionTable.SubscriptionRequest)
         case unsubscribe(SubscriptionID)
         case abandon(RequestToken)
@@ -37,7 +38,7 @@ package struct ClientSession: Sendable {
     package var streams = OutboundStreams()
     package var outbound: OutboundBudget
     private var isReadingPaused = false
-    /// The pending map requests. They do not delay closing the connection when the node stops.
+    /// The IDs of the pending routing map requests. A stopping node does not wait for these requests.
     private var mapRequests: Set<UInt64> = []
 
     package init(limits: SessionLimits, node: String) {
@@ -160,8 +161,9 @@ package struct ClientSession: Sendable {
         return !isReadingPaused
     }
 
-    /// Called when reading has been paused for `pauseMax`. Reclassifies active requests as waiting, up to the
-    /// limit, so that they do not block pings, cancellations and other requests.
+    /// Stops counting active requests toward `inFlightMax`, as far as the limit on waiting requests allows.
+    /// Called after reading has been paused for `pauseMax`, so that slow requests do not block pings,
+    /// cancellations and other requests.
     package mutating func pauseExpired() {
         // Keep the backpressure if the client is not reading its responses.
         if outbound.isLow { inFlight.markAllWaiting() }

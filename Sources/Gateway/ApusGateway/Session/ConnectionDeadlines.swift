@@ -6,12 +6,12 @@ package struct ConnectionDeadlines: Sendable {
     package struct Settings: Hashable, Sendable {
         /// The time allowed for a connection's first byte, and for a WebSocket's `hello`.
         package var handshake: Duration = .seconds(10)
-        /// The idle timeout in the middle of a message.
+        /// How long a client may be idle after sending only part of a message.
         package var partialMessage: Duration = .seconds(30)
         /// The idle timeout between HTTP requests. It exceeds the 600 s for which load balancers keep idle
         /// connections, so that they never reuse a connection that the node is closing.
         package var keepAlive: Duration = .seconds(650)
-        /// The idle time before a WebSocket is pinged. Proxies close connections that are idle for 60 s.
+        /// The idle time before a WebSocket is pinged. It is below the 60 s idle timeout of common proxies.
         package var ping: Duration = .seconds(25)
         /// The time allowed for the response to a ping.
         package var pong: Duration = .seconds(60)

@@ -13,7 +13,8 @@ package struct OutboundBudget: Sendable {
     package var isFull: Bool {
         pendingBytes >= limits.pendingBytesMax || pendingFrames >= limits.pendingFramesMax
     }
-    /// Whether pending output is at most half the limit. Reading resumes only then, to avoid flapping.
+    /// Whether unwritten output is at most half of its limit. Paused reading resumes only at this level, so
+    /// that it does not pause again immediately.
     package var isLow: Bool {
         pendingBytes <= limits.pendingBytesMax / 2 && pendingFrames <= limits.pendingFramesMax / 2
     }

@@ -55,8 +55,9 @@ package struct OutboundStreams: Sendable {
         schedule(id)
     }
 
-    /// Uses one credit if a new value can be sent at once, without overtaking a buffered value.
-    /// - Returns: `false` if the caller must `append` the value instead.
+    /// Consumes one credit of stream `id` if a new value can be sent immediately.
+    /// - Returns: `false` if the stream has no credit or other streamed output is ready to be sent first. The
+    ///   caller must then buffer the value with `append`.
     package mutating func takeCredit(of id: UInt64) -> Bool {
         // If `readyIDs` is empty, no stream with credit has buffered values, so sending now preserves order.
         guard readyIDs.isEmpty, let index = streams.index(forKey: id), streams.values[index].credit > 0 else {

@@ -27,7 +27,8 @@ struct RequestTable: Sendable {
 
     func contains(_ id: UInt64) -> Bool { active[id] != nil || waiting[id] != nil }
 
-    /// Adds a request. Returns `false` if it would wait indefinitely and the waiting limit is reached.
+    /// Adds a request. A wait for a run, or for a message's reply without a timeout, is added as a waiting
+    /// request. Returns `false` if such a request exceeds the waiting limit.
     mutating func insert(_ id: UInt64, _ operation: ActorRequest.Operation, bytes: Int) -> Bool {
         let entry = Entry(token: nil, bytes: bytes)
         switch operation {

@@ -2,8 +2,9 @@
 package struct SessionLimits: Hashable, Sendable {
     /// The number of active requests at which reading pauses. Waiting requests are not counted.
     package var inFlightMax = 1024
-    /// The maximum number of requests that wait for a message or a run, or that have exceeded `pauseMax`.
-    /// These requests do not pause reading. More are rejected with `session.too_many_waiting`.
+    /// The maximum number of long-lived requests, such as waits for a run or requests that are still pending
+    /// after `pauseMax`. They do not count toward `inFlightMax`. New waits beyond this limit are rejected
+    /// with `session.too_many_waiting`.
     package var waitingMax = 16_384
     /// The maximum total size of the waiting requests, in bytes.
     package var waitingBytesMax = 1 << 30
@@ -16,8 +17,8 @@ package struct SessionLimits: Hashable, Sendable {
     package var streamsMax = 1024
     /// The maximum number of pending map requests. More are rejected with `node.overloaded`.
     package var mapRequestsMax = 4
-    /// The maximum unwritten output in bytes. At this limit, reading pauses and an event closes the
-    /// connection (A42).
+    /// The maximum size of the output that has not reached the socket, in bytes. At this limit, reading
+    /// pauses, and any new event other than `@changes` closes the connection (A42).
     package var pendingBytesMax = 1 << 20
     /// The maximum number of unwritten frames, enforced like `pendingBytesMax`.
     package var pendingFramesMax = 1024

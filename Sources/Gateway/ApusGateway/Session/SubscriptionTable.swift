@@ -29,8 +29,8 @@ package struct SubscriptionTable: Sendable {
 
     package enum EventDecision: Hashable, Sendable {
         case send, drop
-        /// Pause the subscription by unsubscribing the given ID until `takeResumable` returns it. The current
-        /// event is sent only if `sends` is `true`.
+        /// Unsubscribe the given ID, and resubscribe when `takeResumable` returns the subscription. Send the
+        /// current event only if `sends` is `true`.
         case pause(SubscriptionID, sends: Bool)
         case close(CloseReason)
     }
@@ -52,8 +52,9 @@ package struct SubscriptionTable: Sendable {
 
     /// Decides whether to send or drop an event, pause its subscription, or close the connection.
     ///
-    /// If the client reads too slowly, a subscription to changes is paused, because the changes can be merged
-    /// and delivered later. Any other event would be lost, so the connection is closed.
+    /// If the client reads too slowly, a `@changes` subscription is paused, because changes can be merged and
+    /// delivered later. Pausing any other subscription would lose events, so the connection is closed
+    /// instead.
     package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: OutboundBudget
     ) -> EventDecision {
@@ -83,8 +84,8 @@ package struct SubscriptionTable: Sendable {
         }
     }
 
-    /// Removes a subscription that the host ended.
-    /// - Returns: The ID to unsubscribe, or `nil` if the notification is stale.
+    /// Removes a subscription that the `ActorService` has ended.
+    /// - Returns: The ID to unsubscribe, or `nil` if the subscription has since been removed or paused.
     package mutating func removeEnded(id: UInt64, pauses: Int) -> SubscriptionID? {
         guard let known = subscriptions[id], known.hostID != nil, known.request.pauseCount == pauses else {
             return nil

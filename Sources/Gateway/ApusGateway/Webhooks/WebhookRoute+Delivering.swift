@@ -4,9 +4,9 @@ import ApusProtocol
 import NIOHTTP1
 
 extension WebhookRoute {
-    /// Verifies a webhook request's signature, runs the webhook's handler, and sends the resulting message to
-    /// the actor's queue.
-    /// - Returns: The response for the provider, after the message is durably stored.
+    /// Verifies a webhook request's signature and runs the webhook's handler. If the handler returns a
+    /// message, sends it to the actor's queue and waits until it is durably stored.
+    /// - Returns: The response for the webhook provider.
     package func deliver(
         _ raw: RawRequest,
         submit: ActorRequest.Submit
@@ -32,14 +32,14 @@ extension WebhookRoute {
         let event = AccessToken.digest(of: "\(name)\0\(message.eventID)").hex
         let options = MessageOptions(deduplicationKey: WebhookEventKey.prefix + event.prefix(32))
         // Use a one-off session identity, so that the cluster can resend the request after a failover. The
-        // actor derives the number of blobs from the sequence number.
+        // sequence number is the blob count plus 1, which lets the actor detect a lost upload.
         let session = SessionID(high: .random(in: 1 ... .max), low: .random(in: 1 ... .max))
         var request = ActorRequest(
             target: ActorAddress(kind: kind, key: message.key),
             operation: .send(queue: queue, body: message.body, options: options),
             identity: .session(session, sequence: UInt64(message.blobs.count + 1), acknowledged: 0))
         request.context = RequestContext(name: WebhookEventKey.senderPrefix + name)
-        // Delete any blobs that the message did not publish, instead of waiting for them to expire.
+        // Delete the uploaded blobs if the message was not enqueued. `abort` ignores published blobs.
         defer {
             for (blob, _) in message.blobs {
                 _ = submit(ActorRequest(target: request.target, operation: .blob(.abort(id: blob.id)))) { _ in
@@ -69,7 +69,8 @@ extension WebhookRoute {
         }
     }
 
-    /// Returns an error if a client tries to send to a queue that is reserved for this webhook.
+    /// Returns an error if the request sends to a queue that is reserved for this webhook. Callers with the
+    /// `operate` scope are exempt.
     func rejection(of request: ActorRequest, from caller: Caller) -> ActorError? {
         switch request.operation {
         case .send(queue, _, _), .request(queue, _, _, _):

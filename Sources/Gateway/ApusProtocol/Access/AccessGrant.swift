@@ -11,7 +11,7 @@ package struct AccessGrant: Hashable, Sendable {
 
     /// The token's SHA-256 digest, which is the lookup key.
     package var digest: [UInt8]
-    /// The holder's name, which is shown to operators and passed to `authorize`.
+    /// The name of the token's holder. It is shown to operators and passed to `authorize`.
     package var name: String
     package var scopes: AccessScopes
     /// The actor kinds that the token can access. An empty list allows all kinds.

@@ -19,8 +19,8 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
     public static let operate = Self(rawValue: 4)
     /// Permission to inspect and change the cluster, and to manage access tokens.
     public static let cluster = Self(rawValue: 8)
-    /// Permission to follow an actor's state and run status, but not its history or database. `read` includes
-    /// it.
+    /// Permission to watch changes to an actor's state and run status. It does not allow reading the history
+    /// or the database. The `read` scope includes this permission.
     public static let follow = Self(rawValue: 16)
     /// Permission to cancel runs. `operate` includes it.
     public static let cancel = Self(rawValue: 32)

@@ -68,15 +68,15 @@ public struct Caller: Hashable, Sendable {
         (claims, operations) = (token.claims, token.operations)
     }
 
-    /// Returns whether the token allows `operation`, which belongs to the `call` scope. A token without a
-    /// list of operations allows all of them.
+    /// Returns whether `operation` is in the JWT's list of allowed operations. Returns `true` if the caller
+    /// has no such list. This method does not check scopes.
     package func mayCall(_ operation: AccessRequest.Operation?) -> Bool {
         guard let operations else { return true }
         guard let name = operation?.permission else { return false }
         return operations.contains(name) || operations.contains(name.prefix { $0 != ":" } + ":*")
     }
 
-    /// Whether the token covers at least some actors of a kind.
+    /// Returns whether the token allows the actor kind. Key restrictions are ignored.
     package func covers(kind: String) -> Bool {
         grant.map { $0.kinds.isEmpty || $0.kinds.contains(kind) } ?? true
     }

@@ -1,6 +1,7 @@
 import ApusBase
 
-/// The origin of a message or a forwarded request: a client's context, or only a trace if an actor sent it.
+/// The origin of a message or a forwarded request. It contains a `RequestContext` if a client sent the
+/// request, and only a trace if an actor sent it.
 ///
 /// An actor's trace is not wrapped in a `RequestContext`, because user code assumes that any request with a
 /// context came from a client.

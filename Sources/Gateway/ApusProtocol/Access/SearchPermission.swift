@@ -11,8 +11,8 @@ public struct SearchPermission: Hashable, Sendable {
     /// Allows all actors of the kind.
     public static let all: SearchPermission = SearchPermission(roots: nil)
 
-    /// Allows the actor with this key, and all actors that have this key as a prefix. For example, `org-1`
-    /// also allows `org-1/cart`.
+    /// Allows the actor with this key, and all actors whose keys start with the same parts. For example,
+    /// `org-1` also allows `org-1/cart`, but not `org-10`.
     public static func keys(under key: any ActorKeyConvertible...) -> Self {
         Self(roots: [ActorKey(joining: key)])
     }
@@ -23,9 +23,10 @@ public struct SearchPermission: Hashable, Sendable {
         Self(roots: keys.map { ActorKey(joining: [$0]) })
     }
 
-    /// Intersects the permission with a token's key patterns. An empty list, in `granted` or in the result,
-    /// allows all keys.
-    /// - Throws: `access.forbidden` if the intersection is empty.
+    /// Returns the patterns for the keys that both this permission and the token's `granted` patterns allow.
+    /// An empty list of patterns means that all keys are allowed.
+    /// - Throws: `access.forbidden` if no key is allowed, or a bad request error if the result has too many
+    ///   patterns.
     package func patterns(within granted: [KeyPattern]) throws(ActorError) -> [KeyPattern] {
         guard let roots else { return granted }
         var patterns: Set<KeyPattern> = []

@@ -3,7 +3,7 @@ import ApusBase
 /// A position in a distributed trace, as defined by [W3C Trace
 /// Context](https://www.w3.org/TR/trace-context/).
 public struct TraceContext: Hashable, Sendable {
-    /// The maximum length of `tracestate`. The standard asks vendors to propagate at least this much.
+    /// The maximum length of `tracestate`, in bytes. W3C Trace Context recommends supporting this length.
     public static let stateBytesMax = 512
 
     private let traceHigh: UInt64

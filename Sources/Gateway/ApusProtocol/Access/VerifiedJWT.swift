@@ -1,6 +1,7 @@
 /// A JSON Web Token whose signature, issuer and audience have been checked.
 package struct VerifiedJWT: Sendable {
-    /// The maximum remaining lifetime of an accepted token. A revocation is stored for this long.
+    /// The maximum time until a token's expiry. Tokens that expire later are rejected, which bounds how long
+    /// a revocation must be stored.
     package static let lifetimeMax = Duration.seconds(31 * 86_400)
     /// How far an issuer's clock may be ahead of the node's.
     package static let clockSkewMax: Duration = .seconds(60)

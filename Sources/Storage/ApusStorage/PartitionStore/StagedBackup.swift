@@ -1,12 +1,12 @@
 import ApusBase
 import Foundation
 
-/// Stages a restored backup in the `restore/` folder of an empty data directory, from which the node installs
-/// it when it formats the directory.
+/// Stages a backup in the `restore/` folder of an empty data directory. The node installs the staged files
+/// when it formats the directory.
 ///
-/// The file `restore.incomplete` exists until staging ends, and prevents a node from starting. The state
-/// stores are hard-linked into place before the identity is written. Nothing modifies them until then, so an
-/// interrupted attempt can be repeated.
+/// The file `restore.incomplete` prevents a node from starting until staging ends. Installation hard-links
+/// the state stores into place and then writes the node's identity. The state stores are not modified before
+/// the identity exists, so an interrupted installation can be repeated.
 package struct StagedBackup {
     /// The cluster and hash ring of the backup.
     package struct Origin: Hashable, Sendable {
@@ -34,8 +34,9 @@ package struct StagedBackup {
 
     package init(directory: String) { dataDirectory = directory }
 
-    /// Verifies that a file is an intact state store at the given position and hash. Writes no files.
-    /// `opened` is an unused immutable connection to the file, which is needed if the file has been unlinked.
+    /// Verifies that a file is an intact state store whose last record has the given position and hash.
+    /// Writes no files. If the file has already been unlinked, pass an unused `Connection(unchanging:)` to it
+    /// as `opened`.
     package static func verifyStateStore(
         _ path: String, position: LogPosition, hash: UInt64, opened: Connection? = nil
     ) throws(StoreError) {
@@ -150,8 +151,8 @@ package struct StagedBackup {
     /// Returns the staged backup's cluster and hash ring, or nil if no backup is staged.
     /// - Throws: `.configuration` if a restore has begun but not finished.
     package func origin() throws(StoreError) -> Origin? {
-        // The `apus` tool of an earlier release writes no marker, so detect its interrupted restore from the
-        // files that it left.
+        // Earlier releases do not write `restore.incomplete`, so detect their interrupted restores from the
+        // leftover files.
         let hasLeftovers =
             [stagingDirectory, downloadPath].contains(where: StoreFile.exists)
             && ![ringPath, StoreOpener.identityPath(in: dataDirectory)].contains(where: StoreFile.exists)
@@ -177,7 +178,8 @@ package struct StagedBackup {
         StoreFile.exists(ringPath) ? try StoreFile.read(accessPath) : nil
     }
 
-    /// Hard-links the state stores into a data directory that has no identity yet.
+    /// Hard-links the staged state stores into the `parts` folder, replacing its partitions. Call it before
+    /// the data directory's identity file is written.
     func moveIntoPlace(parts: String) throws(StoreError) {
         for name in try StoreFile.fileNames(in: parts) where Int(name, radix: 16) != nil {
             do { try FileManager.default.removeItem(atPath: parts + "/" + name) } catch {

@@ -6,8 +6,8 @@ package struct StoreConfiguration: Sendable {
     package var directory: String
     /// The number of partitions. An existing directory must have been created with the same number.
     package var partitionCount = 256
-    /// Whether other nodes replicate the logs. If so, unapplied records found at startup may still be
-    /// truncated, and wait for `commit`. Otherwise, every recovered record is committed.
+    /// Whether other nodes replicate the logs. If true, unapplied records found at startup are not applied
+    /// until `commit` is called, because they may still be truncated. If false, they count as committed.
     package var isReplicated = false
     /// Whether to index the journal even if the store is not replicated, so that a continuous backup can call
     /// `readLog`.
@@ -21,7 +21,8 @@ package struct StoreConfiguration: Sendable {
     package var batchRecordsMax = 16_384
     /// The time between two rounds of the applier. Committed records wait for at most four rounds.
     package var applyInterval: Duration = .seconds(1)
-    /// The size of a partition's unapplied records at which they are applied without waiting for a round.
+    /// Once a partition's unapplied records reach this size, they are applied without waiting for
+    /// `applyInterval`.
     package var applyBytesMax = 1 << 20
     /// The maximum number of records in one apply transaction, which limits how long readers are blocked.
     package var applyRecordsMax = 4_096
@@ -34,15 +35,15 @@ package struct StoreConfiguration: Sendable {
     package var walPreallocationBytes = 2 << 20
     /// The size at which a state store's write-ahead log is checkpointed.
     package var stateLogBytesMax = 1 << 20
-    /// How far the journal may exceed `journalBytesMax` to retain records for replicas that are receiving a
-    /// snapshot. Beyond that, they need a new snapshot.
+    /// The number of bytes by which the journal may exceed `journalBytesMax` to retain records for replicas
+    /// that are receiving a snapshot. If the journal grows further, those replicas need a new snapshot.
     package var pinnedJournalBytesMax = 256 << 20
     /// The maximum size of a state store's write-ahead log while a snapshot is being read.
     package var pinnedStateLogBytesMax = 256 << 20
     /// Bytes in one chunk of a snapshot.
     package var snapshotChunkBytes = 256 << 10
-    /// The approximate limit on open state stores. Each uses two file descriptors and some memory. Others are
-    /// opened on demand, in well under a millisecond.
+    /// The approximate limit on open state stores, each of which uses two file descriptors and some memory.
+    /// Reopening a closed store takes well under a millisecond.
     package var openStateStoresMax = 512
     /// Whether the journal thread spins briefly for new records before it sleeps.
     package var spinsBeforeSleep = false
@@ -81,9 +82,9 @@ package struct StoreConfiguration: Sendable {
         isReplicated = true
     }
 
-    /// Raises `openStateStoresMax` as far as the process's limits allow, because reopening a state store
-    /// costs more than a transaction. The stores, which need two file descriptors each, may use up to half of
-    /// `spareFiles`.
+    /// Raises `openStateStoresMax` to fit the available resources, because reopening a state store costs more
+    /// than a transaction. It allows one store per 2 MiB of `memoryBytes`, and uses at most half of the
+    /// `spareFiles` file descriptors.
     package mutating func raiseOpenStoreLimit(spareFiles: Int, memoryBytes: Int) {
         openStateStoresMax = max(openStateStoresMax, min(spareFiles / 4, memoryBytes / (2 << 20)))
     }

@@ -8,8 +8,9 @@ private struct InjectedGenerator: RandomNumberGenerator {
 
 /// Reading, checking and creating the directory's identity.
 extension StoreOpener {
-    /// Returns the identity to open the store with. A cluster member's identity is unchanged. A single node
-    /// durably increments its incarnation, or formats the directory if it is empty.
+    /// Loads the directory's identity. A single node also increments and saves its incarnation, or formats
+    /// the directory if it has no identity yet. A cluster member's identity must already exist and match the
+    /// configuration.
     func loadOrCreateIdentity() throws(StoreError) -> StoreIdentity {
         guard var identity = try storedIdentity() else {
             if let member = configuration.memberIdentity {

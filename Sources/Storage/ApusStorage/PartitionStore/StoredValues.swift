@@ -17,8 +17,8 @@ package struct StoreIdentity: Hashable, Sendable {
     /// The number of times that the node has started. It is synced to disk before use.
     package var incarnation: Incarnation
     package var ring: HashRing
-    /// The directory's format version, or nil below version 3. Releases that do not support this version
-    /// cannot open the directory.
+    /// The data directory's format version, or nil if the version is below 3. A release cannot open a
+    /// directory whose version is newer than it supports.
     package var markedVersion: FormatVersion?
 
     package init(

@@ -71,8 +71,8 @@ package final class Connection {
         self.path = path
         pagesInLog = .allocate(capacity: 1)
         pagesInLog.initialize(to: 0)
-        // This hook replaces SQLite's automatic checkpoints, so only `checkpoint()` performs one. PRAGMA
-        // wal_autocheckpoint would remove the hook. The pointer stays valid until deinit closes the handle.
+        // Track the write-ahead log's size. The hook also disables automatic checkpoints, so do not replace
+        // it by setting `PRAGMA wal_autocheckpoint`. `pagesInLog` stays valid until the handle is closed.
         sqlite3_wal_hook(
             handle,
             { context, _, _, pages in

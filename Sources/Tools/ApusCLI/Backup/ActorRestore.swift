@@ -212,8 +212,8 @@ struct ActorRestore {
             try check(image)
             try await replaced.save(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
-            // The actor is partly restored by an interrupted restore from another backup folder. That folder
-            // already has the original image, so continue without saving one.
+            // An interrupted restore from another backup folder can leave the actor half restored. That
+            // folder already has the original image, so continue without saving another.
             if case .refused(let refusal) = error, refusal.is(.halfRestored) { return (false, false) }
             if parked.changed { _ = try? await sendCommand(.release) }
             throw error

@@ -81,8 +81,9 @@ extension BackupFolder {
         return try await restorePoint(named: backupName(at: second, of: cluster))
     }
 
-    /// Throws if an older continuous backup overlaps `catalog` and was still written within a day of `time`.
-    /// This happens if two copies of a cluster, such as production and staging, share the folder.
+    /// Throws if an older continuous backup kept uploading after `catalog` started. This happens if two
+    /// copies of a cluster, such as production and staging, share the folder. Backups that stopped at least a
+    /// day before the restore point are ignored.
     private static func requireNoConcurrentBackup(
         of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
     ) throws {

@@ -137,7 +137,8 @@ struct BackupFolder: Sendable {
         return name
     }
 
-    /// Returns the name for a backup at `time`, skipping seconds that another cluster's backup already uses.
+    /// Returns a backup name derived from `time`. If another cluster's backup already has that name, advances
+    /// the time by one second until the name is free.
     func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
         let taken = Set(try await backupNames())
         var time = time
@@ -168,8 +169,8 @@ struct BackupFolder: Sendable {
         // Delete manifests first, so that an interruption cannot leave a backup with missing files.
         for name in expired.sorted() { try await store.delete(name + ".json") }
         try await store.sync("")
-        // Keep files that no manifest has listed for one day. They may belong to another cluster's backup
-        // that is still running.
+        // Delete the files that only the expired backups used. Delete other unreferenced files only once they
+        // are a day old, because they may belong to another cluster's running backup.
         let unused = try await store.list(PartitionArchive.directory).filter { name, file in
             !used.contains(name) && Self.isBackupFile(name)
                 && (released.contains(name) || -file.modifiedAt.timeIntervalSinceNow > 86_400)

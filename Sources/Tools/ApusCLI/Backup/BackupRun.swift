@@ -61,7 +61,8 @@ final class BackupRun: Sendable {
     /// record it as a completed backup.
     func run(isTemporary: Bool = false) async throws -> Outcome {
         try await folder.store.create()
-        // Access the store first, so that a wrong bucket or key fails before any node pauses its messages.
+        // Access the backup storage first, so that a wrong bucket or key is reported before any node pauses
+        // message delivery.
         let existing = try await folder.store.list(PartitionArchive.directory)
         try await folder.store.requireMatchingKey()
         let renewals = nodes.map { node in

@@ -14,7 +14,8 @@ struct ImageMessages {
     private let queuedMessages: [QueuedMessage]
     private let history: [HistoryEntry]
     private let run: RunRecord?
-    /// Restoring this image replaces all messages with numbers up to and including this one.
+    /// The highest message number that the image covers. A restore replaces all messages up to and including
+    /// this number.
     private let lastNumber: UInt64
 
     init(_ image: ActorImage) {

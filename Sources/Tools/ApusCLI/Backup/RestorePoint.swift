@@ -12,7 +12,8 @@ struct RestorePoint: Sendable {
     let manifest: BackupManifest
     var continuousBackup: (catalog: Catalog, time: UInt64)?
 
-    /// Assembles and verifies the state stores of all partitions, or of only one.
+    /// Assembles the state store files in `directory` and verifies them. Loads all partitions unless
+    /// `partition` is given.
     func load(
         only partition: PartitionID? = nil, into directory: String
     ) async throws -> [PartitionID: ScratchFile] {

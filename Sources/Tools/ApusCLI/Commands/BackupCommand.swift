@@ -74,9 +74,9 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        /// Returns the delay until the next backup, measured from the start of a successful backup or the end
-        /// of a failed one. Failures are retried with backoff, so that a brief outage does not delay the
-        /// backup by a whole interval.
+        /// Returns the delay until the next backup. After a success, it is `period`, measured from the
+        /// backup's start. After a failure, it is an exponential backoff of at most `period`, measured from
+        /// the failure.
         static func nextDelay(every period: Duration, failures: Int) -> Duration {
             failures == 0 ? period : min(period, .seconds(5 << min(failures, 8)))
         }

@@ -107,7 +107,8 @@ extension ClusterCommand {
             }
         }
 
-        /// Returns whether the node is down, and enough nodes remain to take over its replicas and its vote.
+        /// Returns whether the cluster can replace the node automatically: the node is down, no partition is
+        /// offline, and enough nodes remain to take over its replicas and its voter role.
         private func isBeingReplaced(_ connection: NodeConnection) async throws -> Bool {
             let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
             let nodes = try connection.decode(

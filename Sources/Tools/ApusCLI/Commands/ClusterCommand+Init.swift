@@ -56,8 +56,8 @@ extension ClusterCommand {
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
                 for location in seed where location != common.node {
-                    // Connect to the seed without a token, because `GET /cluster` reports membership without
-                    // one.
+                    // Do not pass this node's token to the seed. `GET /cluster` reports membership without
+                    // authentication.
                     let other = NodeConnection(location, caFile: node.caFile)
                     seeds.append((location, try await Self.fetchCluster(other, within: wait)))
                 }

@@ -113,7 +113,7 @@ struct RunSnapshot: Sendable {
         json = Self.json(document, history)
     }
 
-    /// Creates a snapshot from the description and history entries in change events.
+    /// Creates a snapshot from an actor description and history entries that were received as change events.
     init(
         _ node: NodeConnection, _ address: ActorAddress, _ document: Payload, _ entries: [Payload]
     ) throws(OperatorFailure) {

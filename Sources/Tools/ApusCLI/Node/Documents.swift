@@ -9,6 +9,7 @@ extension Instant {
 package struct ListDocument: Sendable, Decodable {
     package var actors: [ActorDocument]
     package var more: Bool
-    /// The cursor for the next page. If absent, continue after the last actor.
+    /// The cursor for the next page. If it is nil but more actors follow, use the last listed actor as the
+    /// cursor.
     package var next: String?
 }

@@ -62,7 +62,8 @@ extension NodeConnection {
     /// Throws if the filter names a kind that the node does not have.
     func checkKinds(of filter: ActorFilter) async throws {
         for kind in filter.kinds.sorted().compactMap({ try? ActorKind($0) }) {
-            // Probe with an actor lookup, which also works for a token that is restricted to this kind.
+            // Look up a dummy actor to test whether the kind exists. This works even with a token that is
+            // restricted to the kind.
             do throws(OperatorFailure) {
                 _ = try await fetchActor(ActorAddress(kind: kind, key: ActorKey(unchecked: [""])))
             } catch {

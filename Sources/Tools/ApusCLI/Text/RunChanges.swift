@@ -7,7 +7,7 @@ package struct RunChanges: Sendable {
 
     package init() {}
 
-    /// Stores a new snapshot and returns the lines for its changes.
+    /// Returns one line for each change of the run since the previous call.
     package mutating func take(_ text: RunText, now: Instant, _ style: Style) -> [String] {
         var lines: [String] = []
         for entry in text.history.entries.sorted(by: { ($0.at, $0.sequence) < ($1.at, $1.sequence) })

@@ -69,7 +69,8 @@ package struct RunText: Sendable {
         }
     }
 
-    /// Describes the run's current operation and the time until which it waits.
+    /// Returns a label and a description of the operation that the run is executing or waiting for, including
+    /// any deadline. Returns nil if there is no such operation.
     static func waitDescription(
         _ run: RunDocument, _ entries: [EntryDocument], _ now: Instant
     ) -> (String, String)? {

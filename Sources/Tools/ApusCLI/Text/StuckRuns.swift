@@ -7,9 +7,11 @@ package struct StuckRuns {
     /// A run is stuck if it has spent this many times longer at an operation than the median run at that
     /// operation.
     private static let medianMultiplier = 10.0
-    /// The threshold in seconds if there are no comparable runs, and the maximum threshold for steps.
+    /// The number of seconds after which a run counts as stuck if there are no other runs to compare it with.
+    /// It also caps the threshold for steps.
     private static let defaultThreshold = 3_600.0
-    /// The minimum thresholds in seconds, for ordinary operations and for waits on external input.
+    /// The minimum number of seconds before a run can count as stuck. `waitThresholdMin` applies to waits for
+    /// external input, and `thresholdMin` to other operations.
     private static let (thresholdMin, waitThresholdMin) = (60.0, 3_600.0)
 
     private struct OperationKey: Hashable {

@@ -33,7 +33,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     private let timeout: Duration
     private let waitingMax: Int
     private var calls: [UInt64: RoutedCall<Caller>] = [:]
-    /// Calls without an owner, in arrival order. May contain abandoned calls until the next `retry`.
+    /// The IDs of the calls that wait for their partition to have an owner, in arrival order. Cancelled calls
+    /// stay in the list until the next `retry`.
     private var waitingCalls: [UInt64] = []
     private var probeStates: [CallRoute: RouteProbeState] = [:]
     /// Attempts that were cancelled before `attemptStarted` supplied their handles. The `abandon` effect is
@@ -72,7 +73,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         return id
     }
 
-    /// Records the handle of a started attempt, which may already have ended.
+    /// Stores the handle with which an attempt can be cancelled. If the call was cancelled in the meantime,
+    /// emits the `abandon` effect instead.
     package mutating func attemptStarted(
         _ attempt: CallAttempt, as handle: CallHandle, _ effects: inout [Effect]
     ) {
@@ -193,9 +195,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
 
     // MARK: Owners that do not respond
 
-    /// Probes routes with slow calls, and fails the calls on unresponsive routes. With the default timeout of
-    /// 10 s, a route is probed every 2 s once a call has waited for 1 s. A call fails after 10 s if no probe
-    /// has succeeded for 8 s.
+    /// Probes the owners of partitions with slow calls, and fails those calls if the owner is unresponsive.
+    /// With the default timeout of 10 s, probes are sent every 2 s once a call has waited for 1 s. A call
+    /// fails after 10 s if no probe has succeeded for 8 s.
     private mutating func sweep(_ now: Duration, _ effects: inout [Effect]) {
         // For each route, pick one slow call and probe its actor. Avoid `awaitRun` calls, whose actor may be
         // hibernated: reading an actor in memory is a better probe, because it waits for the partition's
@@ -245,7 +247,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         guard let route else { return }
         probeStates[route]?.probe = nil
         guard case .answered(let result) = outcome else { return }
-        // A node-level error, such as a full queue, does not show that the partition is making progress.
+        // Do not count a node-level error (such as a full queue) as a successful probe, because the partition
+        // may still be blocked.
         if case .failure(let error) = result, error.group == "node" { return }
         probeStates[route]?.silentSince = nil
     }

@@ -44,7 +44,7 @@ struct RoutedCall<Caller: Sendable>: Sendable {
 
     var isReadOnly: Bool { request.operation.definition.idempotency == .readOnly }
 
-    /// The error for a call that found no owner in time.
+    /// Returns the error for a call that timed out while waiting for its partition to have an owner.
     func routingTimeoutError(at now: Duration) -> ActorError {
         if mayHaveExecuted { return .moved }
         if let deadline, deadline <= now { return .deadlineExceeded }

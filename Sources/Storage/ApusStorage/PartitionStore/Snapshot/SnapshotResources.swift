@@ -20,7 +20,8 @@ struct SnapshotResources: Sendable {
     func makeSnapshotID() -> UInt64 { max(1, random()) }
 }
 
-/// A serial queue for snapshot I/O. It runs on its own thread or, in a stepped store, through `step()`.
+/// A serial queue for snapshot I/O. Jobs normally run on a background thread. If
+/// `StoreConfiguration.isStepped` is set, the caller runs each job with `step()` instead.
 final class SnapshotQueue: Sendable {
     private let dispatchQueue: DispatchQueue?
     private let pendingJobs = Mutex<Deque<@Sendable () -> Void>>([])

@@ -52,11 +52,12 @@ package final class SnapshotWriter: Sendable {
         }
     }
 
-    /// Installs the snapshot, after all entries appended so far. Call it once the last chunk is written.
+    /// Installs the snapshot once the journal has written all earlier entries. Call it after the last chunk.
     ///
-    /// Do not append records or truncations to the partition until the reply. The log then continues after
-    /// the snapshot's mark. A crash leaves either the old state store and log, or the snapshot.
-    /// - Parameter reply: called once, on a store thread, when the installation is durable. If the store
+    /// Do not append records or truncations to the partition until `reply` is called. The log then continues
+    /// from the snapshot's position. A crash leaves either the old state store and log, or the snapshot.
+    /// - Parameter reply: Called once on a store thread when the installation is durable. It receives
+    ///   `.ended` immediately if the snapshot is incomplete, cancelled or already installed. If the store
     ///   fails, `onFailure` reports the error, and `reply` is called when the store closes.
     package func install(reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void) {
         let isComplete = phase.withLock { phase in

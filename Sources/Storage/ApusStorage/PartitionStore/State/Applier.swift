@@ -21,8 +21,8 @@ final class Applier: Sendable {
     }
 
     private static let closesPerHeapTrim = 16
-    /// The backlog size above which a round applies all partitions instead of one group. It bounds memory use
-    /// and failover time.
+    /// A round normally applies only one group of partitions. If the unapplied records exceed this size, it
+    /// applies all partitions, which bounds memory use and failover time.
     private static let deferredBytesMax = 16 << 20
 
     /// The record limit per transaction when disk space is low. It bounds the write-ahead log.
@@ -40,7 +40,8 @@ final class Applier: Sendable {
     private let wakeSignal = WakeSignal()
     private let exitSemaphore = DispatchSemaphore(value: 0)
     private let failureLatch: FailureLatch
-    /// Keeps the directory locked while either thread runs, even if the store is never closed.
+    /// Keeps the data directory locked while the applier thread or the journal thread runs, even if the store
+    /// is never closed.
     private let lock: DirectoryLock
     let template: [UInt8]
     private let incoming: IncomingSnapshots
@@ -160,7 +161,7 @@ final class Applier: Sendable {
         backlogBytes <= Self.deferredBytesMax && !disk.isLow(backlogBytes: backlogBytes)
     }
 
-    /// The thread's main loop. `waitForExit` returns when it exits.
+    /// Runs the applier thread's main loop, and unblocks `waitForExit` when the loop ends.
     func run() {
         defer { exitSemaphore.signal() }
         var nextRound = clock() + interval
@@ -283,7 +284,8 @@ final class Applier: Sendable {
         }
     }
 
-    /// Installs a snapshot whose reset the journal has committed.
+    /// Replaces a partition's state store with a received snapshot. Call it once the snapshot's `LogReset`
+    /// entry is durable in the journal.
     private func replace(_ index: Int, _ reset: LogReset) throws(StoreError) {
         try storeSet[index].replace(
             from: incoming, image: reset.imageID, isEmpty: reset.mark.position == .zero)

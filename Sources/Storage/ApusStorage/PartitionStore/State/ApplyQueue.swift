@@ -54,8 +54,10 @@ struct ApplyQueue {
         slots = applied.map { Slot(commitPosition: $0) }
     }
 
-    /// Adds entries that have become durable.
-    /// - Returns: whether a partition should be applied immediately, and the size of the truncated records.
+    /// Queues records that have become durable, and processes the truncations and snapshot resets among
+    /// `entries`.
+    /// - Returns: Whether any partition must be applied immediately, and the total size of the discarded
+    ///   records.
     mutating func add(
         _ entries: ArraySlice<JournalEntry>, marks: [DurableMark]
     ) -> (isUrgent: Bool, truncatedBytes: Int) {
@@ -108,8 +110,8 @@ struct ApplyQueue {
         return bytes
     }
 
-    /// Discards the queued records and commit position of a log that a snapshot replaces. Returns the
-    /// discarded size.
+    /// Prepares a partition for a snapshot: discards its queued records, and moves its commit position to the
+    /// snapshot's position. Returns the number of discarded bytes.
     private mutating func reset(_ index: Int, to reset: LogReset) -> Int {
         let bytes = slots[index].bytes
         slots[index].records = []

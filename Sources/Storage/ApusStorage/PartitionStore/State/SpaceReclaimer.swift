@@ -36,7 +36,7 @@ struct SpaceReclaimer {
         return index
     }
 
-    /// Records a reclamation step that wrote to the disk, and pauses for as long as the step took.
+    /// Requeues a partition after a reclamation step, and delays the next step by the duration of this one.
     /// Reclamation therefore uses at most half of the thread's time.
     mutating func didWork(on index: Int, from start: Duration, to end: Duration) {
         pausedUntil = end + (end - start)

@@ -14,8 +14,9 @@ extension StateFile {
     /// The page count above which a database is deleted in the background.
     private static let pagesDeletedAtOnceMax: UInt64 = 64
 
-    /// Converts an actor's database changes to page items.
-    /// - Throws: `.damaged` if a change does not match the stored pages.
+    /// Resolves `change.pageOperations` against the actor's stored database pages, and adds the resulting
+    /// page writes to `change`.
+    /// - Throws: `.damaged` if an operation does not match the stored pages.
     func expandPageOperations(_ change: TurnCoalescer.Change) throws(StoreError) {
         guard !change.pageOperations.isEmpty else { return }
         var pending = exchange(&change.pageOperations, with: [])[...]
@@ -135,10 +136,10 @@ extension StateFile {
         try end.run()
     }
 
-    /// Deletes a database in constant time and space, and leaves its pages to `deleteDetachedPages`.
+    /// Marks an actor's database as deleted in constant time. `deleteDetachedPages` frees its pages later.
     ///
-    /// The row gets a negative actor ID, which no actor has. Keeping the row prevents this and older releases
-    /// from reusing the database's number while its pages remain.
+    /// The `database` row is kept with a negative actor ID. This prevents any release from reusing the
+    /// database's number while its pages remain.
     private func detachDatabase(of actor: Int64) throws(SQLiteError) {
         let detach = try connection.statement("UPDATE database SET actor = -number WHERE actor = ?1")
         try detach.bind(actor, at: 1)

@@ -61,8 +61,8 @@ extension StateFile {
         try items(from: [], through: nil, of: actor, space: space)
     }
 
-    /// Returns the items in an inclusive range of identifiers. `limit` is ignored for pages, where the range
-    /// determines the count.
+    /// Returns up to `limit` of an actor's items in an inclusive range of identifiers. In the `.page` space,
+    /// `limit` is ignored and the whole range is returned.
     func items(
         from: [UInt8], through: [UInt8]?, of actor: ActorID, space: ItemSpace, limit: Int = .max
     ) throws(StoreError) -> [StoredItem] {

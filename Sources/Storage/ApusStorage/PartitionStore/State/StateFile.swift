@@ -16,7 +16,8 @@ final class StateFile {
     /// Whether the file has a search index, or nil if this has not been checked yet.
     private var isIndexed: Bool?
 
-    /// SQLite's `user_version` of the file: 1, or the format version of the directory that last changed it.
+    /// The file's format version, stored as SQLite's `user_version`. It starts at 1, and is raised to the
+    /// data directory's format version when the file is written.
     private var version: Int
 
     /// The version of a new file.

@@ -106,9 +106,10 @@ final class StateStore: Sendable {
         }
     }
 
-    /// Makes all applied records durable, unless a snapshot is reading the file.
-    /// - Parameter heldLogBytesMax: the write-ahead log size above which the snapshot is aborted.
-    /// - Returns: the last durable position.
+    /// Makes all applied records durable, and returns the last durable position.
+    ///
+    /// The checkpoint is skipped while a snapshot is reading the file. If the write-ahead log exceeds
+    /// `heldLogBytesMax`, the snapshot is invalidated instead and the checkpoint proceeds.
     func checkpoint(heldLogBytesMax: Int) throws(StoreError) -> LogPosition {
         try contents.withLock { (contents) throws(StoreError) in
             guard let file = try ensureOpen(&contents) else { return .zero }

@@ -64,8 +64,8 @@ struct StateStoreSet: Sendable {
             return 0
         }
         let unused = stores.filter { $0.lastUseIfOpen.map { $0 <= past } ?? false }
-        // Close nothing unless at least half are unused. Under light load some stores are always idle, and
-        // reopening them would delay requests. Keeping them at most doubles the open count.
+        // Close stores only if at least half of the open ones are unused. Under light load some stores are
+        // always idle, and reopening them would delay requests.
         guard unused.count * 2 >= openCount else { return 0 }
         for tables in unused {
             tables.closeIfIdle(staysLocked: count <= openMax)
