@@ -133,7 +133,8 @@ extension ReplicaWorld {
         decide { map in
             map.epoch = Epoch(rawValue: map.epoch.rawValue + 1)
             map.owner = instance
-            // All members stay in the in-sync set, even if they are down (R19).
+            // Keep the other members in the in-sync set even if they are down (R19), unless the test disables
+            // that rule.
             let others = map.inSync.filter { $0.node != instance.node }
             map.inSync = [instance.replica]
             map.learners.removeAll { $0 == instance.replica }
@@ -141,7 +142,8 @@ extension ReplicaWorld {
         }
     }
 
-    /// Marks a random replica as leaving, or clears the mark. Only the owner's request drops the replica.
+    /// Marks a random replica as leaving, or clears its mark. A marked replica stays a member until the owner
+    /// requests its removal.
     private mutating func toggleRandomLeavingMark() {
         guard let replica = (config.inSync + config.learners).randomElement(using: &random),
             registeredInstances[Self.index(replica.node)].replica == replica

@@ -146,8 +146,8 @@ struct ReplicaWorld {
 
     // MARK: Processes
 
-    /// Starts and registers a process. The previous incarnation loses ownership, but the disk keeps its
-    /// membership.
+    /// Starts a process and registers it with the control plane. The node loses its ownership of the
+    /// partition. It remains a replica unless its disk was replaced.
     mutating func start(_ index: Int) {
         nodes[index].disk.incarnation += 1
         let disk = nodes[index].disk
@@ -162,8 +162,8 @@ struct ReplicaWorld {
             if map.owner?.node == instance.node, rules.contains(voids) { map.owner = nil }
             guard former.store != instance.store else { return }
             map.learners.removeAll { $0 == former.replica }
-            // The old disk stays in sync until the owner drops it (R19). The new disk can then become a
-            // learner.
+            // The disk was replaced. If the node is in the in-sync set, mark its old replica as leaving,
+            // because only the owner may remove it (R19). Otherwise add the new disk as a learner.
             if map.inSync.contains(where: { $0.node == instance.node }) {
                 map.leavingReplicas.append(former.replica)
             } else {
@@ -392,7 +392,7 @@ struct WorldSettings {
     var valuesMax = 40
     var packetsMax = 24
     var isTracing = false
-    /// R8: whether a change must match the current revision and incarnation.
+    /// Whether the control plane rejects membership changes with an outdated revision or incarnation (R8).
     var checksRequests = true
     /// Whether any registered node may be promoted, which violates R4.
     var promotesOutOfSyncNodes = false

@@ -2,8 +2,8 @@ import ApusBase
 import ApusReplicationCore
 import Testing
 
-/// Tests that an owner does little work for an unresponsive learner, which may be down for hours and have
-/// replicas of every partition.
+/// Tests that an owner does little work for an unresponsive learner. Such a node may be down for hours and
+/// may have a replica of every partition.
 @Suite("Silent learners") struct SilenceTests {
     private typealias Pair = AdditionTests.Pair
 

@@ -77,7 +77,8 @@ struct SingleNodeProcess {
         process.append(1, epoch: 1, time: 80)
         #expect(
             process.settle() == ["append [1@1] p0", "committed 1 as owner p0", "serve 1 p0", "apply 1 p0"])
-        // The next epoch starts from the latest record time, which only this process may know.
+        // The next epoch must start at time 80, the timestamp of the latest record. This process may be the
+        // only one that knows that timestamp.
         try process.grant(PartitionID(0))
         #expect(process.settle() == ["adopt 2 p0", "stand down 1 p0", "lead 2 after 1@1 at 80 p0"])
     }

@@ -106,7 +106,8 @@ import Testing
                 ScriptedEvent(.stop([2]), atMicros: Self.faultStart),
                 ScriptedEvent(.trim([0, 1]), atMicros: Self.faultEnd - 1),
                 ScriptedEvent(.start([2]), atMicros: Self.faultEnd),
-                // After machine 0 stops, only machine 2 can serve the partitions that the two share.
+                // Stop machine 0, so that machine 2 must serve the partitions that are replicated on machines
+                // 0 and 2.
                 ScriptedEvent(.stop([0]), atMicros: alone),
                 ScriptedEvent(.start([0]), atMicros: alone + 12_000_000),
             ])

@@ -62,7 +62,7 @@ import Testing
         var rule: String
         /// Invariant codes. The reported violation must mention at least one of them.
         var invariants: [String]
-        /// The maximum number of seeds to try. A violation normally appears after a fraction of them.
+        /// The maximum number of seeds to try. The search normally finds a violation much sooner.
         var seedCount: UInt64
         /// The first seed to try. Earlier seeds do not expose the violation.
         var firstSeed: UInt64 = 0

@@ -3,7 +3,7 @@ import Testing
 
 /// These tests run only a few seeds, because each trap permanently blocks a thread of the test process.
 @Suite("Whole nodes with an actor whose code traps") struct PoisonTests {
-    /// The first seeds whose plans include a trapping actor.
+    /// The first eight seeds whose simulation includes an actor that traps.
     private static let seeds: [UInt64] = {
         let plans = (UInt64(0)..<10_000).lazy.filter { hasPoison($0) }
         return Array(plans.prefix(8))

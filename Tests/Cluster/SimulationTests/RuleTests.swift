@@ -9,7 +9,7 @@ import Testing
         /// The first seed to try, chosen near a known violation. Simulator changes can move the violation,
         /// which only lengthens the search.
         var firstSeed: UInt64 = 0
-        /// The maximum number of seeds to try. A violation normally appears after a fraction of them.
+        /// The maximum number of seeds to try. The search normally finds a violation much sooner.
         var seedCount: UInt64
         var testDescription: String { rule }
     }

@@ -53,7 +53,7 @@ import Testing
         let kept = try #require(smallest.keptFaults)
         #expect(violation(of: smallest) != nil)
         #expect(kept.isSubset(of: all) && kept.count < all.count)
-        // Every remaining fault is necessary for the failure.
+        // Check that the shrunk set is minimal: removing any one fault must make the run pass.
         for fault in kept {
             failing = smallest
             failing.keptFaults?.remove(fault)

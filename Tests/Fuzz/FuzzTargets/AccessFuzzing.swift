@@ -2,8 +2,8 @@ import ApusBase
 import ApusProtocol
 
 extension FuzzTarget {
-    /// Checks that a decoded token table can be queried and modified. The input is also tried with a valid
-    /// checksum, so that mutations get past the checksum test.
+    /// Checks that a decoded token table round-trips, and that each of its tokens can be found and revoked.
+    /// The input is also tried with a corrected checksum, so that mutations pass checksum validation.
     package static let accessTable = FuzzTarget("AccessBook", corpus: [sampleAccessTable.encoded()]) {
         bytes in
         var sealed = Array(bytes.dropLast(4))

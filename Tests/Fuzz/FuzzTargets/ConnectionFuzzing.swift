@@ -3,7 +3,8 @@ import ApusBase
 import ApusProtocol
 
 extension FuzzTarget {
-    /// A decoded connection record round-trips, and supports listing and reading through a cursor.
+    /// Checks that a decoded connection record round-trips. Also adds the record to a `ConnectionTable`, and
+    /// checks that reading and listing the table do not trap.
     package static let connectionRecord = FuzzTarget("ConnectionRecord", corpus: connectionRecords) { bytes in
         guard let record = try? ConnectionRecord.decode(bytes) else { return nil }
         var table = ConnectionTable()

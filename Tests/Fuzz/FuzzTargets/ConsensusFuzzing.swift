@@ -3,7 +3,7 @@ import ApusClusterCore
 import ApusMesh
 
 extension FuzzTarget {
-    /// A decoded Raft message round-trips.
+    /// Checks that a decoded Raft message is unchanged after encoding and decoding again.
     package static let raftMessage = FuzzTarget("RaftMessage", corpus: messages.map { $0.encoded() }) {
         bytes in
         guard let message = try? Raft.Message.decode(bytes) else { return nil }

@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 
 extension FuzzTarget {
-    /// A decoded request round-trips.
+    /// Checks that a decoded request is unchanged after encoding and decoding again.
     package static let controlRequest = FuzzTarget("ControlRequest", corpus: requests.map { $0.encoded() }) {
         bytes in
         guard let request = try? ControlRequest.decode(bytes) else { return nil }
@@ -10,7 +10,7 @@ extension FuzzTarget {
             ? nil : "a request changed on its way: \(request)"
     }
 
-    /// A decoded reply round-trips.
+    /// Checks that a decoded reply is unchanged after encoding and decoding again.
     package static let controlReply = FuzzTarget("ControlReply", corpus: replies.map { $0.encoded() }) {
         bytes in
         guard let reply = try? ControlReply.decode(bytes) else { return nil }
@@ -18,7 +18,7 @@ extension FuzzTarget {
             ? nil : "a reply changed on its way: \(reply)"
     }
 
-    /// A decoded format status round-trips.
+    /// Checks that a decoded format status is unchanged after encoding and decoding again.
     package static let formatStatus = FuzzTarget(
         "FormatStatus", corpus: [FormatStatus(release: "0.3.0", supported: .v3, automatic: .v2).encoded()]
     ) { bytes in

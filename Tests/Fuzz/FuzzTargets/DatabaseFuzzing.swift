@@ -2,7 +2,7 @@ import ApusBase
 import ApusStorage
 
 extension FuzzTarget {
-    /// A decoded database change round-trips, and either applies to a page or is rejected.
+    /// Checks that a decoded database change round-trips, and either applies to a page or is rejected.
     package static let databaseChange = FuzzTarget("DatabaseChange", corpus: [sampleChange]) { bytes in
         func decode(_ bytes: [UInt8]) -> DatabaseChange? {
             var reader = ByteReader(bytes)
@@ -14,7 +14,8 @@ extension FuzzTarget {
         return pages.allSatisfy { $0.count == PageDelta.pageBytes } ? nil : "a page has another size"
     }
 
-    /// Applying an edit either produces the intended value or throws.
+    /// Checks that applying a fuzzed `ValueEdit` never traps. The resulting value is checked only for the
+    /// unmodified seed input.
     package static let valueEdit = FuzzTarget("ValueEdit", corpus: [edit]) { bytes in
         guard let new = try? ValueEdit(stored: bytes).applied(to: oldValue) else { return nil }
         return new == editedValue || bytes != edit ? nil : "a change leads to another value"

@@ -2,7 +2,7 @@ import ApusBase
 import ApusWorkflowCore
 
 extension FuzzTarget {
-    /// A decoded history entry round-trips.
+    /// Checks that a decoded history entry is unchanged after encoding and decoding again.
     package static let historyEntry = FuzzTarget("HistoryEntry", corpus: entries.map { $0.encoded() }) {
         bytes in
         guard let entry = try? HistoryEntry.decode(bytes) else { return nil }
@@ -10,14 +10,14 @@ extension FuzzTarget {
             return "an accepted entry does not decode again: \(entry)"
         }
         guard again == entry else { return "an entry changed on its way: \(entry)" }
-        // A run must be able to restore the entry and continue.
+        // Check that restoring the entry into a run, and then starting a new step, does not trap.
         var core = WorkflowCore(startedAt: 0)
         core.restore(entry)
         _ = try? core.visit(.name("new"), kind: .step, in: .root)
         return nil
     }
 
-    /// A decoded run record round-trips.
+    /// Checks that a decoded run record is unchanged after encoding and decoding again.
     package static let runRecord = FuzzTarget("RunRecord", corpus: runs.map { $0.encoded() }) { bytes in
         guard let run = try? RunRecord.decode(bytes) else { return nil }
         return (try? RunRecord.decode(run.encoded())) == run ? nil : "a run changed on its way: \(run)"

@@ -2,7 +2,7 @@ import ApusBase
 import ApusProtocol
 
 extension FuzzTarget {
-    /// A decoded client frame round-trips.
+    /// Checks that a decoded client frame is unchanged after encoding and decoding again.
     package static let clientFrame = FuzzTarget("ClientFrame", corpus: clientFrames.map { Array($0.utf8) }) {
         bytes in
         guard let frame = try? ClientFrame.decode(bytes) else { return nil }
@@ -11,7 +11,7 @@ extension FuzzTarget {
         return (try? ClientFrame.decode(encoded)) == frame ? nil : "a frame changed on its way: \(frame)"
     }
 
-    /// A decoded server frame round-trips.
+    /// Checks that a decoded server frame is unchanged after encoding and decoding again.
     package static let serverFrame = FuzzTarget("ServerFrame", corpus: serverFrames.map { Array($0.utf8) }) {
         bytes in
         guard let frame = try? ServerFrame.decode(bytes) else { return nil }
@@ -20,7 +20,7 @@ extension FuzzTarget {
         return (try? ServerFrame.decode(encoded)) == frame ? nil : "a frame changed on its way: \(frame)"
     }
 
-    /// A decoded routing map round-trips, and refers only to existing partitions.
+    /// Checks that a decoded routing map round-trips, and refers only to existing partitions.
     package static let routingMap = FuzzTarget("RoutingMap", corpus: [Array(map.utf8)]) { bytes in
         guard let map = try? RoutingMap.decode(Payload(bytes)) else { return nil }
         guard map.entries.allSatisfy({ $0.partition.rawValue < UInt32(map.ring.partitionCount) }) else {

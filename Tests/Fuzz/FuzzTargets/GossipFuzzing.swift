@@ -2,7 +2,8 @@ import ApusBase
 import ApusClusterCore
 
 extension FuzzTarget {
-    /// A decoded gossip message round-trips, and a failure detector can process it, even twice.
+    /// Checks that a decoded gossip message round-trips. Delivering the message repeatedly must not make a
+    /// failure detector trap or monitor its own node.
     package static let gossipMessage = FuzzTarget("GossipMessage", corpus: messages.map { $0.encoded() }) {
         bytes in
         guard let message = try? SwimMessage.decode(bytes) else { return nil }

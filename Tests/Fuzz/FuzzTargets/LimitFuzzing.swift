@@ -3,7 +3,7 @@ import ApusBase
 import ApusProtocol
 
 extension FuzzTarget {
-    /// A decoded limit message, claim or override round-trips.
+    /// Checks that a decoded limit message, claim or override is unchanged after encoding and decoding again.
     package static let limitMessage = FuzzTarget("LimitMessage", corpus: limitMessages) { bytes in
         if let message = try? LimitMessage.decode(bytes),
             (try? LimitMessage.decode(message.encoded())) != message
@@ -18,7 +18,8 @@ extension FuzzTarget {
             ? nil : "a rule changed: \(rule)"
     }
 
-    /// A limit that is restored from a fuzzed header or entry can still grant slots and be described.
+    /// Restores a `LimitQueue` in which the input replaces one stored item. Checks that advancing the queue
+    /// does not trap, and that its description is valid JSON.
     package static let limitQueue = FuzzTarget("LimitQueue", corpus: limitItems.map(\.value)) { bytes in
         for replaced in limitItems {
             let items = limitItems.map { (id: $0.id, value: $0.id == replaced.id ? bytes : $0.value) }

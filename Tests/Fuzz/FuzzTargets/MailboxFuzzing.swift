@@ -4,15 +4,14 @@ import ApusProtocol
 import ApusRuntime
 
 extension FuzzTarget {
-    /// A decoded queue message round-trips, and its number can be incremented.
+    /// Checks that a decoded queue message round-trips, and that the next message number cannot overflow.
     package static let queuedMessage = FuzzTarget("QueuedMessage", corpus: messages.map { $0.encoded() }) {
         bytes in
         guard let message = try? QueuedMessage.decode(bytes) else { return nil }
         guard (try? QueuedMessage.decode(message.encoded())) == message else {
             return "a message changed on its way: \(message)"
         }
-        // Check that the next message number cannot overflow. Using a real mailbox would need a library that
-        // the libFuzzer build lacks.
+        // Check the number directly, because a real mailbox needs a library that the libFuzzer build lacks.
         return message.number < .max - 1 ? nil : "no message can follow \(message.number)"
     }
 
@@ -43,7 +42,8 @@ extension FuzzTarget {
         return nil
     }
 
-    /// A decoded part of a split record encodes to the same bytes. Fingerprinting the input must not trap.
+    /// Checks that a decoded part of a split record encodes to the same bytes. Fingerprinting the input must
+    /// not trap.
     package static let stagedPart = FuzzTarget(
         "StagedPart", corpus: [SplitRecord.Part(isLast: true, body: Array(#"{"a":["\""]}"#.utf8)).encoded()]
     ) { bytes in
@@ -52,7 +52,7 @@ extension FuzzTarget {
         return part.encoded() == bytes ? nil : "a staged part changed when it was encoded again"
     }
 
-    /// A decoded retention item round-trips.
+    /// Checks that a decoded retention item is unchanged after encoding and decoding again.
     package static let retentionItem = FuzzTarget("RetentionItem", corpus: [RetentionItem.encode(1 << 50)]) {
         bytes in
         guard let time = try? RetentionItem.decode(bytes) else { return nil }
@@ -72,7 +72,7 @@ extension FuzzTarget {
             ? nil : "the newest event is not the last"
     }
 
-    /// A decoded action turn round-trips.
+    /// Checks that a decoded action turn is unchanged after encoding and decoding again.
     package static let actionTurn = FuzzTarget(
         "ActionTurn", corpus: [ActionTurn(time: 1 << 50, value: Array("[1]".utf8)).encoded()]
     ) { bytes in
@@ -94,12 +94,12 @@ extension FuzzTarget {
         return identity.encoded == bytes ? nil : "an identity encodes to other bytes: \(identity)"
     }
 
-    /// A decoded reply record round-trips.
+    /// Checks that a decoded reply record is unchanged after encoding and decoding again.
     package static let replyRecord = FuzzTarget(
         "ReplyRecord", corpus: replies.map { ReplyRecord.encode($0) } + [ReplyRecord.creationReply]
     ) { bytes in
         guard let reply = try? ReplyRecord.decode(bytes) else { return nil }
-        // The creation reply has a fixed encoding.
+        // Compare a `.created` reply byte for byte, because it has only one valid encoding.
         if case .success(.created) = reply {
             return bytes == ReplyRecord.creationReply ? nil : "another form of a creation"
         }
@@ -128,7 +128,8 @@ extension FuzzTarget {
         id: [UInt8](repeating: 0, count: 17), value: [1, 1] + [UInt8](repeating: 0xFF, count: 9) + [1]
     )
 
-    /// One entry of each type: replies and messages, by session and by key, and a session watermark.
+    /// Sample stored deduplication entries. They cover requests identified by session and by idempotency key,
+    /// and a session's acknowledgement watermark.
     private static let deduplicationEntries: [(id: [UInt8], value: [UInt8])] = {
         let session = SessionID(high: 1, low: 2)
         var core = DeduplicationCore()

@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 
 extension FuzzTarget {
-    /// Frames decoded from a peer's byte stream encode to the same bytes.
+    /// Checks that frames decoded from a peer's byte stream encode to the same bytes.
     package static let meshStream = FuzzTarget("MeshStream", corpus: streams) { bytes in
         var decoder = FrameDecoder(payloadBytesMax: 1024, lane: .data)
         var again: [UInt8] = []

@@ -2,7 +2,7 @@ import ApusActorCore
 import ApusBase
 
 extension FuzzTarget {
-    /// A decoded inter-actor message round-trips.
+    /// Checks that a decoded inter-actor message is unchanged after encoding and decoding again.
     package static let actorMessage = FuzzTarget("ActorMessage", corpus: messages.map { $0.encoded() }) {
         bytes in
         guard let message = try? ActorMessage.decode(bytes) else { return nil }
@@ -25,7 +25,7 @@ extension FuzzTarget {
         return inbox.decision(for: batch) == .nothing ? nil : "a batch is performed twice"
     }
 
-    /// A decoded batch result round-trips.
+    /// Checks that a decoded batch result is unchanged after encoding and decoding again.
     package static let batchResult = FuzzTarget(
         "BatchResult",
         corpus: [
@@ -65,7 +65,8 @@ extension FuzzTarget {
         return outbox.trim().count == 2 * shipments.count ? nil : "what has arrived is not deleted"
     }
 
-    /// A decoded undelivered message round-trips, and another can be added after it.
+    /// Checks that a decoded undelivered message round-trips. Also restores a message with the input as its
+    /// item ID, and checks that adding another message does not trap.
     package static let undeliveredMessage = FuzzTarget(
         "UndeliveredMessage", corpus: [sampleUndelivered.encoded()]
     ) {

@@ -40,7 +40,8 @@ extension FuzzTarget {
         return nil
     }
 
-    /// Applying an `@changes` event is idempotent.
+    /// Checks that applying an `@changes` event to an `ActorMirror` is idempotent, and that a rejected event
+    /// leaves the mirror unchanged.
     package static let knownActor = FuzzTarget(
         "KnownActor",
         corpus: [

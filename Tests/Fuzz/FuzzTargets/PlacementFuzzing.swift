@@ -41,7 +41,7 @@ extension FuzzTarget {
         return nil
     }
 
-    /// Decoded handovers round-trip.
+    /// Checks that decoded handovers are unchanged after encoding and decoding again.
     package static let handovers = FuzzTarget(
         "Handovers",
         corpus: [

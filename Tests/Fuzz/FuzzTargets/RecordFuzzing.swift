@@ -1,7 +1,7 @@
 import ApusBase
 
 extension FuzzTarget {
-    /// A decoded record encodes to the same bytes, because its header has a unique encoding.
+    /// Checks that a decoded record encodes to the same bytes, because its header has a unique encoding.
     package static let journalRecord = FuzzTarget("JournalRecord", corpus: Samples.records) { bytes in
         var reader = ByteReader(bytes)
         guard let (record, hash) = try? JournalRecord.decode(&reader, from: bytes) else { return nil }
@@ -26,7 +26,8 @@ extension FuzzTarget {
         return again.elementsEqual(bytes[..<again.count]) ? nil : "a run of records encodes to other bytes"
     }
 
-    /// A decoded turn body round-trips. Its bytes may differ, because a length has several valid encodings.
+    /// Checks that a decoded turn body round-trips. Its bytes may differ, because a length has several valid
+    /// encodings.
     package static let turnBody = FuzzTarget("TurnBody", corpus: Samples.turns) { bytes in
         guard let (actor, operations) = try? TurnBody.decode(bytes) else { return nil }
         var body = TurnBody(actor: actor)

@@ -2,7 +2,7 @@ import ApusBase
 import ApusReplicationCore
 
 extension FuzzTarget {
-    /// A decoded replication frame round-trips.
+    /// Checks that a decoded replication frame is unchanged after encoding and decoding again.
     package static let replicationFrame = FuzzTarget(
         "ReplicationFrame", corpus: [ReplicationFrame([]), sampleFrame].map { $0.encoded() }
     ) { bytes in

@@ -2,7 +2,7 @@ import ApusBase
 import ApusReplicationCore
 
 extension FuzzTarget {
-    /// A decoded snapshot message round-trips, and its chunks are within the snapshot's bounds.
+    /// Checks that a decoded snapshot message round-trips, and its chunks are within the snapshot's bounds.
     package static let snapshotMessage = FuzzTarget(
         "SnapshotMessage",
         corpus: [
@@ -27,7 +27,8 @@ extension FuzzTarget {
             ? nil : "the mark is of an unknown epoch: \(header)"
     }
 
-    /// A replica's decoded response round-trips, and the sender can process it.
+    /// Checks that a decoded `SnapshotReply` round-trips, and never makes the sender read a chunk beyond the
+    /// end of the snapshot.
     package static let snapshotReply = FuzzTarget(
         "SnapshotAnswer", corpus: snapshotReplies.map { $0.encoded() }
     ) {

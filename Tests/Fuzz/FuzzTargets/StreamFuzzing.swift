@@ -3,7 +3,7 @@ import ApusBase
 import ApusProtocol
 
 extension FuzzTarget {
-    /// A decoded stream event round-trips.
+    /// Checks that a decoded stream event is unchanged after encoding and decoding again.
     package static let streamEvent = FuzzTarget("StreamEvent", corpus: streamItems(prefix: 1)) { bytes in
         guard let entry = try? StreamEntry.decode(bytes, index: 1) else { return nil }
         let again = try? StreamEntry.decode(
@@ -11,7 +11,8 @@ extension FuzzTarget {
         return again?.kind == entry.kind ? nil : "an event changed when it was stored again: \(entry)"
     }
 
-    /// A stream whose header is accepted can be read, written, ended and expired.
+    /// Checks that a decoded stream header round-trips and loads into a `StreamRegistry`. Reading, appending
+    /// to, ending and expiring the stream must not trap.
     package static let streamHeader = FuzzTarget("StreamHeader", corpus: streamItems(prefix: 0)) { bytes in
         guard let header = try? StreamHeader.decode(bytes) else { return nil }
         let fetch: StreamLog.Fetch = { from, _ in
@@ -31,7 +32,7 @@ extension FuzzTarget {
         return (try? StreamHeader.decode(header.encoded())) == header ? nil : "a header changed: \(header)"
     }
 
-    /// A parsed stream event or request round-trips through JSON.
+    /// Checks that a parsed stream event or request round-trips through JSON.
     package static let streamJSON = FuzzTarget("StreamJSON", corpus: streamDocuments) { bytes in
         if let entry = try? StreamEntry.parse(bytes), (try? StreamEntry.parse(entry.json.bytes)) != entry {
             return "an event changed when it was written again: \(entry)"

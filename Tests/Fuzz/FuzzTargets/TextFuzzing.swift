@@ -2,7 +2,7 @@ import ApusBase
 import ApusProtocol
 
 extension FuzzTarget {
-    /// Accepted CBOR converts to valid JSON, which round-trips through CBOR.
+    /// Checks that accepted CBOR converts to valid JSON, which round-trips through CBOR.
     package static let cbor = FuzzTarget(
         "CBOR",
         corpus: [[0xA2, 0x61, 0x61, 0x01, 0x61, 0x62, 0x82, 0xF9, 0x3C, 0x00, 0x7F, 0x61, 0x78, 0xFF]]
@@ -22,7 +22,7 @@ extension FuzzTarget {
         return nil
     }
 
-    /// A parsed key has a canonical path, which parses to the same key.
+    /// Checks that a parsed key has a canonical path, which parses to the same key.
     package static let actorKeyPath = FuzzTarget(
         "ActorKeyPath",
         corpus: ["a", "", "/", "a%2Fb/%C3%BC/%F0%9F%9B%92", "1/2/3/4/5/6/7/8", "a//b", "%25"].map {
@@ -37,7 +37,7 @@ extension FuzzTarget {
             ? nil : "a slash inside of a part was not escaped: \(path)"
     }
 
-    /// A parsed identifier formats to the same text, ignoring case.
+    /// Checks that a parsed identifier formats to the same text, ignoring case.
     package static let uuidText = FuzzTarget(
         "UUIDText",
         corpus: ["01234567-89ab-cdef-fedc-ba9876543210", "FFFFFFFF-FFFF-4FFF-BFFF-FFFFFFFFFFFF"]

@@ -134,7 +134,7 @@ struct FuzzTests {
         "ApusBackup/BackupManifest": "BackupDocuments",
         "ApusStorage/PartitionStore/Formats/Witness": "Witness",
         "Apus/Evolution/EvolvingValue": "JSONObject",
-        // These read only rows and records that have already been verified.
+        // The following files need no target of their own, because they read only verified rows and records.
         "ApusBackup/Continuous/MessageCount": "JournalRecord",
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",
         "ApusRuntime/MemoryStore/NodeStore": "JournalRecord",

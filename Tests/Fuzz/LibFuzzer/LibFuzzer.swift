@@ -1,8 +1,8 @@
 import FuzzTargets
 import Glibc
 
-/// The target that FUZZ_TARGET names. If there is none, the program lists all targets and writes each corpus
-/// to its own folder under FUZZ_OUT.
+/// The fuzz target that `FUZZ_TARGET` selects. If no target matches, the program lists all targets, writes
+/// each corpus to a folder under `FUZZ_OUT`, and exits.
 private let target: FuzzTarget = {
     let name = variable("FUZZ_TARGET")
     guard let target = FuzzTarget.all.first(where: { $0.name == name }) else {

@@ -23,7 +23,7 @@ struct AccessTests {
             ("org-1:*", ["org-1:o", "x"], false), ("a*b*c", ["aXbYbc"], true), ("a*b*c", ["aXc"], false),
             ("a*a", ["a"], false), ("a%2Fb/*", ["a/b", "c"], true), ("%2A", ["*"], true),
             ("%2A", ["x"], false),
-            // Canonically equivalent strings are different keys.
+            // Keys are not Unicode-normalized, so the composed and decomposed forms of "é" differ.
             ("caf\u{E9}", ["caf\u{E9}"], true), ("caf\u{E9}", ["cafe\u{301}"], false),
         ] as [(String, [String], Bool)])
     func patternsMatchKeys(pattern: String, key: [String], matches: Bool) throws {

@@ -365,8 +365,8 @@ struct AccessMatrixTests {
             _ = try await http.request("DELETE", "/access/short", headers: [Self.bearer(Self.operatorToken)])
             try await socket.send(call)
             #expect(try await socket.takeClose().code == 1008)
-            // A new connection with the revoked token receives an error. Closing it would cause a reconnect
-            // loop.
+            // A new connection with the revoked token stays open, and its request fails. Closing the
+            // connection would make the client reconnect in a loop.
             let other = try await RawWebSocket(running, sendsHello: false)
             try await other.send(.hello(version: 2, session: SessionID(high: 1, low: 3), token: token), call)
             _ = try await other.takeText()

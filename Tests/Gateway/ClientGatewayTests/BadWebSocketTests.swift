@@ -107,7 +107,7 @@ import Testing
         configuration.linger = .milliseconds(10)
         try await RunningGateway.with(configuration) { running in
             let half = try await RawWebSocket(running)
-            // A preceding complete frame must not hide the incomplete one.
+            // Send one complete frame and part of a second. The partial-message timeout must still fire.
             try await half.connection.send(Self.ping + Self.ping.prefix(9))
             #expect(try await half.takeFrame() == .pong(id: 1))
             #expect(try await half.takeClose().reason == CloseReason.partialMessage.text)

@@ -174,7 +174,8 @@ struct CallerIdentityTests {
             for token in ["ann.call.61", "bob.call."] {
                 #expect(try await sendRequest(running, token).status < 300)
             }
-            // The name of a stored revocation must not be accepted as a token.
+            // The revocation is stored under the name "jwt:ann". Neither that name nor the subject may work
+            // as a token.
             for token in ["ann", "jwt:ann"] {
                 #expect(try await sendRequest(running, token, "GET", "/status").status == 401)
             }

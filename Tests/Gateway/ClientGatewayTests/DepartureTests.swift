@@ -17,7 +17,8 @@ struct DepartureTests {
             let called = try await next.request("POST", "/actors/counter/a/actions/increment", "4")
             #expect(called.status == 200 && called.headers["connection"] == "close")
             await running.gateway.awaitDrain(within: .seconds(30))
-            // A recent request prolongs draining, but health checks do not.
+            // Draining waits for a quiet period after the last request. The loop below checks that health
+            // checks do not restart that period.
             #expect(ContinuousClock.now - asked > .milliseconds(500))
             var shortest = Duration.seconds(30)
             for _ in 0..<5 {

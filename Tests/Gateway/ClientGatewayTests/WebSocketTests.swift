@@ -62,7 +62,7 @@ func counter(_ key: String...) -> ActorAddress {
             let broken = try await connect(running)
             try await broken.connection.send(RawWebSocket.frame([0x81], opcode: 2))
             #expect(try await broken.takeClose() == (1002, "CBOR truncated at byte 1"))
-            // This fits the limit as CBOR, but exceeds it after conversion to JSON.
+            // Send a frame that is within the size limit as CBOR, but exceeds it after conversion to JSON.
             let long = try await connect(running)
             let text = [0x7A, 0x00, 0x0C, 0x00, 0x00] + [UInt8](repeating: 0x01, count: 0xC0000)
             try await long.connection.send(RawWebSocket.frame(text, opcode: 2))
@@ -94,7 +94,8 @@ func counter(_ key: String...) -> ActorAddress {
                     id: 6,
                     RequestFrame(target: counter("d", ""), operation: .create(input: nil, ifAbsent: false))),
                 .ping(id: 7))
-            // The pong does not wait for the host, so it may come first.
+            // The gateway sends the pong without waiting for the actor host, so it may overtake other
+            // responses.
             var frames: [ServerFrame] = []
             for _ in 0..<7 { frames.append(try await socket.takeFrame()) }
             #expect(frames.contains(.pong(id: 7)))

@@ -154,7 +154,8 @@ import Testing
         harness.receive(.error(id: behind, .stopping), from: first)
         let mine = harness.request(try RoutingHarness.actor(in: 0))
         #expect(harness.takeSent(first) == [.request(mine, sequence: 2, epoch: 2)])
-        // The retry uses another node, in case the first node is the one that is stopping.
+        // The client retries through the second node, because the `stopping` error may refer to the first
+        // node itself.
         harness.advance(.milliseconds(200))
         #expect(harness.takeSent(second) == [.request(behind, sequence: 1, epoch: nil)])
     }

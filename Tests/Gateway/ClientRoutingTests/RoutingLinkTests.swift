@@ -14,7 +14,7 @@ import Testing
         // After a failed connection, the next seed is tried immediately.
         let second = try harness.nextConnection()
         #expect(second.address != first.address)
-        // Without a response, the next seed is tried after the stagger delay.
+        // If the second seed does not respond within 500 ms, the client also tries the third.
         harness.advance(.milliseconds(490))
         #expect(harness.pendingConnections.isEmpty)
         harness.advance(.milliseconds(20))
@@ -106,7 +106,7 @@ import Testing
         _ = harness.request(actor)
         let (second, _) = try harness.nextConnection()
         harness.welcome(second)
-        // The other cluster's node must be rejected even if no other node is connected.
+        // The client must reject a node of a different cluster, even if it has no other connection.
         harness.disconnect(first)
         let other = RoutingHarness.map([2, 2], reported: 2, cluster: ClusterID(high: 9, low: 9))
         try harness.deliverMap(other, from: second)
@@ -221,7 +221,7 @@ import Testing
         #expect(harness.core.nextTick(after: harness.now) == .seconds(10))
         harness.welcome(link)
         try harness.rejectMap(ActorError("alone", "", group: "cluster"), from: link)
-        // Only the heartbeat is due.
+        // With no request pending, the next tick is the heartbeat at 30 seconds.
         #expect(harness.core.nextTick(after: harness.now) == .seconds(30))
         let id = harness.request(counter("a"))
         #expect(harness.core.nextTick(after: harness.now) == .milliseconds(100))

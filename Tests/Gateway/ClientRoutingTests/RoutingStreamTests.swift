@@ -27,7 +27,7 @@ import Testing
         #expect(harness.takeSent(second).contains(.request(id, sequence: nil, epoch: nil)))
         let frame = harness.core.ledger.pending[id]?.frame
         #expect(frame?.after == "a" && frame?.credit == 3)
-        // Frames of the abandoned attempt are ignored.
+        // The request has moved to the second connection, so late frames from the first are ignored.
         harness.receive(.value(id: id, Payload("2"), at: "b"), from: first)
         harness.receive(.reply(id: id, .output(.null)), from: first)
         #expect(harness.deliveredEvents == ["1"] && harness.replies.isEmpty)

@@ -156,7 +156,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         let renewals = session.takeResumable()
         #expect(renewals.map(\.lastPosition) == ["1.5"] && renewals.map(\.event) == ["@changes"])
         session.subscriptions.add(renewals[0], as: SubscriptionID(rawValue: 8))
-        // Late deliveries of the first subscription do not affect the second.
+        // Late callbacks from before the pause (`pauses: 0`) must not affect the resumed subscription.
         #expect(session.subscriptions.removeEnded(id: 1, pauses: 0) == nil)
         #expect(session.handleEvent(part, id: 1, pauses: 0) == .drop)
         #expect(session.handleEvent(Self.event("@changes", at: "2"), id: 1, pauses: 1) == .send)

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The errors page matches the code")
 struct ErrorPageTests {
-    /// The groups in each generated section of the page.
+    /// Maps each generated section of the error reference to the error groups that it lists.
     private static let sections = [
         "actors": ["actor", "blob", "internal"], "queues": ["queue", "event", "stream", "outbox", "message"],
         "schedules": ["schedule"], "databases": ["database"],

@@ -19,7 +19,8 @@ struct DependencyTests {
             package.replace(/\.target\(name: "\w+", condition: [^)]*\)\)/, with: "")
         }
         var (found, pending) = (Set(roots), roots)
-        // A declaration starts at an indentation of 8, and its dependencies end at the first `]`.
+        // Match each target declaration. It is indented by 8 spaces, and its dependency list ends at the
+        // first `]`.
         let targetPattern = /\n {8}\.\w*[tT]arget\(\s*name: "(\w+)"([^\]\n]*(?:\n {12}[^\]\n]*)*)/
         let declarations = Dictionary(package.matches(of: targetPattern).map { (String($0.1), $0.2) }) {
             first, _ in

@@ -1,6 +1,6 @@
 import Foundation
 
-/// Checks Markdown links, and mentions of pages in other files.
+/// Checks that Markdown links resolve, and that the Markdown files mentioned in other files exist.
 struct PageLinks {
     /// Returns whether a file or folder exists at a repository-relative path.
     private let pathExists: @Sendable (String) -> Bool

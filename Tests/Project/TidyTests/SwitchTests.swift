@@ -9,7 +9,8 @@ struct SwitchTests {
         "ReplicationRules", "DisabledRules", "Mutations", "comparesConstants", "comparesClusters",
         "comparesEpochs",
     ]
-    /// The folders that enforce the rules or pass the switches on.
+    /// The folders that may use the test-only rule switches, because they enforce the rules or forward the
+    /// switches.
     private static let allowedFolders: Set = [
         "ApusReplicationCore", "ApusClusterCore/Placement", "ApusClusterCore/Consensus",
         "ApusClusterCore/Control", "ApusClusterCore/MeshProtocol", "ApusCluster", "ApusTransport/Routing",

@@ -11,7 +11,7 @@ struct WalkthroughReferences {
     }
 
     private let page: SourceText
-    /// The references, grouped by section.
+    /// The `File.swift: function` references, with one array for each section of the page.
     private var walkthroughs: [[Point]] = []
 
     init(page: SourceText) {

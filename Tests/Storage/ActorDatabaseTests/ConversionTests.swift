@@ -18,8 +18,8 @@ struct ConversionTests {
 
     private static let uuid = "E16F45D0-1619-4AAF-8B2E-C1035397BF1B"
 
-    /// Each SQL expression with every type that can read it, and the result. All other types must throw.
-    /// Dates are shown as Unix time.
+    /// Test cases for reading SQL values. `results` maps each Swift type that can read the expression to the
+    /// expected value. All other types must throw. Dates are written as Unix time.
     private static let conversions: [(expression: String, results: [String: String])] = [
         ("NULL", [:]),
         (

@@ -148,7 +148,7 @@ struct DatabaseTests {
             """)
         try runTurn(database) { try $0.migrate(migrations) }
         #expect(try read(String.self, "SELECT text FROM messages", from: database) == ["x", "y"])
-        // Foreign keys are enforced again.
+        // Check that foreign keys are enforced again after the migration.
         #expect(throws: DatabaseError.self) {
             try runTurn(database) { try $0.execute("INSERT INTO messages VALUES (2, 'z')") }
         }

@@ -54,8 +54,8 @@ struct FaultTests {
             let result = Result { try turn() }
             database.faultInjector = nil
             guard let failed else {
-                // No fault was injected, so earlier iterations have already failed each of the transaction's
-                // I/O calls.
+                // The transaction finished before the fault was due. Each of its I/O calls has now been
+                // tested, so end the loop.
                 try #require(try result.get()).apply(to: table)
                 break
             }

@@ -57,7 +57,8 @@ struct LimitTests {
         func failure(_ statement: SQL) -> DatabaseError? {
             #expect(throws: DatabaseError.self) { try database.execute(statement) }
         }
-        // SQLite 3.37 reports no position, so an error points to the start of its statement.
+        // SQLite reports error offsets only from version 3.38. Before that, the offset is the start of the
+        // statement.
         let hasOffsets = sqlite3_libversion_number() >= 3_038_000
         let position = hasOffsets ? " (line 2, column 3)" : ""
         #expect(

@@ -18,7 +18,7 @@ final class OracleHarness {
     }
     private let injectedBug: InjectedBug?
 
-    /// Event counts, which tests use to check their coverage.
+    /// Counts commits, rollbacks and other events, so that tests can check that a random run exercised them.
     struct Counts {
         var commits = 0, rollbacks = 0, faults = 0, errors = 0, reopenings = 0
     }

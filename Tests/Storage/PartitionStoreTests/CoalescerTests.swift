@@ -149,7 +149,8 @@ private struct ReferenceStateStore {
             #expect(actor.address == expected.address)
             #expect(actor.state == expected.fields[.state])
             #expect(actor.run == expected.fields[.run])
-            // An empty input reads as nil, because a restore has no other way to remove an input.
+            // The store reads an empty input as nil, because a backup restore removes an input by writing an
+            // empty value.
             let input = expected.fields[.input]
             #expect(actor.input == (input?.isEmpty == true ? nil : input))
             #expect(actor.wakeAt == expected.wake)

@@ -10,7 +10,8 @@ import Testing
     private let scratch = Scratch()
     private let partitions = 3
 
-    /// Commits `count` records one by one and leaves the directory `data` as a crash would.
+    /// Commits `count` records one by one. Then simulates a crash by copying the open store's directory to
+    /// `data`.
     private func fill(_ count: Int, logBytesMax: Int = 16 << 20) throws -> [LogMaker] {
         var configuration = StoreConfiguration.test(scratch.subpath("live"), partitions: 4)
         configuration.journalLogBytesMax = logBytesMax
@@ -185,7 +186,8 @@ import Testing
             let log = scratch.subpath("data") + "/lanes/0/journal.db-wal"
             let bytes = Array(try Data(contentsOf: URL(fileURLWithPath: log)))
             let frames = WALScan(bytes).validFrameCount
-            // Simulate a torn last commit, and a witness that lost its unsynced writes.
+            // Corrupt the last commit, and set the witness file (the last-commit marker) back by two commits,
+            // as a power failure could.
             try corruptFile("lanes/0/journal.db-wal") { $0[32 + (frames - 1) * 4_120 + 500] ^= 1 }
             let witness = Array(
                 try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/lanes/0/witness")))

@@ -197,8 +197,8 @@ extension DiskHarness {
 
     /// Flips a bit while the store is closed, and checks that the flip is either detected or harmless.
     ///
-    /// The witness is up to date here. After a power failure it may lag, and then only other replicas can
-    /// detect the loss of the last commits (R13).
+    /// This check keeps the witness file, which records the last commit, up to date. After a power failure
+    /// that file may lag, and then only other replicas can detect the loss of the last commits (R13).
     func checkBitFlip() throws {
         disk.heal()
         disk.setIgnoresSyncs(false)

@@ -65,7 +65,7 @@ extension DiskHarness {
         return logs.logs[partition].records
     }
 
-    /// Exports a snapshot from a separate store that has this log.
+    /// Writes `log` to a temporary store, and returns a snapshot exported from that store.
     private func exportFromDonorStore(
         _ log: [ModelRecord], _ partition: Int
     ) throws -> (SnapshotHeader, [SnapshotChunk]) {

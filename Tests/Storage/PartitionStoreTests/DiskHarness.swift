@@ -62,13 +62,13 @@ final class DiskHarness {
     var isReplicated: Bool { configuration.isReplicated }
     /// Whether the disk silently ignores syncs after the store's first restart.
     var ignoresSyncs = false
-    /// Whether to erase the witness file before flipping a bit, so that only the write-ahead log's own checks
-    /// can detect the damage.
+    /// Whether to erase the witness file (the last-commit marker) before flipping a bit. Only the write-ahead
+    /// log's own checks can then detect the damage.
     var erasesWitness = false
 
     var store: PartitionStore?
     var callbacks = CallbackRecorder()
-    /// The logs as acknowledged, or as recovered at the last start.
+    /// The model of the durable logs: the entries recovered at the last start, plus those acknowledged since.
     var durableLogs: ModelLogs
     /// The entries that are appended but not yet acknowledged. `appendedLogs` contains `durableLogs` and
     /// these entries.
@@ -82,7 +82,7 @@ final class DiskHarness {
     var installingPartitions: Set<Int> = []
     var reader: SnapshotReader?
     var commitPositions: [LogPosition]
-    /// The expected state stores, at the last checked position.
+    /// The expected contents of each partition's state store at the position where it was last checked.
     var expectedStates: [ModelState]
 
     // Statistics.
@@ -157,7 +157,7 @@ final class DiskHarness {
         recordEvent("operations \(disk.traceHash)")
     }
 
-    /// How an incarnation ends.
+    /// The ways in which the harness stops a running store.
     private enum End: CaseIterable {
         /// A process crash. Writes in the operating system's cache survive.
         case process

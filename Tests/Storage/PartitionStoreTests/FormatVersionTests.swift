@@ -108,7 +108,7 @@ struct FormatVersionTests {
 
     @Test("A record with more operations than a node may write is read to its end")
     func recordWithMoreOperationsThanNodeMayWriteIsReadToItsEnd() throws {
-        // Each pair of bytes is `wake(at: nil)`.
+        // Each `[3, 0]` pair encodes one `wake(at: nil)` operation.
         let body = [1] + repeatElement([3, 0] as [UInt8], count: TurnBody.operationsMax + 1).joined()
         var reader = try TurnBody.Reader(body, from: 0)
         var count = 0

@@ -153,7 +153,8 @@ import Testing
             store.append([create])
             store.commit([create.mark])
         }
-        // Partition 3 is now idle. Its single record must not pin the journal forever.
+        // Partition 3 receives no more writes. Its single record must not prevent the journal from being
+        // trimmed.
         let value = [UInt8](repeating: 3, count: 100_000)
         for round in 0..<120 {
             for partition in 0..<3 {

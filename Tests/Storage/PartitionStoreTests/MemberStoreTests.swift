@@ -33,7 +33,7 @@ import Testing
         #expect(store.identity == member)
         try store.recordIncarnation(Incarnation(rawValue: 3))
         #expect(store.identity.incarnation.rawValue == 3)
-        // The incarnation survives an immediate crash.
+        // Copy the directory to simulate a crash. The new incarnation number must already be on disk.
         let copy = scratch.copy("d", to: "copy")
         #expect(try PartitionStore.storedIdentity(in: copy)?.incarnation.rawValue == 3)
         for lower in 0...3 as ClosedRange<UInt32> {
@@ -71,7 +71,8 @@ import Testing
             _ = try Self.open(path, as: member)
             Issue.record("opened without an identity")
         } catch { #expect("\(error)".contains("restore the node from a replica")) }
-        // Opening does not format an empty directory either.
+        // Opening an empty directory as a cluster member must also fail, and must not create an identity
+        // file.
         try FileManager.default.createDirectory(
             atPath: scratch.subpath("empty"), withIntermediateDirectories: true)
         #expect(throws: StoreError.self) { _ = try Self.open(scratch.subpath("empty"), as: member) }

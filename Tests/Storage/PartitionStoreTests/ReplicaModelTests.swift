@@ -131,7 +131,8 @@ private final class ReplicaCrashHarness {
         try Data(lagging.encoded()).write(to: path)
     }
 
-    /// Finds the prefix of the writes that the store recovered.
+    /// Checks that the recovered logs match a prefix of `entries` with at least `least` elements, and resets
+    /// the model to that prefix. Throws if no prefix matches.
     private func recover(_ store: PartitionStore, least: Int) throws {
         let found = (0..<Self.partitions).map { store.recoveredLog(of: PartitionID($0)) }
         var model = initialLogs

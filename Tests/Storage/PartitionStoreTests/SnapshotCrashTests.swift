@@ -23,7 +23,9 @@ import Testing
         partition = owner.partition
     }
 
-    /// Runs an import, and returns copies of the data directory from each of its stages.
+    /// Imports a snapshot and returns the paths of four copies of the data directory: after three chunks
+    /// (`half`), after all chunks (`whole`), after the journal commit (`decided`), and after the installation
+    /// (`done`).
     private func makeCrashImages() throws -> (half: String, whole: String, decided: String, done: String) {
         let isDecided = DispatchSemaphore(value: 0)
         let mark = reader.header.mark.position

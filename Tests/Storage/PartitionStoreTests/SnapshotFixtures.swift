@@ -83,7 +83,8 @@ final class TestReplica {
         return records ?? []
     }
 
-    /// Copies the owner's expected log and actor states. The store itself is not changed.
+    /// Replaces this replica's expected log and actor states with those of `owner`. Does not change the
+    /// store.
     func follow(_ owner: TestReplica) {
         (log, states, epochStarts) = (owner.log, owner.states, owner.epochStarts)
     }

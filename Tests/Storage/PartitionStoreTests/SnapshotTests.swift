@@ -340,7 +340,8 @@ import Testing
         let reader = try owner.export()
         configuration.directory = scratch.subpath("replica")
         let replica = try TestReplica(configuration)
-        // These records are never committed, so they pin the journal until the snapshot replaces them.
+        // These records are never committed, so they prevent journal trimming until the snapshot replaces
+        // them.
         var fork = replica.log
         let dead = (0..<40).map { _ in
             fork.turn(

@@ -136,7 +136,8 @@ public struct VerifyTeller: DurableActor {
     }
 }
 
-/// Sleeps once and records the partition time at which it woke. Optionally notifies the mock services.
+/// A workflow that sleeps once and records when it woke, according to the partition's clock. If `rings` is
+/// true, it also calls the mock services.
 public struct VerifyAlarm: DurableActor {
     public struct Input: Codable, Sendable {
         public var delayMillis: Int

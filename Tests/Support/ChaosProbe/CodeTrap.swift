@@ -13,7 +13,8 @@ package struct CodeTrap: Sendable {
     /// while the node is not ready.
     private static let requestsMax = 100
 
-    /// Overflows a counter until it is quarantined, and returns its address.
+    /// Repeatedly makes a counter actor trap on integer overflow until the node quarantines it. Returns the
+    /// actor's address.
     package func trigger() async throws -> ActorAddress {
         var found = try await findTargetCounter()
         // Retry until a counter appears. The actor list is read from the state store, which lags behind

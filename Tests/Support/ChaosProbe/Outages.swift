@@ -10,7 +10,8 @@ package struct Outages: Hashable, Sendable {
     /// The recovery time of each interrupted actor in microseconds, in ascending order. It lasts from the
     /// fault to the end of the first successful call that started after the fault.
     package private(set) var recoveryMicros: [Int64] = []
-    /// The longest duration, including retries, of any call that overlapped such a fault.
+    /// The duration in microseconds of the longest call that overlapped a fault of this kind. It includes
+    /// retries.
     package private(set) var longestCall: Int64 = 0
     /// The number of times that an actor never responded again after the fault.
     package private(set) var unrecoveredCount = 0

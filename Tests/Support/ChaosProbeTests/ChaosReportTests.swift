@@ -119,7 +119,8 @@ struct ChaosReportTests {
         let calls = [
             // Actor 0 is on another node, so the fault does not affect it.
             call(0, 1, 1, began: 9.9, ended: 9.95), call(0, 1, 2, began: 10.05, ended: 10.1),
-            // Actor 1 has a call in flight when its node is killed, which is retried until second 13.
+            // Actor 1's node is killed during a call. The probe retries the call, which completes at second
+            // 13.
             call(1, 1, 1, began: 9.99, ended: 13, tried: 12.9), call(1, 1, 2, began: 13.1, ended: 13.2),
             // Actor 2 is unavailable for 2 seconds.
             call(2, 1, 1, began: 9, ended: 9.1), call(2, 1, 2, began: 10.1, ended: 12, tried: 11.9),

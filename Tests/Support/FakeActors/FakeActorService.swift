@@ -270,8 +270,8 @@ package final class FakeActorService: ActorService {
 }
 
 extension RequestIdentity {
-    /// The identity without its acknowledgement, used as the deduplication key. A retry may carry a higher
-    /// acknowledgement than the original request.
+    /// The request identity with `acknowledged` set to 0. Deduplication uses it as the key, because a retry
+    /// may carry a higher `acknowledged` value than the original request.
     fileprivate var withoutAcknowledgement: RequestIdentity {
         guard case .session(let session, let sequence, _) = self else { return self }
         return .session(session, sequence: sequence, acknowledged: 0)

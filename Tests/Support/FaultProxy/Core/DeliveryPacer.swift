@@ -16,7 +16,8 @@ struct DeliveryPacer {
         return max(1, Int(Double(rate) * (chunkDurationMax / .seconds(1))))
     }
 
-    /// Returns the delivery time of a chunk that is sent now. An earlier chunk may delay it further.
+    /// Returns the earliest delivery time of a chunk that is sent now. Chunks are delivered in order, so this
+    /// one may also have to wait for an earlier chunk.
     mutating func scheduleDelivery(
         bytes: Int, _ fault: LinkFault, now: Duration, random: inout some RandomNumberGenerator
     ) -> Duration {

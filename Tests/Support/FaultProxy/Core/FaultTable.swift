@@ -68,7 +68,7 @@ package struct FaultTable: Sendable {
         self.nodes = nodes
     }
 
-    /// Returns the name of the node that connects from `host`.
+    /// Returns the name of the node that connects from `host`, or `outside` if there is no such node.
     package func nodeName(at host: String) -> String {
         nodes.first { $0.source == host }?.name ?? Self.outside
     }

@@ -33,9 +33,10 @@ package enum RelayEffect: Hashable, Sendable {
     case write(RelayDirection, [UInt8])
     /// Half-closes the socket to the direction's receiver.
     case shutDown(RelayDirection)
-    /// Starts or stops reading from the direction's sender.
+    /// Starts (true) or stops (false) reading from the peer that sends in the given direction.
     case read(RelayDirection, Bool)
-    /// Closes both sockets and ends the relay. The receivers of these directions get a TCP reset.
+    /// Closes both sockets and ends the relay. For each direction in `resets`, the receiving peer gets a TCP
+    /// reset.
     case close(resets: Set<RelayDirection>)
 }
 
@@ -69,11 +70,12 @@ package struct RelayCore {
         var heldBytes = 0
         var isReading = false
         var isWriting = false
-        /// Whether the `swallow` fault has discarded anything.
+        /// Whether the `swallow` fault has discarded part of this stream. If so, the connection is reset when
+        /// the fault ends.
         var hasGap = false
         /// Whether this stream's sender has disconnected. If so, data in the opposite direction is discarded.
         var isBroken = false
-        /// Whether the input has ended or failed.
+        /// Whether the sender has closed this stream or its connection has failed.
         var hasInputEnded = false
         /// Whether the end of the stream was delivered to the receiver.
         var hasDeliveredEnd = false
