@@ -34,8 +34,8 @@ package struct LimitHeader: Hashable, Sendable {
         return rule
     }
 
-    /// The rates by which `windows` and step costs are indexed: the declared rates, or the operator's rate if
-    /// no step declared one.
+    /// The rates whose usage is tracked. These are the declared rates, or the operator's rate if no step
+    /// declared one. `windows` and step costs use the same indices.
     var countedRates: [LimitRule.Rate] { declaredRule.fallingBack(to: override).rates }
 
     /// How long each window retains a grant. This is the longer of the effective and declared periods,
@@ -44,15 +44,16 @@ package struct LimitHeader: Hashable, Sendable {
         zip(rule.rates, countedRates).map { max($0.periodMicros, $1.periodMicros) }
     }
 
-    /// When to next check whether an unused key can be deleted: the time at which its rate usage and pause
-    /// expire. If it has neither, this is the expiry of its last receipt, or 0 without receipts.
+    /// The next time to check whether this limit key can be deleted. This is when both its rate usage and its
+    /// pause have expired. Without either, it is the last receipt's expiry time, or 0 if there are no
+    /// receipts.
     var expiryTime: UInt64 {
         let end = zip(windows, retentionMicros).map { $0.expiryTime(after: $1) }.reduce(pausedUntil, max)
         return end > 0 ? end : receipts.last?.expiresAt ?? 0
     }
 
-    /// Replaces the declared and overridden bounds, preserving the usage of each rate. If a rate changes, any
-    /// extra delay from a cost that exceeded the old rate is cancelled.
+    /// Replaces the declared and overridden bounds, preserving the usage of each rate. Changing a rate clears
+    /// its debt: the extra wait after a grant that cost more than one period's allowance.
     mutating func set(declared: LimitRule, override: LimitRule, at now: UInt64) {
         guard declared != self.declaredRule || override != self.override else { return }
         expire(at: now)

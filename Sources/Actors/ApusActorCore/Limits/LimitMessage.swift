@@ -20,8 +20,8 @@ package enum LimitMessage: Hashable, Sendable {
     /// Updates the demand of the waiting request with this message number. Sent after a restart, because new
     /// code may declare different bounds.
     case redeclare(number: UInt64, LimitDemand)
-    /// Reports that the step with this message number has started, so its reserved costs now enter the rate
-    /// windows. Requires format version 4.
+    /// Reports that a step has started, so that the limit records its reserved costs as rate usage. `number`
+    /// is the message number of the step's slot request. Requires format version 4.
     case start(number: UInt64)
 
     /// The reply to `check` if the limit has no entry for the step. An empty reply means that the slot is

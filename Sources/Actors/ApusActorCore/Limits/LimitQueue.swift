@@ -101,7 +101,8 @@ package struct LimitQueue: Sendable {
     // MARK: Events
 
     package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule) {
-        // While the key is in use, keep the bounds that other steps declared and this step omits.
+        // If this step omits a concurrency or rate bound while other steps are using the limit, keep the
+        // bound that they declared.
         header.set(
             declared: isInUse ? rule.fallingBack(to: header.declaredRule) : rule, override: header.override,
             at: entry.enteredAt)
@@ -149,7 +150,8 @@ package struct LimitQueue: Sendable {
             declared: demand.rule.fallingBack(to: header.declaredRule), override: header.override, at: now)
     }
 
-    /// Counts the reserved costs of a holder toward the rates, because its attempt has started.
+    /// Converts a step's reserved costs to rate usage when its attempt starts. Does nothing if the step has
+    /// no reservation.
     package mutating func start(_ id: LimitEntry.ID, at now: UInt64) {
         guard let entry = holders[id], entry.isReserving else { return }
         reservedCosts.remove(entry)
@@ -175,7 +177,8 @@ package struct LimitQueue: Sendable {
         header.set(declared: header.declaredRule, override: rule.fallingBack(to: header.override), at: now)
     }
 
-    /// Removes the overrides, ends any pause, and cancels the extra delay from costs that exceeded a rate.
+    /// Removes the operator's overrides, ends any pause, and clears rate-limit debt: the extra wait after a
+    /// grant that cost more than one period's allowance.
     package mutating func reset(at now: UInt64) {
         header.set(declared: header.declaredRule, override: LimitRule(), at: now)
         header.pausedUntil = 0
@@ -239,9 +242,9 @@ package struct LimitQueue: Sendable {
         return progress
     }
 
-    /// Periodically returns the steps that have held a slot for at least a minute, so that their grants are
-    /// resent. A partition releases any grant that it does not recognize, which frees slots leaked by data
-    /// loss in a forced promotion.
+    /// If an audit is due, returns steps that have held a slot for at least a minute, so that their grants
+    /// are resent. A partition releases any grant that it does not recognize. This frees slots that leaked
+    /// when the forced promotion of a replica lost data.
     private mutating func audit(at now: UInt64) -> [LimitEntry] {
         nextAuditTime = holders.isEmpty ? nil : nextAuditTime ?? now + Self.auditMicros
         guard let due = nextAuditTime, due <= now else { return [] }

@@ -15,7 +15,8 @@ struct RateWindow: Hashable, Sendable {
     private static let resolution: UInt64 = 64
     /// The maximum number of buckets. It exceeds `resolution` because changing the period can add buckets.
     private static let bucketsMax = 128
-    /// The maximum number of extra periods for which a cost that exceeds the rate blocks the key.
+    /// A grant that costs more than one period's allowance blocks later grants for extra periods. This is the
+    /// maximum number of those periods.
     private static let extraPeriodsMax = 1_000.0
 
     private var buckets: [Bucket] = []
@@ -36,8 +37,8 @@ struct RateWindow: Hashable, Sendable {
         buckets.removeAll { $0.lastGrantTime + micros <= now }
     }
 
-    /// Cancels the extra delay from costs that exceeded the rate, so that they expire one period after their
-    /// grant.
+    /// Clears rate-limit debt: the extra wait after a grant that cost more than one period's allowance. Such
+    /// a grant then expires after one period, like any other.
     mutating func cancelDebt(at now: UInt64) {
         for index in buckets.indices where buckets[index].lastGrantTime > now {
             // Also clamp `firstGrantTime`, because earlier releases could store a future time there.

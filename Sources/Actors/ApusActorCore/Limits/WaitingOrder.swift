@@ -37,8 +37,8 @@ struct WaitingOrder: Sendable {
         groups[entry.group, default: GroupQueue(position: position)].steps.append((entry.sequence, entry.id))
     }
 
-    /// Removes a waiting step. If the step was granted, pass `end` to move its group to that round-robin
-    /// position.
+    /// Removes a waiting step. If the step was granted a slot, pass the last round-robin position as `end` to
+    /// move the step's group behind the other groups.
     ///
     /// - Returns: The group's new first step and the `groupPosition` to store in it, or nil if nothing needs
     ///   to be stored.

@@ -237,8 +237,8 @@ package struct DeduplicationCore: Sendable {
     }
 
     /// Returns the deduplication state to keep when the actor is destroyed, so that a new actor with the same
-    /// key does not execute retries again. Keeps the newest outcomes up to `bytesMax`, transformed by
-    /// `survives`. Retries of older requests are rejected.
+    /// key does not execute retried requests again. Each outcome is mapped through `survives`, and the newest
+    /// are kept up to a total size of `bytesMax`. Retries of older session requests are rejected.
     package func inheritedEntries(
         bytesMax: Int, _ survives: (Outcome) -> Outcome
     ) -> (core: DeduplicationCore, changes: [Change]) {
@@ -429,7 +429,8 @@ package enum RequestIdentityID: Hashable, Sendable {
         switch try reader.byte() {
         case 1:
             let session = SessionID(high: try reader.fixed(UInt64.self), low: try reader.fixed(UInt64.self))
-            // The sequence is big-endian, but the reader is little-endian.
+            // Swap the bytes, because the sequence number is stored big-endian and `ByteReader` reads
+            // little-endian.
             let sequence = (try reader.fixed(UInt64.self)).byteSwapped
             try reader.finish()
             return .session(session, sequence: sequence)

@@ -34,14 +34,14 @@ package struct QueuedMessage: Hashable, Sendable {
 
     /// The original value of `visibleAt`, kept after the delay ends so that `encoded()` can still write it.
     private var originalVisibleAt: UInt64 = 0
-    /// For a delayed message that has become available, its place in the delivery order: it follows undelayed
-    /// messages with numbers up to this value.
+    /// The sort key of a delayed message once it becomes available. The message is delivered after undelayed
+    /// messages of the same priority whose numbers are at most this value.
     private var deliveryPosition: UInt64?
 
     /// Identifies the message across moves to and from a dead-letter queue.
     package var firstNumber: UInt64 { originalNumber ?? number }
 
-    /// Returns the highest message number that records up to `position` can have assigned.
+    /// Returns an upper bound on the message numbers assigned in the log up to and including `position`.
     package static func lastNumber(at position: LogPosition) -> UInt64 {
         (position.rawValue + 1) &* UInt64(numbersPerRecord)
     }

@@ -29,7 +29,7 @@ package struct RetainedEvents: Sendable {
         return (Self.id(name, number), writer.bytes, deleted)
     }
 
-    /// Returns the last `count` events of a name, oldest first, with their consecutive numbers.
+    /// Returns the last `count` events named `name` and their sequence numbers, oldest first.
     package func last(_ name: String, count: Int) -> [(number: UInt64, payload: [UInt8])] {
         (events[name] ?? []).suffix(max(0, count))
     }

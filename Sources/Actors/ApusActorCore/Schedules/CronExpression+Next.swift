@@ -17,7 +17,8 @@ extension CronExpression {
         // Round up to the next whole minute after `time`.
         let earliest = (time >= 0 ? time / 60 : (time - 59) / 60) * 60 + 60
         var start = earliest - Self.shiftMax
-        /// The latest local time reached before `start`.
+        /// The highest local time reached before `start`. It prevents a local time from firing twice after
+        /// clocks go back.
         var latestLocalTime = start + zone.offset(at: start)
         while start <= earliest + Self.gapMax {
             let offset = zone.offset(at: start)

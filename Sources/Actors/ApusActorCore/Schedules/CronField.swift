@@ -121,7 +121,7 @@ enum CronField {
             first = try value(ends[0], &values)
             last = ends.count == 2 ? try value(ends[1], &values) : sides.count == 2 ? max(first, last) : first
         }
-        // A range can wrap around: FRI-MON, 22-2.
+        // Wrap around if the range ends before it starts, as in `FRI-MON` or `22-2`.
         for distance in stride(
             from: 0, through: last >= first ? last - first : last - first + distinctValueCount, by: step)
         {

@@ -9,9 +9,10 @@ extension ScheduleRule {
     /// Those rules may be outdated.
     package var usesBuiltInZone: Bool { timeZone.flatMap(ZoneDatabase.system.rules) is FoundationZone }
 
-    /// Rejects an ambiguous abbreviation such as `BST`, which Foundation interprets as Bangladesh time.
+    /// Throws if the time zone is an ambiguous abbreviation such as `BST`, which Foundation interprets as
+    /// Bangladesh time.
     ///
-    /// Earlier releases stored such rules, so this check applies only to new ones.
+    /// Only new schedules are checked, because schedules stored by earlier releases may use abbreviations.
     package func rejectAbbreviation() throws(Fault) {
         guard let timeZone, !timeZone.contains("/"), usesBuiltInZone else { return }
         throw Fault(

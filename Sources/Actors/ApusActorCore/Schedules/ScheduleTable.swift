@@ -1,14 +1,15 @@
 import ApusBase
 
-/// An actor's schedules and recent firings. It has no I/O, and `SchedulePart` drives it on the actor's shard.
+/// An actor's schedules and their recent executions (firings). It has no I/O, and `SchedulePart` drives it on
+/// the actor's shard.
 ///
-/// A firing starts in memory. Until its outcome is recorded, `wakeTime` reports that the actor is due, so a
-/// crash repeats exactly the unrecorded firings.
+/// Until a firing's outcome is recorded, `wakeTime` reports that the actor is due. After a crash, the actor
+/// therefore wakes and repeats only the firings that have no recorded outcome.
 package struct ScheduleTable: Sendable {
     package static let schedulesMax = 1_000
     /// The number of recent firings retained for inspection.
     package static let firingsMax = 100
-    /// The delay after which a due time counts as missed.
+    /// How late a scheduled action can start before the occurrence counts as missed.
     static let missedThreshold = Duration.seconds(60)
 
     /// A change to the actor's stored items.
@@ -141,7 +142,8 @@ package struct ScheduleTable: Sendable {
         schedules.values.filter { $0.nextDueTime <= now && mayFire($0) }.min { $0.isDue(before: $1) }
     }
 
-    /// Returns false if a schedule is blocked, or if its next firing is queued behind a running one.
+    /// Returns false if the deployed code cannot run the schedule's action, or if the overlap policy is
+    /// `queue` and the previous firing is still running.
     private func mayFire(_ schedule: Schedule) -> Bool {
         blockedInvocations[schedule.invocation] == nil
             && !(schedule.overlap == .queue && isRunning(schedule.name))
@@ -254,7 +256,8 @@ package struct ScheduleTable: Sendable {
         blockedInvocations[invocation] = reason
     }
 
-    /// Fails the blocked firings of a schedule that is being cancelled.
+    /// Marks a schedule's unfinished firings as failed if the deployed code cannot run them. Called when the
+    /// schedule is cancelled.
     package mutating func endBlockedFirings(of name: String) -> [Change] {
         firings.filter { $0.schedule == name && $0.outcome == .running }.flatMap { firing in
             blockedInvocations[firing.invocation].map { end(firing, .failed($0), at: firing.startedAt) } ?? []

@@ -68,7 +68,8 @@ package struct StreamHeader: Hashable, Sendable {
     // MARK: Identifiers of items
 
     package static let firstID: [UInt8] = [0]
-    /// An upper bound on all header identifiers, because UTF-8 never contains 0xFF.
+    /// A storage ID that sorts after those of all stream headers. Header IDs contain a UTF-8 name, and UTF-8
+    /// never contains 0xFF.
     package static let lastID: [UInt8] = [0, 0xFF]
 
     package static func id(name: String) -> [UInt8] { firstID + name.utf8 }

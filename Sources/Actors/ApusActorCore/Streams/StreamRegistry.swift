@@ -77,23 +77,25 @@ package struct StreamRegistry: Sendable {
         return marks
     }
 
-    /// Makes the events up to the marks visible to readers.
+    /// Advances each stream's committed offset to its offset in `marks`, so that readers can see the events
+    /// up to that offset.
     package mutating func markCommitted(_ marks: Marks) {
         for (name, offset) in marks where isAheadOfCommit(offset, in: name.text) {
             streams[name]?.committedOffset = offset
         }
     }
 
-    /// Makes all events visible to readers.
+    /// Marks all events of all streams as committed, so that readers can see them.
     package mutating func commitAll() { markCommitted(streams.mapValues(\.header.last)) }
 
-    /// Evicts the events up to `marks` from memory. Call it once the state store has applied them.
+    /// Frees each stream's in-memory events up to its offset in `marks`. Call this method once the state
+    /// store has applied those events.
     package mutating func evictApplied(_ marks: Marks) {
         for (name, offset) in marks { streams[name]?.evict(through: offset.index) }
     }
 
-    /// Returns whether `mark` is ahead of the stream's committed offset. This excludes stale marks from an
-    /// evicted stream that had the same name.
+    /// Returns whether the offset `mark` is beyond the committed offset of the stream `name`. The result is
+    /// false for a stale offset from an evicted stream that had the same name.
     private func isAheadOfCommit(_ mark: StreamOffset, in name: String) -> Bool {
         streams[name].map { $0.committedOffset.index < mark.index } ?? false
     }
@@ -120,7 +122,8 @@ package struct StreamRegistry: Sendable {
         }
     }
 
-    /// Throws the error that `apply` would throw.
+    /// Validates a turn's changes without applying them. Throws if a name is invalid, a value is too large or
+    /// is appended to an ended stream, or too many streams would be open.
     package func check(_ changes: [StreamChange]) throws(ActorError) {
         var states: [ExactString: StreamHeader.State] = [:]
         var openCount: Int?
@@ -155,7 +158,8 @@ package struct StreamRegistry: Sendable {
 
     // MARK: Steps
 
-    /// Appends a value of a running attempt.
+    /// Appends a value that a running step attempt emitted. The attempt's first value in a stream is preceded
+    /// by a `started` event.
     package mutating func emit(
         _ value: [UInt8], to settings: StreamSettings, by writer: Writer
     ) throws(ActorError) {
@@ -196,7 +200,7 @@ package struct StreamRegistry: Sendable {
 
     // MARK: The run
 
-    /// Ends the open streams, because the run has ended or the actor is destroyed.
+    /// Ends all open streams with the outcome `end`. Called when the run ends or the actor is destroyed.
     package mutating func endAll(_ end: StreamEnd, at now: UInt64) {
         for name in streams.keys.sorted().map(\.text) { finish(name, end, as: .endedWithRun, at: now) }
     }
@@ -210,8 +214,7 @@ package struct StreamRegistry: Sendable {
     }
 
     /// Reopens the streams of a run that is recovered or rewound, and marks the attempts of rewound steps as
-    /// abandoned. `paths` lists the workflow operations that will run again, which includes the steps nested
-    /// in them.
+    /// abandoned. A step counts as rewound if `paths` contains its path or that of an enclosing operation.
     package mutating func resume(_ fetch: StreamLog.Fetch, discarding paths: Set<String>) throws {
         func isRewound(_ step: String) -> Bool {
             paths.contains(step)

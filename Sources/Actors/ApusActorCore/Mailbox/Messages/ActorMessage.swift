@@ -35,8 +35,8 @@ package struct ActorMessage: Hashable, Sendable {
     /// Whether the caller expects no response. If a one-way call fails, the sender receives a `returned`
     /// message.
     package var isOneWay: Bool = false
-    /// Whether the target's kind is not registered on the sending node, so delivery should not wait for a
-    /// deployment to add it. Encoded as a prefix byte 5 before the usual encoding.
+    /// Whether the target's kind is unregistered on the sending node. If so, delivery does not wait for a
+    /// deployment to add that kind. The flag is encoded as an extra leading byte with the value 5.
     package var hasUnregisteredTarget: Bool = false
 
     package init(sender: ActorAddress, target: ActorAddress, actorID: ActorID, content: Content) {

@@ -7,7 +7,7 @@ package struct InboxCore: Sendable {
     package enum BatchDecision: Hashable, Sendable {
         /// Apply the messages from this index on.
         case perform(from: Int)
-        /// Skip the batch, because it is a duplicate or follows a gap.
+        /// Skip the batch, because all its messages were already applied or earlier messages are missing.
         case nothing
     }
 

@@ -3,9 +3,10 @@ import ApusBase
 /// A partition's unacknowledged outgoing messages (W60). It has no I/O, and `Outbox` drives it on the
 /// partition's shard.
 ///
-/// Each destination partition and direction has one consecutively numbered stream. A message is stored in its
-/// turn's record, and sent once that record is committed (R17). Each stream has one batch in flight, which is
-/// resent until it is acknowledged. A later record deletes the acknowledged messages.
+/// There is one stream of consecutively numbered messages for each destination partition and `MessageFlow`. A
+/// message is stored in its turn's record, and sent once that record is committed (R17). Each stream has at
+/// most one batch in flight, which is resent until it is acknowledged. A later record deletes the
+/// acknowledged messages.
 package struct OutboxCore: Sendable {
     package struct Stream: Hashable, Comparable, Sendable {
         package var destination: PartitionID
@@ -276,7 +277,8 @@ package struct OutboxCore: Sendable {
 }
 
 extension MessageFlow {
-    /// Returns a stream's storage identifier: the direction, then the other partition in big-endian order.
+    /// Returns a message stream's storage ID: the `MessageFlow` byte followed by the other partition's
+    /// big-endian ID.
     static func id(_ flow: MessageFlow, _ partition: PartitionID) -> [UInt8] {
         [flow.rawValue] + withUnsafeBytes(of: partition.rawValue.bigEndian) { Array($0) }
     }
