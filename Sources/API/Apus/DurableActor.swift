@@ -112,9 +112,11 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     ) throws -> ConnectOutput
     /// Called exactly once for each accepted connection, after the connection has ended.
     ///
-    /// A lost socket, hibernation, a deploy or a failover does not end a connection. If the method throws,
-    /// its changes are discarded. If it throws while the actor is being destroyed, the whole turn fails and
-    /// the actor is not destroyed.
+    /// A connection survives hibernation, deploys and failovers. It also survives a lost socket if the client
+    /// reconnects within the grace period.
+    ///
+    /// If the method throws, its changes are discarded. If it throws while the actor is being destroyed, the
+    /// whole turn fails and the actor is not destroyed.
     func onDisconnect(
         _ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason
     ) throws

@@ -254,8 +254,8 @@ package struct ForkRequest: Sendable {
     /// The maximum number of concurrent branches, or nil for no limit.
     package var limit: Int?
     package var branches: [Branch]
-    /// Whether the first branch waits for a stop message. If so, the other branches start new work only while
-    /// that branch is waiting.
+    /// Whether the first branch listens for a stop message. If true, the other branches start operations only
+    /// while the first branch is still waiting, so that no work starts after a stop.
     package var isStoppable = false
     /// The identities to record for a `forEach` that is new or whose items have changed.
     package var items: FanOutItems?
@@ -284,8 +284,8 @@ package struct MessageWaitRequest: Sendable {
 package struct MessageFilter: Sendable {
     /// The user's predicate on the encoded message body. If nil, every message matches.
     package var matches: (@Sendable ([UInt8]) -> Bool)?
-    /// The sequence number up to which matching stop messages are discarded. It is nil unless the wait is the
-    /// first branch of a stoppable fork.
+    /// Matching messages up to this sequence number are discarded as stale. It is set only when waiting for a
+    /// stop message; see `ForkRequest.isStoppable`.
     package var staleMessageNumberMax: UInt64?
 
     init<Body: Decodable & Sendable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {

@@ -55,7 +55,7 @@ extension StepAttempt {
 
     private static let longestDelaySeconds = Atomic<UInt32>(0)
 
-    /// The longest delay that any attempt of this process has requested. A signal handler can read it even if
-    /// the shards are blocked.
+    /// The longest delay that any attempt in this process has requested with `delayHandover(upTo:)`. The
+    /// value is atomic, so a signal handler can read it even if the shard threads are blocked.
     package static var longestHandoverDelaySeconds: UInt32 { longestDelaySeconds.load(ordering: .relaxed) }
 }

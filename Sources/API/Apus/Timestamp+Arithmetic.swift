@@ -3,6 +3,7 @@ import ApusBase
 /// Adds a duration to a time. A negative duration counts as zero, and an overflow returns `distantFuture`.
 @_disfavoredOverload
 public func + (time: Timestamp, duration: Duration) -> Timestamp {
-    // Forward to `Timestamp`'s operator, which re-exporting the type does not make visible.
+    // This calls `Timestamp`'s own `+`. The wrapper exists because re-exporting a type does not export its
+    // operators.
     time + duration
 }

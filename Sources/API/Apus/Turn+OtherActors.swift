@@ -1,8 +1,9 @@
 import ApusBase
 import ApusProtocol
 
-/// Operations on other actors. Each takes effect exactly once if the turn commits, in order with the turn's
-/// messages to the same actor. A failure is stored with this actor, like an undeliverable message.
+/// Operations on other actors. Each takes effect exactly once if the turn commits. Operations and messages
+/// for the same target arrive in order. If an operation fails, this actor stores the failure, as it does for
+/// an undeliverable message.
 extension Turn {
     /// Calls an action of another actor after the turn commits, and discards its result.
     ///

@@ -111,7 +111,7 @@ extension Turn {
     ) -> String {
         let chosen = name ?? (try? call.name.get()) ?? ""
         if name == nil, effects.schedules.contains(where: { $0.name == chosen && $0.isSet }) {
-            // The second schedule would silently replace the first, which is almost certainly a mistake.
+            // Fail the turn, because this schedule would silently replace one that the same turn has set.
             deferredError = ActorError(
                 .scheduleUnnamed,
                 """

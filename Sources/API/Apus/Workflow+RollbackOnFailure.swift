@@ -30,7 +30,8 @@ extension Workflow {
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
-    /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
+    /// Performs a step whose effect receives the current ``StepAttempt``. If `rollbackOnFailure` is true, the
+    /// step is compensated even if it fails.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
@@ -64,7 +65,8 @@ extension Workflow {
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
-    /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
+    /// Performs a step with a `commit` turn, and passes the current ``StepAttempt`` to its effect. If
+    /// `rollbackOnFailure` is true, the step is compensated even if it fails.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,

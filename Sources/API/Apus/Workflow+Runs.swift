@@ -78,7 +78,8 @@ extension Workflow {
         do { output = try await driver.call(name, in: scope, call, within: timeout) } catch let error
             as ActorError
         {
-            // Treat the target's timeout as our own. It can arrive first if this run was paused.
+            // The target also enforces the timeout. If this run was paused, the target's error can arrive
+            // before the local timer fires.
             if timeout != nil, error == .deadlineExceeded { return nil }
             try await driver.releaseChild(target)
             throw error

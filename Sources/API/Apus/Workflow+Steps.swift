@@ -87,8 +87,9 @@ extension Workflow {
                 rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
     }
 
-    /// Waits until `limit` has capacity for the step `name`, so that the actor does not hibernate between the
-    /// operation `earlier` and that step. Records nothing in the history.
+    /// Waits in advance until `limit` has capacity for the step `name`. Call it before the operation
+    /// `earlier`, so that the actor does not hibernate between that operation and the step. Records nothing
+    /// in the history.
     package func reserve(_ limit: StepLimit?, forStep name: String, after earlier: String) async throws {
         try await driver.reserve(limit, forStep: name, after: earlier, in: scope)
     }

@@ -47,7 +47,8 @@ extension Workflow {
         let working = Ending("work") { branch in
             do {
                 let end = WorkEnd<Value, Stop>.finished(try await work(&branch))
-                // Catch encoding errors here. If this branch failed, the race would wait for a stop message.
+                // Encode the result now, so that an encoding error is caught below. Otherwise this branch
+                // would fail, and the race would keep waiting for a stop message.
                 _ = try RecordedValue(encoding: end)
                 return end
             } catch {

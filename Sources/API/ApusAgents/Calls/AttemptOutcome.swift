@@ -34,8 +34,8 @@ struct AttemptFailureReason: Codable, Sendable {
     var isRejection = false
     /// Whether the run was interrupted, by a crash for example, instead of the request failing.
     var isInterruption = false
-    /// Whether a fallback model follows the model that failed. It is recorded so that a replay makes the same
-    /// choice after a configuration change.
+    /// Whether another model can be tried after this failure. The value is recorded so that a replay makes
+    /// the same choice even if the fallback models have changed.
     var hasFallback: Bool?
     /// Whether the HTTP status indicates that the provider rejected the content of the request.
     var blamesContent: Bool?
@@ -79,10 +79,10 @@ struct RetryState: Codable, Sendable {
     /// The number of failed attempts that were followed by a modified request or a fallback model. They do
     /// not count against the retry policy.
     private var redirections: Int?
-    /// The index of the fallback model for the next attempt, or `nil` for the first model.
+    /// The index in `ModelOptions.fallbacks` of the model to try next, or `nil` for the primary model.
     private(set) var fallback: Int?
-    /// The last retryable failure in the current pass through the models. If it is set, the call is retried
-    /// even if the last fallback model fails permanently.
+    /// The most recent retryable failure since the primary model was last tried. If it is set, the call is
+    /// retried even if the last fallback model fails permanently.
     private var transient: AttemptFailureReason?
     /// The reason why the last output was invalid. The next request includes it, so that the model can
     /// correct its output.

@@ -12,8 +12,8 @@ import Synchronization
 final class ModelAttempt: Sendable {
     typealias Observer = @Sendable (ModelDelta, StepAttempt) async throws -> Void
 
-    /// How long a cancelled request waits for the provider's first response. If it were aborted earlier, it
-    /// would be unknown whether the provider received it, and the attempt count could be wrong.
+    /// How long to wait for the provider to start responding before aborting a cancelled request. A response
+    /// shows that the provider received the request, which keeps the attempt count accurate.
     private static let cancellationGrace = Duration.seconds(1)
 
     private struct State {
@@ -150,7 +150,8 @@ extension Workflow {
         observer: ModelAttempt.Observer? = nil, accept: @escaping @Sendable (ModelResponse) throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void
     ) async throws -> AttemptOutcome<Value>.Result {
-        // The step itself is retried only to report a timeout. Each new request is a new step.
+        // Retries of this step only report that it timed out; they never resend the request. Resending uses a
+        // new step.
         let retry = RetryPolicy(retries: 3, initial: .zero, retryOnTimeout: true)
         let outcome: AttemptOutcome<Value> = try await step(
             Self.modelStepName, limit: options.limit, retry: retry, timeout: options.silence

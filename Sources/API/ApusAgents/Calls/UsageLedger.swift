@@ -104,7 +104,8 @@ struct UsageLedger {
         let reserved = try reservations()
         var callers = 0
         for (name, budget) in try lineage(of: scope) {
-            // Reserve one model call for each enclosing tool loop, so that it can respond to the result.
+            // Hold back one model call for each enclosing tool loop, which must still send this tool's result
+            // to its model.
             if name != Self.rootScope { callers += 1 }
             var used = try usage(of: name)
             used.steps += callers
@@ -128,10 +129,10 @@ struct UsageLedger {
         try release(grant: id)
     }
 
-    /// Ends a grant without any usage.
+    /// Releases a grant's reserved budget without charging any usage.
     func release(grant id: String) throws { _ = try close(Self.scope(ofGrant: id)) }
 
-    /// Returns the IDs of the unsettled grants that belong to answers.
+    /// Returns the IDs of the unsettled budget grants that were reserved during any chat answer.
     func answerGrantIDs() throws -> [String] {
         try db.query(String.self, "SELECT substr(scope, 7) FROM agent_usage WHERE scope GLOB 'grant-*'")
             .filter { id in
@@ -139,7 +140,8 @@ struct UsageLedger {
             }
     }
 
-    /// Adds usage to a scope and its ancestors, or only to the actor if the scope is closed.
+    /// Adds usage to a scope and its ancestors. If the scope no longer exists, adds it only to the actor's
+    /// total.
     func charge(_ usage: Usage, to scope: String) throws {
         try add(usage, to: try lineage(of: scope).map(\.name) + [Self.rootScope])
     }
@@ -169,7 +171,8 @@ struct UsageLedger {
         let reserved = try reservations()
         var callers = 0
         for (name, budget) in scopes {
-            // Reserve one model call for each enclosing tool loop, so that it can respond to the result.
+            // Hold back one model call for each enclosing tool loop, which must still send this tool's result
+            // to its model.
             if name != scope, name != Self.rootScope { callers += 1 }
             guard budget != .unlimited else { continue }
             let usage = try usage(of: name).including(reserved[name])

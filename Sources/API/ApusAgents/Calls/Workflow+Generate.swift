@@ -43,7 +43,8 @@ extension Workflow {
         let schema = TypedSchema(output)
         try await checkSchema(schema.problem, unlessRecorded: "\(name)-budget")
         let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
-            // `ToolLoop` checks the finish reason. Ignore it here, so that it cannot fail a replay.
+            // Pass `.stop` so that the finish reason cannot make decoding fail during a replay. `ToolLoop`
+            // checks the actual finish reason.
             try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
         }
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)

@@ -32,7 +32,8 @@ extension Workflow {
         }
     }
 
-    /// Throws if there is a schema `problem`, unless the history already contains the operation `name`.
+    /// Throws `InvalidTools` if `problem` is not nil. Skips the check if the operation `name` is already in
+    /// the history, so that existing runs can still replay.
     func checkSchema(_ problem: String?, unlessRecorded name: String) async throws {
         guard let problem, try await remainingOperations()[name] == nil else { return }
         throw InvalidTools(description: problem)

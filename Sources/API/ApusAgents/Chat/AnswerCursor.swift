@@ -93,7 +93,7 @@ struct AnswerCursor {
         return sentParts.indices.allSatisfy { index in
             switch (sentParts[index], stored[index]) {
             case (.text(let old), .text(let new)), (.reasoning(let old), .reasoning(let new)):
-                // Bytes are compared, because a delta can end in the middle of a character.
+                // Compare UTF-8 bytes, because the streamed text can end in the middle of a `Character`.
                 index == sentParts.count - 1
                     ? new.utf8.starts(with: old.utf8) : new.utf8.elementsEqual(old.utf8)
             case (.tool(let old), .tool(let new)): old.id == new.id && old.name == new.name
@@ -111,8 +111,8 @@ struct AnswerCursor {
         return count < text.utf8.count ? String(decoding: text.utf8.dropFirst(count), as: UTF8.self) : nil
     }
 
-    /// Returns a placeholder for a tool call that is not stored yet. It never equals a stored call, because
-    /// stored calls have output only when they are finished.
+    /// Returns a placeholder for a tool call that is not stored yet. The placeholder is `running` but has an
+    /// output, so it never compares equal to a stored call.
     private static func placeholderCall(_ id: String, _ name: String) -> Exchange.Part {
         .tool(use: ToolUse(id: id, name: name, arguments: "", state: .running, output: ""))
     }

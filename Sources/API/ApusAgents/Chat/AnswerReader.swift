@@ -39,10 +39,11 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
         return try await context.db.first(Usage.self, query) ?? Usage()
     }
 
-    /// Passes the events of an answer to `output`, from `start` to `end`.
+    /// Passes all events of an answer to `output`, from the `.start` event to the `.end` event.
     /// - Parameters:
     ///   - continuing: A step whose stored message the reader already has, or `nil` to send all steps.
-    ///   - endsAtPause: Whether to end, with the status `running`, when the answer only waits for approval.
+    ///   - endsAtPause: Whether to stop when the answer is blocked on an approval. The `.end` event then has
+    ///     the status `running`.
     func follow(
         _ exchange: ExchangeRow, continuing: MessageKey? = nil, endsAtPause: Bool, output: Output
     ) async throws {

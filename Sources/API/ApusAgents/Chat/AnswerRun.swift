@@ -10,8 +10,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// The maximum number of tool calls in one response. Additional calls get an error result.
     private static var callsMax: Int { 128 }
 
-    /// A model response and how to run each of its tool calls. Both are recorded, so that a deploy cannot
-    /// change them.
+    /// A model response, with a plan for running each of its tool calls. The plans are recorded in the
+    /// history, so that a replay follows them even if a deploy changes the tools.
     private struct Reply: Codable, Sendable {
         struct CallPlan: Codable, Sendable {
             var needsApproval, isWorkflow: Bool
@@ -70,8 +70,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
 
     /// Runs the answer's steps. Returns `false` if a stop signal cancelled them.
     ///
-    /// Most steps share one wait for the stop signal. A step with a workflow tool runs outside that wait,
-    /// because cancelling it would also cancel the tool's compensation.
+    /// The steps run in a branch that a stop signal cancels. If a step calls a workflow tool, its tool calls
+    /// run outside that branch, so that a stop does not cancel the tool's compensation.
     private func runUntilStopped(
         _ toolbox: Toolbox<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws -> Bool {
@@ -126,7 +126,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     progress.rejectedTokens = tokens
                     return .again
                 }
-                // Retry with a reduced conversation, but do not remove messages that only a fallback rejects.
+                // Retry with less content. Do not remove messages just because a fallback model rejected
+                // them.
                 if reason.blamesContent == true || reason.code == .contextTooLong, !reason.isRetryable,
                     progress.retries.fallback == nil || reason.isReasoningRejected && repair == nil
                 {

@@ -1,12 +1,14 @@
 import Apus
 
-/// The approver and the files of a tool call. Only calls that have one of them get a row in `agent_details`.
+/// The approval details and result files of a tool call. A call that has neither gets no row in
+/// `agent_details`.
 struct CallDetails {
     var decidedBy: String?
     var decidedAt: String?
     var files: [Blob]?
 
-    /// Inserts the details. If the call already has a row, sets only its files, and only if it has none.
+    /// Inserts the call's row, unless there is nothing to store. If the row exists, only fills in missing
+    /// files.
     func store(for key: CallKey, in db: Database) throws {
         guard decidedAt != nil || files != nil else { return }
         try AgentSchema.details.create(in: db)

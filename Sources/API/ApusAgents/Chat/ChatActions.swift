@@ -5,7 +5,8 @@ import ApusModels
 public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     /// Selects the answers to stop.
     public struct Stop: Codable, Sendable {
-        /// The ID of one prompt. The default stops the running answer and all queued answers.
+        /// The ID of the prompt whose answer to stop. If `nil`, the running answer and all queued answers are
+        /// stopped.
         public var id: String?
 
         /// Creates the input of the `stop` action.

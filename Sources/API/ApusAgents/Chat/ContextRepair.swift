@@ -8,8 +8,8 @@ struct ContextRepair: Codable, Sendable {
     /// removed from all messages before that step.
     var exchange: Int
     var position: Int
-    /// The first message to omit. All messages from there until the start of `exchange` are omitted. If it is
-    /// in exchange 0, the summary is omitted too.
+    /// The start of the range of omitted messages. The range ends before the first message of `exchange`. If
+    /// it starts in exchange 0, the conversation's summary is omitted too.
     var omitsFrom: MessageKey
 
     /// Returns the repairs to try after a rejection, starting with the repair that omits the least.
@@ -23,9 +23,8 @@ struct ContextRepair: Codable, Sendable {
         let lastAnswer =
             try db.first(ExchangeRow.self, ExchangeRow.query(where: condition))?.step ?? .start(of: 0)
         let accepted = lastAnswer.exchange
-        // Earlier exchanges can be the cause only in the first step, because later steps imply that the
-        // provider accepted them. If the context is only too long, omit them only after the user has seen
-        // that error once.
+        // Omit earlier exchanges only in an answer's first step; by a later step, the provider has accepted
+        // them. For `contextTooLong`, omit them only after the user has already seen that error.
         let suspectsHistory =
             step.position == 1 && (reason.code != .contextTooLong || accepted < step.exchange - 1)
         var starts: [MessageKey] =

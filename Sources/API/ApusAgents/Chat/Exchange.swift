@@ -47,7 +47,7 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
 /// The status of the answer to a prompt.
 public enum AnswerStatus: String, Hashable, Sendable, Codable, CaseIterable {
     case queued
-    /// The answer is in progress or waits for approval.
+    /// The answer is in progress or is waiting for approval.
     case running
     case completed
     case stopped
