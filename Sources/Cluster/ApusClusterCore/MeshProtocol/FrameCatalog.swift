@@ -1,9 +1,9 @@
 import ApusBase
 
-/// The registry of frame kinds and their permitted lanes.
+/// The registry of frame kinds and the lanes (connections) on which each kind may be sent.
 ///
-/// The mesh does not interpret payloads. The catalog only prevents duplicate kind numbers, and keeps each
-/// kind off lanes where it would delay other traffic.
+/// The mesh does not interpret payloads. The catalog only rejects duplicate kind numbers, and prevents a
+/// frame from using a lane where it would delay other traffic.
 package struct FrameCatalog: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         package var kind: FrameKind
@@ -49,7 +49,7 @@ package struct FrameCatalog: Hashable, Sendable {
     }
 
     private var entries: [Entry?] = Array(repeating: nil, count: 256)
-    /// A bit mask of the permitted lanes, indexed by kind, for the fast check on every frame.
+    /// For each frame kind, a bit mask of its permitted lanes. This table makes the check of each frame fast.
     private var laneBits = [UInt8](repeating: 0, count: 256)
 
     /// Creates a catalog. Throws if an entry uses a reserved or duplicate frame kind.

@@ -24,9 +24,10 @@ package enum MeshFrameError: Error, Hashable, Sendable, CustomStringConvertible 
 /// Each payload is copied once, from the read buffer into the frame. After an error, all later calls throw
 /// the same error.
 package struct FrameDecoder: Sendable {
-    /// The payload limit, which is checked against each header. It is small until the handshake completes.
+    /// The largest payload size that a frame header may declare. The limit is small until the handshake
+    /// completes.
     package var payloadBytesMax: Int
-    /// The lane that all frames must specify, once it is known.
+    /// The lane that every frame header must specify, or nil until the connection's lane is known.
     package var lane: MeshLane?
 
     private var partialHeader: [UInt8] = []

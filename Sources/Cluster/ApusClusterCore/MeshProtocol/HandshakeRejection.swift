@@ -1,6 +1,7 @@
 import ApusBase
 
-/// The reason in a close frame: a machine-readable code, and a message for the operator.
+/// The reason why a node rejects or closes a connection. It is sent in a close frame, and consists of a
+/// machine-readable code and a message for the operator.
 package struct HandshakeRejection: Error, Hashable, Sendable, CustomStringConvertible {
     /// A reason code. Unknown codes from newer peers are preserved.
     package struct Code: RawRepresentable, Hashable, Sendable {

@@ -22,7 +22,8 @@ package struct ProtocolVersions: Hashable, Sendable {
     }
 }
 
-/// A digest of the constants that map actors to partitions. Every handshake compares it (R16).
+/// A digest of the constants that map actors to partitions. Two nodes compare their digests in every
+/// handshake (R16).
 package struct MapConstants: Hashable, Sendable {
     package var partitionCount: UInt32
     package var seedDigest: UInt64

@@ -12,7 +12,7 @@ package enum LinkCloseReason: Hashable, Sendable, CustomStringConvertible {
     case noPong
     /// Writes made no progress, because the peer stopped reading.
     case notReading
-    /// The peer did not close the connection after a close frame.
+    /// This node sent a close frame, and the peer did not close the connection in time.
     case closeTimedOut
     case peerClosed(insideFrame: Bool)
     /// The socket failed. Contains the error message.

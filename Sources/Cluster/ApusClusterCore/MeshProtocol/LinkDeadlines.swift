@@ -8,7 +8,7 @@ package struct DeadlineSettings: Hashable, Sendable {
     package var idle: Duration = .seconds(2)
     /// How long to wait for data after a ping before closing the connection.
     package var pong: Duration = .seconds(3)
-    /// How long pending writes may make no progress.
+    /// How long pending writes may make no progress before the connection is closed.
     package var writeProgress: Duration = .seconds(10)
     /// How long to wait for the peer to close after a close frame.
     package var close: Duration = .seconds(1)

@@ -95,8 +95,8 @@ extension MeshCore {
         return rival.isDialler == (identity.node < peer.node)
     }
 
-    /// Pings the existing connection after a peer has dialled a duplicate. The new dial suggests that the
-    /// existing connection is half-open.
+    /// Pings the peer on its established connection. Called when the peer opens a second connection on the
+    /// same lane, which suggests that the peer has lost the first one.
     private mutating func probe(_ peer: MeshPeer, _ now: Duration) {
         if let id = establishedLinks[LinkKey(node: peer.node, lane: peer.lane)] { probe(id, now) }
     }
@@ -121,7 +121,8 @@ extension MeshCore {
         establishedLinks[key] = id
         directory.recordHandshake(peer)
         closeOutdated(peer.node, now)
-        // Report the replaced connections before the new one.
+        // Report `disconnected` for the replaced connections before reporting `connected` for the new
+        // connection.
         for failure in failures {
             if let old = failure.link.peer { effects.append(.report(.disconnected(old, failure.reason))) }
         }

@@ -104,7 +104,8 @@ extension MeshCore {
         mayDial = true
     }
 
-    /// Schedules a reconnection, and returns its delay or nil if none is needed.
+    /// Schedules a reconnection after a link has closed, and returns the delay. Returns nil if the peer is
+    /// already connected or being dialled on that lane, or is not in `targets`.
     private mutating func scheduleReconnection(
         _ failure: Failure, _ now: Duration, _ random: inout some RandomNumberGenerator
     ) -> Duration? {

@@ -101,10 +101,11 @@ package struct MeshCore: Sendable {
         return finishEvent(now, &random)
     }
 
-    /// Creates a link for an incoming connection. Its next input must be `secured`.
+    /// Creates a link for an incoming connection. The driver must report `MeshInput.secured` before it passes
+    /// any received bytes.
     ///
-    /// - Returns: The link's ID, or nil if the driver must close the connection because of a limit or
-    ///   shutdown.
+    /// - Returns: The link's ID, or nil if a connection limit is reached or the mesh is stopping. The driver
+    ///   must then close the connection.
     package mutating func accept(from address: String, now: Duration) -> LinkID? {
         guard !isStopping, links.count < settings.linksMax, handshakeCount < settings.handshakesMax else {
             return nil

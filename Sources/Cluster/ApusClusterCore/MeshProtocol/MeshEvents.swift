@@ -28,7 +28,8 @@ package enum MeshEvent: Hashable, Sendable {
     /// The connection has closed. Undelivered frames are lost, and the mesh does not resend them.
     case disconnected(MeshPeer, LinkCloseReason)
     case frame(Frame, from: MeshPeer)
-    /// The send queue has reached its high watermark (`true`) or has drained to its low watermark.
+    /// The peer's send queue has crossed a watermark. `isHigh` is true if the queue has reached its high
+    /// watermark, and false if it has drained to its low watermark.
     case backPressure(MeshPeer, isHigh: Bool)
     /// A dial has failed. The node is nil for `MeshInput.introduce`. `retryIn` is nil if there will be no
     /// retry.
@@ -41,10 +42,11 @@ package enum MeshEvent: Hashable, Sendable {
 
 /// An I/O operation that the driver must perform for `MeshCore`.
 package enum MeshEffect: Hashable, Sendable {
-    /// Open a TCP connection, and then report `connected` and `secured`, or `ended`.
+    /// Open a TCP connection. On success, report `MeshInput.connected` and then `secured`. If the connection
+    /// fails, report `ended`.
     case dial(LinkID, MeshAddress)
-    /// Call `fill` and write until it returns no bytes. Continue after each write that completes
-    /// asynchronously.
+    /// Write the link's queued bytes by calling `MeshCore.fill` until it returns 0. If a write cannot
+    /// complete immediately, resume after it completes.
     case flush(LinkID)
     /// Half-close the socket, because all queued bytes have been written. Keep reading until the peer closes
     /// its side.

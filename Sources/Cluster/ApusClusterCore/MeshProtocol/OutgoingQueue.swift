@@ -1,6 +1,7 @@
 /// The limits of one connection's send queue.
 package struct QueueLimits: Hashable, Sendable {
-    /// The maximum queued size. An empty queue accepts a frame of any size.
+    /// The maximum number of pending bytes. A frame may exceed this limit if the queue is empty, or if the
+    /// frame is larger than `Frame.bytesMax` (see `OutgoingQueue.offer`).
     package var bytesMax: Int
     package var framesMax: Int
     /// The pending size in bytes at which back pressure starts. Back pressure ends at `lowWatermark`.
@@ -65,8 +66,8 @@ package struct OutgoingQueue: Sendable {
     /// Appends a frame unless the queue is full.
     package mutating func offer(_ frame: Frame) -> OfferResult {
         let bytes = frame.byteCount
-        // Accept an oversized frame once the queue is at or below its low watermark. Waiting for an empty
-        // queue could starve the frame on a busy connection.
+        // Accept a frame larger than `Frame.bytesMax` once the queue is at or below its low watermark. On a
+        // busy connection, the queue might never become empty.
         let fits =
             bytes > Frame.bytesMax
             ? pendingBytes <= limits.lowWatermark : pendingBytes + bytes <= limits.bytesMax

@@ -13,8 +13,8 @@ extension ClusterMap {
             let isInSync = partition.inSync.contains(node.replica)
             if !isInSync, partition.targets.contains(node.id) { return true }
             guard isAtRisk(partition) else { return false }
-            // The partition is under-replicated. Wait if this node could receive the missing replica, or if
-            // another node is rebuilding it.
+            // The partition is under-replicated. The cluster has not caught up if this node could receive the
+            // missing replica, or if another running target node is not in sync yet.
             return !isInSync && takesReplicas
                 || partition.targets.contains { self[$0]?.isUp == true && !partition.inSync.includes($0) }
         }

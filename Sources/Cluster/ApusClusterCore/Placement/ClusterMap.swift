@@ -80,8 +80,8 @@ package struct ClusterMap: Hashable, Sendable {
         !partition.inSync.contains(where: isPresent)
     }
 
-    /// Whether the reachable nodes can serve the partition without a map change. This requires the owner and
-    /// every in-sync replica.
+    /// Returns whether the partition has an owner, and `isReached` is true for the owner and every in-sync
+    /// replica. Otherwise the partition cannot commit until connectivity or the map changes.
     package func isServable(_ partition: PartitionState, among isReached: (NodeID) -> Bool) -> Bool {
         partition.owner.map { isReached($0.node) } ?? false
             && partition.inSync.allSatisfy { isReached($0.node) }
@@ -102,7 +102,8 @@ package struct ClusterMap: Hashable, Sendable {
         partition.inSync.filter { self[$0.node]?.store != $0.store }
     }
 
-    /// Whether the partition is fully replicated on its target nodes, so that other replicas can be removed.
+    /// Returns whether the partition has at least `replicationFactor` target nodes, all of which are up and
+    /// in sync. If so, replicas on other nodes can be removed.
     func hasSurplus(_ partition: PartitionState) -> Bool {
         partition.targets.count >= settings.replicationFactor
             && partition.targets.allSatisfy { target in

@@ -42,7 +42,7 @@ package struct ClusterState: Hashable, Sendable {
             isNew = map != nil
         }
         guard let current = map else { return ApplyResult(outcomes: outcomes, update: nil) }
-        // Release this reference to avoid a copy-on-write of the map.
+        // Clear `map` while the commands run, to avoid a copy-on-write of its storage.
         map = nil
         var transition = Transition(current, disabled: disabledRules, time: entry.time)
         for command in commands {

@@ -18,8 +18,8 @@ extension Command {
         case .confirm(let instance): return instance.node == sender
         case .nodeDown(let node, _, let evidence): return node == sender || evidence == .operator
         case .changeInSync(let partition, let epoch, _, _):
-            // Permit a command with an outdated epoch. Applying it rejects it as stale, which gives the
-            // former owner a final outcome instead of a retryable error.
+            // Permit a command with an outdated epoch. The state machine then rejects it as stale, so the
+            // former owner gets a final outcome instead of a retryable error.
             guard let entry = map[partition], epoch >= entry.epoch else { return true }
             return epoch == entry.epoch && (entry.owner.map { $0.node == sender } ?? true)
         case .addLearner, .removeReplica, .changeVoters: return false

@@ -43,7 +43,8 @@ package enum Command: Hashable, Sendable {
     case addLearner(PartitionID, Revision, ReplicaID)
     /// Removes a learner replica from a partition. In-sync replicas cannot be removed with this command.
     case removeReplica(PartitionID, Revision, ReplicaID)
-    /// Sets the target nodes of partitions, if the map still has the given version.
+    /// Sets the nodes on which the given partitions should have replicas. Rejected unless the map still has
+    /// the given version.
     case setTargets([TargetAssignment], MapVersion)
     case changeVoters(VoterChange, Revision)
     case changeSettings(ClusterSettings, Revision)

@@ -13,8 +13,8 @@ extension Controller {
         /// A node is declared down, even without other evidence, after a majority of the voters has missed
         /// its heartbeats for this many ticks.
         package var silentTicks: UInt64 = 120
-        /// The time that a process has to confirm its incarnation. It sends no heartbeats before that, so the
-        /// other timeouts would not detect its failure.
+        /// The number of ticks within which a joining process must confirm its incarnation, or be declared
+        /// down. A joining process sends no heartbeats, so the other timeouts do not detect its failure.
         package var joiningTicks: UInt64 = 400
         /// The number of nodes, including the leader, that must report a node as unreachable. One suffices if
         /// only two nodes are up.

@@ -51,7 +51,8 @@ extension Controller {
         lazy var candidate = self.voterCandidate(map, group)
         let isFull = group.voters.count >= VoterList.votersMax
         if voters.count < desiredVoterCount(map), !isFull {
-            // Add all learners before promoting any, so that the number of voters is even only briefly.
+            // Add all learners before promoting any. This shortens the time during which the group has an
+            // even number of voters.
             if voters.count + learners.count < desiredVoterCount(map), let candidate {
                 return .changeVoters(.addLearner(candidate))
             }
@@ -94,11 +95,11 @@ extension Controller {
         }
     }
 
-    /// Chooses a member to remove.
+    /// Chooses a Raft member to remove. If that member is the leader, returns a leadership transfer instead.
     ///
-    /// A voter is removed only after its replacement was added, unless the group is full. Removing one of
-    /// three voters first would leave two. If one of those failed, the group would be blocked even if the
-    /// removed voter returned.
+    /// A voter is removed only after its replacement was added, unless the group has reached
+    /// `VoterList.votersMax`. Removing one of three voters first would leave two, and the group would lose
+    /// its quorum if either failed.
     private func nextRemoval(
         _ map: ClusterMap, _ group: Group, staying: [ReplicaID], makesRoom: Bool
     ) -> Decision? {
@@ -125,7 +126,8 @@ extension Controller {
         member != localReplica && map[member.node]?.liveness == .down && !isExpectedBack(member.node)
     }
 
-    /// Chooses the next voter: the node with the lowest ID in the zones with the fewest members.
+    /// Chooses a running node to add to the Raft group. Prefers the zone with the fewest Raft members, and
+    /// then the lowest node ID.
     private func voterCandidate(_ map: ClusterMap, _ group: Group) -> ReplicaID? {
         let countsByZone = countsByZone(group.members, map)
         let free = eligibleNodes(map).filter { node in

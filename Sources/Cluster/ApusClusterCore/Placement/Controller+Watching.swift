@@ -1,6 +1,6 @@
 import ApusBase
 
-/// Tracks how long each node has been up or down during this leadership.
+/// Tracks how long each node has been up or down since this voter became the leader.
 extension Controller {
     struct NodeUptime: Hashable, Sendable {
         var incarnation: Incarnation
@@ -17,8 +17,8 @@ extension Controller {
         }
         for node in map.nodes {
             guard var known = uptimes[node.id] else {
-                // On first observation, start the grace period of a node that is down, and treat a running
-                // node as stable.
+                // This leader has no history for the node. If the node is not up, start its `downGraceTicks`
+                // now. Otherwise assume that it has been up long enough to own partitions.
                 uptimes[node.id] = NodeUptime(
                     incarnation: node.incarnation, isUp: node.isUp, changedAt: node.isUp ? 0 : now)
                 continue

@@ -8,7 +8,7 @@ import ApusBase
 /// violate the invariants of `ClusterMap`.
 package struct Controller: Sendable {
     package struct Settings: Hashable, Sendable {
-        /// How long to wait for a proposal to take effect before repeating it.
+        /// The number of ticks to wait for a proposal to take effect before proposing it again.
         package var retryTicks: UInt64 = 40
         /// The interval between runs of the `Planner`, in ticks.
         package var planTicks: UInt64 = 10
@@ -123,7 +123,7 @@ package struct Controller: Sendable {
         self.nodesKeptUp = spared
         let (grants, hasPendingGrants) = proposeGrants(map, reports)
         if !grants.isEmpty { decisions.append(.propose(grants)) }
-        // Do not plan while grants are pending, because they will change the planner's input.
+        // Do not rebalance while ownership grants are pending, because they will change the planner's input.
         if !hasPendingGrants { decisions += plan(map, unfit) }
         if let decision = maintainVoters(map, group) { decisions.append(decision) }
         return decisions
@@ -147,7 +147,8 @@ package struct Controller: Sendable {
     /// The maximum number of ownership grants in one Raft entry, chosen to stay below the entry size limit.
     private static let grantsMax = 16_384
 
-    /// Returns the grants for unowned partitions, and whether any new or earlier grant is still pending.
+    /// Returns the commands that assign owners to unowned partitions. `hasPendingGrants` is true if any such
+    /// command was created now or is still pending from an earlier tick.
     private mutating func proposeGrants(
         _ map: ClusterMap, _ reports: (PartitionID) -> [LogReport]
     ) -> (commands: [Command], hasPendingGrants: Bool) {

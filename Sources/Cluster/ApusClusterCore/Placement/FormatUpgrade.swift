@@ -153,8 +153,9 @@ package struct FormatUpgrade: Sendable {
         guard isLeader || isRequested, map.formatVersion < localStatus.supportedVersion,
             let statuses = statuses(in: map)
         else { return nil }
-        // An automatic upgrade may also reach the version already recorded in a node's data directory. This
-        // completes an interrupted upgrade, after which the node cannot be downgraded anyway.
+        // Let an automatic upgrade exceed a node's `automaticVersion` if its data directory is already marked
+        // with the newer version. That node can no longer be downgraded, so the interrupted upgrade should
+        // complete.
         let limits = statuses.map {
             isRequested
                 ? $0.supportedVersion : min($0.supportedVersion, max($0.automaticVersion, $0.markedVersion))

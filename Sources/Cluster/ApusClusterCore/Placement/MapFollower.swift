@@ -44,7 +44,7 @@ package struct MapFollower: Hashable, Sendable {
             for change in delta.changes {
                 if let violation = next.violation(of: change) { return .contradiction(violation) }
             }
-            // Release this reference to avoid a copy-on-write of the map.
+            // Clear `map` during the update, to avoid a copy-on-write of its storage.
             map = nil
             for change in delta.changes { next.apply(change) }
             next.version = delta.to

@@ -55,8 +55,8 @@ struct MoveSelection {
             promotionCount += 1
             return .promote(node.instance)
         }
-        // Only learners are removed here. A surplus in-sync replica first becomes a learner at the owner's
-        // request.
+        // Remove only learners. An unneeded in-sync replica is removed later, after the partition's owner has
+        // demoted it to a learner.
         guard map.hasSurplus(partition), removalCount < limits.removalsMax,
             let surplus = partition.learners.first(where: { !partition.targets.contains($0.node) })
         else { return nil }
@@ -68,8 +68,8 @@ struct MoveSelection {
         partition.targets.lazy.compactMap { map[$0] }.first { $0.isUp && !partition.includes($0.id) }?.replica
     }
 
-    /// Returns a learner that is no longer a target, preferably on an absent node. Removing it is safe,
-    /// because no committed record depends on it.
+    /// Returns a learner whose node is not a target of the partition. Prefers a learner whose node is down or
+    /// has replaced its disk. Removing a learner is safe, because no committed record depends on it.
     private func surplusLearner(of partition: PartitionState) -> ReplicaID? {
         let unwanted = partition.learners.filter { !partition.targets.contains($0.node) }
         return unwanted.first { !map.isPresent($0) } ?? unwanted.first

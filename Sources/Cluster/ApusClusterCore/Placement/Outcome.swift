@@ -24,7 +24,7 @@ package enum CommandRejection: Error, Hashable, Sendable {
     case unknownNode
     case unknownPartition
     case notUp
-    /// The node is registered with a different incarnation or disk.
+    /// The node is registered with a different incarnation or disk. Contains the registered identity.
     case staleIncarnation(NodeIncarnation)
     /// The command's epoch is not the partition's current epoch, which is the associated value.
     case staleEpoch(Epoch)

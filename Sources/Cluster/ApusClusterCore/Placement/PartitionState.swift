@@ -9,8 +9,8 @@ package struct PartitionState: Hashable, Sendable {
     package internal(set) var epoch = Epoch(rawValue: 0)
     /// A counter that is incremented on every change to this entry.
     package internal(set) var revision = Revision(rawValue: 0)
-    /// The incarnation that may append in this epoch. It is nil from the time the owner restarts, loses its
-    /// disk or is declared down until the next grant.
+    /// The process that may append records in this epoch, or nil if the partition has no owner. An owner
+    /// loses the partition when it restarts, replaces its disk or is declared down.
     package internal(set) var owner: NodeIncarnation?
     /// The replicas that have every committed record. Sorted by node, with at most one per node, and never
     /// empty.

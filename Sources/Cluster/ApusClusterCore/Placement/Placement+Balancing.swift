@@ -24,7 +24,8 @@ extension Placement {
         }
     }
 
-    /// Moves one replica to `node` from the most loaded node that can spare one.
+    /// Moves one replica to `node` from the most loaded node for which the move improves the balance. Returns
+    /// whether a replica was moved. For `widening`, see `moveReplica`.
     private mutating func pullReplica(to node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
         let donors = load.indices.filter { $0 != node && improvesBalance(from: $0, to: node) }
             .sorted { (relativeLoad($1), $0) < (relativeLoad($0), $1) }
@@ -34,7 +35,8 @@ extension Placement {
         return false
     }
 
-    /// Moves one replica from `node` to the least loaded node that can accept it.
+    /// Moves one replica from `node` to the least loaded node that can accept it. Returns whether a replica
+    /// was moved. For `widening`, see `moveReplica`.
     private mutating func shedReplica(from node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
         let takers = load.indices.filter {
             acceptsReplicas[$0] && $0 != node && improvesBalance(from: node, to: $0)
@@ -55,12 +57,12 @@ extension Placement {
         return held
     }
 
-    /// Moves one replica between two nodes without worsening the zone distribution, and returns whether a
-    /// replica was moved.
+    /// Moves one replica between two nodes without worsening the zone distribution. Returns whether a replica
+    /// was moved. `held` lists the movable partitions on each node.
     ///
-    /// It picks the replica that exceeds the scatter width (`Planner.Limits.scatterWidthMax`) the least,
-    /// prefers followers over owners, and breaks ties by hash. The scatter width may be exceeded only if
-    /// `widening` is true.
+    /// `Planner.Limits.scatterWidthMax` limits the number of peers with which a node shares partitions. The
+    /// move may exceed that limit only if `widening` is true. The method prefers the move that exceeds the
+    /// limit least, then followers over owners, and breaks ties by hash.
     private mutating func moveReplica(from: Int, to: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
         var best: (place: Int, cost: (Int, Int, UInt64))?
         let id = map.nodes[to].id.rawValue

@@ -12,7 +12,7 @@ struct Placement {
     let mayKeepReplicas: [Bool]
     /// Whether each node may receive new replicas.
     let acceptsReplicas: [Bool]
-    /// The fair number of owned partitions for each node.
+    /// The number of partitions that each node would own if ownership were balanced.
     let ownerShares: [Double]
     /// Whether each node reports that it is shutting down or unhealthy.
     let isUnfit: [Bool]
@@ -72,8 +72,8 @@ struct Placement {
         }
     }
 
-    /// Returns the current targets that remain valid, up to the replication factor. Before the first plan, it
-    /// uses the existing replicas.
+    /// Returns the partition's target nodes that may keep their replicas, limited to the replication factor.
+    /// If the partition has no targets yet, starts from the nodes that hold its replicas.
     private func keptTargets(of partition: PartitionState) -> [Int] {
         var wanted = partition.targets
         if wanted.isEmpty {
@@ -109,7 +109,8 @@ struct Placement {
         load[node] += 1
     }
 
-    /// Replaces a target with another node in the same role.
+    /// Replaces the partition's target node `old` with `new`. If `old` was the intended owner, `new` becomes
+    /// the intended owner.
     mutating func replace(_ old: Int, by new: Int, in partition: Int) {
         guard let role = targets[partition].firstIndex(of: old) else { return }
         for other in targets[partition] where other != old {
@@ -140,8 +141,8 @@ struct Placement {
 
     // MARK: Bounds
 
-    /// Returns the range of loads that needs no rebalancing: the fair share plus or minus the hysteresis,
-    /// rounded outward.
+    /// Returns the range of loads that need no rebalancing: `share` plus or minus the `hysteresis` fraction.
+    /// The lower bound is rounded down and the upper bound is rounded up.
     func balancedRange(_ share: Double) -> ClosedRange<Int> {
         let low = min((share * (1 - limits.hysteresis)).rounded(.down), share.rounded(.up) - 1)
         let high = max((share * (1 + limits.hysteresis)).rounded(.up), share.rounded(.down) + 1)

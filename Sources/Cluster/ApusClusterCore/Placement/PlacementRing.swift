@@ -1,7 +1,7 @@
 import ApusBase
 
-/// A consistent hashing ring with virtual points in proportion to each node's weight. Partition p of P starts
-/// at the fraction p/P of the ring.
+/// A consistent hashing ring. Each node has a number of points on the ring that is proportional to its
+/// weight. The partitions' starting positions are spaced evenly around the ring.
 struct PlacementRing {
     static let pointsPerNode = 32.0
     static let pointsMax = 512
