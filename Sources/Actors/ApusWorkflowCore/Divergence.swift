@@ -2,7 +2,7 @@
 /// further.
 package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     package enum Reason: Hashable, Sendable {
-        /// The history has another kind of operation at this path.
+        /// The history records a different kind of operation at this path than the code requests.
         case kind(recorded: OperationKind, asked: OperationKind)
         /// The code starts a new operation, but the history has other operations next in this scope.
         case unexpected(asked: OperationKind, recorded: [String])

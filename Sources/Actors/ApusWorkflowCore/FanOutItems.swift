@@ -76,7 +76,8 @@ package struct FanOutItems: Hashable, Sendable {
         return order
     }
 
-    /// Compares the recorded items with the first `count` current items, member by member.
+    /// Determines whether the items were reordered since they were recorded, by comparing their JSON members.
+    /// Items beyond the recorded count are ignored.
     func placement(of items: [[UInt8]], values: [[UInt8]]) -> Placement {
         guard values.count >= count else { return .unknown }
         let rows = values.prefix(count).map(Self.row)
@@ -89,8 +90,8 @@ package struct FanOutItems: Hashable, Sendable {
                 return .reordered
             }
         }
-        // An item matches at a different position. That proves a reordering only for IDs, because a changed
-        // value can equal another item's old value.
+        // Check whether any item now matches a different recorded position. This proves a reordering only if
+        // items have IDs, because a changed value can equal another item's old value.
         if matches(in: items).contains(where: { $0.key != $0.value }) {
             return usesIDs ? .reordered : .unknown
         }

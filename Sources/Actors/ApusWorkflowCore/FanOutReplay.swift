@@ -58,8 +58,10 @@ extension WorkflowCore {
         return FanOutReplay(items: fanOut, progress: .started(started))
     }
 
-    /// Records the items of a fork, without changing the time or the crash count that its branches inherit.
-    /// - Returns: the entry to store; nil if the fork began without recording its items.
+    /// Records or updates the items of a `forEach`. Unlike other entries, this does not advance the replay
+    /// time or reset the crash count.
+    /// - Returns: The entry to store, or nil if the `forEach` has already started without recording its
+    ///   items.
     package mutating func record(_ fanOut: FanOutItems, of fork: Node) -> HistoryEntry? {
         if let index = items[Int(fork.index)].children[Self.itemsComponent] {
             items[Int(index)].entry?.operation = .items(fanOut)

@@ -5,7 +5,7 @@ package struct HeldMessages {
 
     package init(in history: WorkflowCore) { self.history = history }
 
-    /// The messages in the order of their numbers.
+    /// The messages that are still being processed, sorted by message number.
     package var all: [TakenMessage] { messages(under: 0).sorted { $0.number < $1.number } }
 
     private func messages(under index: Int32) -> [TakenMessage] {

@@ -10,9 +10,9 @@ package enum StepState: Hashable, Sendable {
     case retrying(at: UInt64, interruptions: UInt64 = 0)
     /// The step failed permanently. `timedOut` is true if its last attempt timed out.
     indirect case failed(FailureRecord, timedOut: Bool)
-    /// The effect succeeded, but the turn that commits its result threw. If the failure's `isCommitPending`
-    /// is true, a replay retries the turn. Otherwise, the step has failed, and its result is kept for
-    /// compensation.
+    /// The step's body succeeded, but the turn that commits its result threw. If the failure's
+    /// `isCommitPending` is true, a replay retries the turn. Otherwise, the step has failed, and its result
+    /// is kept for compensation.
     indirect case uncommitted(value: [UInt8], FailureRecord)
 }
 
@@ -60,7 +60,7 @@ package struct TakenMessage: Hashable, Sendable {
     }
 }
 
-/// An outgoing message, identified by its number in the stream to the target actor's partition.
+/// A message that a run has sent. The target's partition and a sequence number identify it.
 package struct SentMessage: Hashable, Sendable {
     /// The target actor, for display.
     package var target: String
@@ -168,7 +168,7 @@ package struct HistoryEntry: Hashable, Sendable {
     /// The order in which the operation was first recorded. It is also the entry's identifier in storage.
     package var sequence: UInt64
     package var path: HistoryPath
-    /// Partition time of the last change, microseconds since 1970.
+    /// When the entry last changed, in microseconds since 1970 on the partition's clock.
     package var recordedAt: UInt64
     package var operation: HistoryOperation
     /// The digest of the input received before this operation. It is part of a step's idempotency key.

@@ -31,7 +31,7 @@ extension WorkflowCore {
     /// Returns the current digest of a branch.
     package func inputDigest(in branch: Node) -> InputDigest { progress(of: branch.index).inputDigest }
 
-    /// The digest in the idempotency key of a step or a compensation.
+    /// Returns the input digest from which a step's or compensation's idempotency key is derived.
     package func inputDigest(ofStep node: Node) -> InputDigest {
         items[Int(node.index)].entry?.inputDigest ?? inputDigest(in: branch(of: node))
     }
@@ -46,7 +46,8 @@ extension WorkflowCore {
         setInputDigest(digest, at: node.index)
     }
 
-    /// Sets the digest of a scope's branch to `new` if it equals `old`. Every replay must make the same call.
+    /// Replaces the digest of the branch that contains `scope` with `new`, provided that it currently equals
+    /// `old`. Every replay must make the same call.
     package mutating func replaceInputDigest(_ old: InputDigest, by new: InputDigest, in scope: Node) {
         if inputDigest(in: branch(of: scope)) == old { setInputDigest(new, at: scope.index) }
     }

@@ -31,7 +31,7 @@ package struct ReopenedMessages {
         }
     }
 
-    /// Whether the run resumes inside this scope.
+    /// Returns whether the run will resume inside `scope` after the recovery.
     private func continues(in scope: Int32) -> Bool {
         guard scope > 0 else { return scope == 0 }
         let item = history.items[Int(scope)]

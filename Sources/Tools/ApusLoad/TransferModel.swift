@@ -19,7 +19,8 @@ package struct VerifiedAccount: Hashable, Sendable, Decodable {
     }
 }
 
-/// The row count and sum in an account's database, which must match its state.
+/// The number and sum of the ledger entries in an account's database. Both must match the account's actor
+/// state.
 package struct VerifiedLedger: Hashable, Sendable, Decodable {
     package var entries: Int
     package var sum: Int

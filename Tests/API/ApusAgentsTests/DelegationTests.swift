@@ -75,8 +75,7 @@ struct DelegationTests {
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
         let node = try await node(lead: lead, expert: expert, ChatOptions(budget: Budget(steps: 8)))
         let answer = try await node.client.lead("m").request("Go", to: \.prompts)
-        // The lead's first model call leaves a budget of seven steps: three per expert, and one for the
-        // reply.
+        // The budget of eight steps covers the lead's two model calls and three calls for each expert.
         #expect(expert.requests.count == 6 && lead.requests.count == 2)
         #expect(answer.usage.steps == 8 && answer.text == "Done.")
     }
@@ -89,7 +88,7 @@ struct DelegationTests {
             lead: ScriptedModel(Self.askToolCall, .text("Done.")), expert: expert, options)
         let answer = try await node.client.lead("m").request("Go", to: \.prompts)
         #expect(answer.status == .failed && answer.error?.contains("100 tokens") == true)
-        // The expert's own budget would allow 20 calls.
+        // The lead's token budget must stop the expert before its own limit of 20 model calls.
         #expect((1..<19).contains(expert.requests.count))
         #expect(answer.usage.attempts == expert.requests.count + 1)
     }

@@ -80,7 +80,8 @@ struct ToolTests {
 
         for (id, code) in [
             (ids[0], "approval_closed"), ("call-9-9-9", "unknown_approval"), ("x", "unknown_approval"),
-            // IDs with the right position but a wrong or missing suffix, like those issued before a restore.
+            // These IDs refer to an existing tool call, but their suffix is wrong or missing. IDs that were
+            // issued before a restore look like this.
             (ids[0] + "0", "unknown_approval"), ("call-1-1-0", "unknown_approval"),
         ] {
             let error = await #expect(throws: ActorError.self) {

@@ -83,8 +83,8 @@ struct CancellationTests {
         try await host.stop()
         // The client must still work afterward.
         world.clearFaults()
-        // On a slow machine, the server must first accept thousands of dead connections, and the kernel
-        // rejects new ones meanwhile. The suite's time limit bounds this loop.
+        // Retry until a request succeeds. On a slow machine, thousands of cancelled connections can still
+        // fill the server's accept queue. The suite's time limit bounds this loop.
         var status: Int?
         while status == nil { status = try? await HTTP.post("http://127.0.0.1:\(world.port)/after").status }
         #expect(status == 200)

@@ -224,7 +224,7 @@ struct BlobTests {
             }
         }
         struct Intakes: Registry { let intake: Intake = Intake() }
-        // A new event creates its actor even if the kind requires explicit creation.
+        // A webhook creates its target actor even if the kind requires explicit creation.
         let explicit = try await TestNode(Intakes(), timeout: .seconds(60))
         try await explicit.sendWebhook("file", of: \.intake, body: "abc")
         #expect(try await explicit.client.intake("a").blobs.list().map(\.size) == [3])

@@ -152,7 +152,7 @@ struct AuthorizeTests {
             for (key, code) in codes.sorted(by: { $0.key < $1.key }) {
                 #expect(try await lab.refusal("ann", .PUT, "/archive/" + key)?.code == code, "\(key)")
             }
-            // The first check finishes only if the second one can run while it is suspended.
+            // Ann's authorization check waits for Bob's, so it finishes only if the two run concurrently.
             async let waiting = lab.refusal("ann", .PUT, "/archive/waits")
             #expect(try await lab.refusal("bob", .PUT, "/archive/enters") == nil)
             #expect(try await waiting == nil)

@@ -62,7 +62,7 @@ struct LimitRouteTests {
             let own = text(try await tenant.get("/actors/invoice/b"))
             #expect(own.contains("a slot of limit") && !own.contains("invoice/a"))
             await #expect(throws: OperatorFailure.self) { try await tenant.get(Self.path) }
-            // Even an operator cannot call the limit through the `/actors` routes.
+            // An internal actor stores the limit. Even an operator must not reach it through `/actors`.
             await #expect(throws: OperatorFailure.self) {
                 try await node.send(
                     .POST, "/actors/apus-limit/b/actions/override", Array(#"{"concurrency":9}"#.utf8))

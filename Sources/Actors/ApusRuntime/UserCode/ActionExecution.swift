@@ -14,8 +14,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     private let actor: LiveActor
     private let action: RunningAction
     private var task: Task<Void, Never>?
-    /// The number of blobs that this execution has stored, by content hash. It gives identical blobs distinct
-    /// fingerprints.
+    /// The number of blobs that this execution has stored, by content hash. The count is part of a blob's
+    /// fingerprint, so that storing the same content twice creates two blobs.
     private var blobCounts: [UInt64: Int] = [:]
 
     init(_ action: RunningAction, input: [UInt8], of actor: LiveActor) {
@@ -107,7 +107,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     @concurrent func perform(_ request: BlobRequest, at address: ActorAddress?) async throws -> Payload {
         try await onShard { [self] (call: OpenOperation<Payload>) in
             actor.whenOutsideTurn { [self] in
-                // Allow an abort after the action has ended, because a failed upload may have ended it.
+                // Allow aborting an upload after the action has ended, because the upload's failure may have
+                // ended the action.
                 let isAbort = if case .abort = request { true } else { false }
                 guard isAbort || !action.hasEnded else { return call.failAtEpochEnd() }
                 BlobService.perform(withStableID(request), at: address, for: actor, call)
@@ -183,7 +184,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
         actor.logger.critical("\(reason)")
-        // Count a trap as a strike even if the action timed out while the trap was being symbolized.
+        // Count a trap toward quarantine even if the action timed out while the trap was being symbolized.
         guard !action.hasEnded || loss.isTrap else { return }
         if !action.hasEnded { owner.fail(action, .codeTrapped, actor) }
         actor.whenOutsideTurn { self.actor.faults.addStrike(reason) }

@@ -20,8 +20,8 @@ package struct Authorizer: Sendable {
         runner = HookRunner(name: name, failure: failure, logger: logger, timeout: timeout)
     }
 
-    /// Authorizes a request. `reply` is called once, on any thread, with an error or with nil if the request
-    /// is allowed.
+    /// Authorizes a request, and calls `reply` once on an arbitrary thread. `reply` receives nil if the
+    /// request is allowed, and an error otherwise.
     package func authorize(
         _ caller: Caller, _ request: AccessRequest, _ reply: @escaping @Sendable (ActorError?) -> Void
     ) {

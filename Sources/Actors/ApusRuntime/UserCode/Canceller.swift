@@ -57,7 +57,8 @@ final class Canceller: Sendable {
         }
     }
 
-    /// Returns the traps in cancellation handlers since the last call. Their threads never resume.
+    /// Returns the traps that occurred in cancellation handlers since the last call. The trapped threads
+    /// never resume.
     func takeTraps() -> [Trap] {
         queue.withLock { queue in
             let trapped = queue.busyThreads.compactMap {

@@ -49,8 +49,8 @@ final class HookRunner: Sendable {
                 guard (try? await Task.sleep(for: runner.timeout)) != nil else { return }
                 finish(runner.failure, because: "took longer than \(runner.timeout)")
             }
-            // This cannot race with the task's completion, because its first job runs later on this same
-            // thread.
+            // Storing the tasks cannot race with the hook's completion, because the hook's first job runs
+            // later on this same thread.
             tasks.withLock { $0? = [timer, decision] }
         }
 
@@ -112,11 +112,13 @@ final class HookRunner: Sendable {
     private let timeout: Duration
     private let state = Mutex(State())
 
+    /// Creates a runner for one hook.
     /// - Parameters:
-    ///   - name: names the hook in the log.
-    ///   - failure: the reply if the hook traps, takes too long, or throws anything but an `ActorError`.
-    ///   - timeout: the limit for asynchronous work.
-    ///   - blockingLimit: the limit for work that does not suspend.
+    ///   - name: The hook's name in log messages.
+    ///   - failure: The error to reply with if the hook traps, times out, or throws anything but an
+    ///     `ActorError`.
+    ///   - timeout: The total time limit of an asynchronous hook.
+    ///   - blockingLimit: How long the hook may run without suspending.
     init(
         name: String, failure: ActorError, logger: Logger, timeout: Duration = .seconds(5),
         blockingLimit: Duration = .seconds(1)
@@ -126,8 +128,8 @@ final class HookRunner: Sendable {
         apus_guests_install()
     }
 
-    /// Queues a call of the hook. `reply` is called once, on any thread, with an error or with nil on
-    /// success.
+    /// Queues a call of the hook. `reply` is called once on an arbitrary thread, and receives the error or
+    /// nil on success.
     func run(_ work: Work, for source: String?, reply: @escaping @Sendable (ActorError?) -> Void) {
         enqueue(HookCall(source: source, work: work, reply: reply))
     }
@@ -193,7 +195,8 @@ final class HookRunner: Sendable {
             }
             return .pending
         } catch let error as ActorError { return .decided(error) } catch {
-            // Formatting the error runs user code and needs trap protection. Logging does not.
+            // Format the error while traps are still contained, because its description is user code. Then
+            // leave user code to log it.
             let text = "\(error)"
             thread.pointee.visit = 0
             logger.error("\(name) failed: \(text)")
@@ -201,7 +204,8 @@ final class HookRunner: Sendable {
         }
     }
 
-    /// Monitors a worker, and retires it when it traps, or is stuck or idle for `ticksMax` ticks.
+    /// Monitors a worker thread. If its call traps or blocks for `ticksMax` ticks, abandons the thread and
+    /// fails the call. If the thread is idle for that long, stops it.
     private func watch(_ worker: Worker) {
         let pause = Parker()
         var (seen, ticks) = ((UInt64.max, true), 0)

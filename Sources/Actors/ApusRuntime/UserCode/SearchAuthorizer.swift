@@ -10,7 +10,7 @@ package struct SearchAuthorizer: Sendable {
     private let rule: @Sendable (Caller) async throws -> SearchPermission
     private let runner: HookRunner
 
-    /// Returns nil for a kind without `authorizeSearch`.
+    /// Creates an authorizer, or returns nil if the kind has no `authorizeSearch` hook.
     package init?(_ kind: any ActorKindDefinition, logger: Logger) {
         guard let rule = kind.authorizeSearch else { return nil }
         self.rule = rule

@@ -48,7 +48,7 @@ final class ShardWatchdog: Sendable {
     /// The exit status after a deadlock: `EX_SOFTWARE` of sysexits(3).
     private static let deadlockStatus: Int32 = 70
 
-    /// Exits the process once every shard has committed its records, including the strike for the trap. If a
+    /// Exits the process once every shard has committed its records, including the record of the trap. If a
     /// shard is blocked, the deadline set by `apus_guests_declare_deadlock` ends the process instead.
     private static func exitWhenCommitted(_ executors: ArraySlice<ShardExecutor>) {
         guard let executor = executors.first else { _exit(deadlockStatus) }

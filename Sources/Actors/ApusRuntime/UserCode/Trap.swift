@@ -66,7 +66,7 @@ struct Trap: Sendable {
         return trap
     }
 
-    /// Symbolizes the stack on a new thread, and calls `body` there.
+    /// Symbolizes the stack on a new thread, and calls `body` on that thread with the result.
     func symbolize(then body: @escaping @Sendable (Trap) -> Void) {
         Self.symbolizingCount.add(1, ordering: .relaxed)
         Thread.start(name: "apus-symbols") {

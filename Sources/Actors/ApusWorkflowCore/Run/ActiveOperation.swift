@@ -67,8 +67,8 @@ extension RunCore {
 
     /// Lists unfinished joins and races, their branches, and the steps and waits in progress.
     ///
-    /// The list is empty for a sequential run, whose `detail` names its only open operation. Above the size
-    /// limits, details are omitted before the joins and races that contain them.
+    /// The list is empty for a sequential run, whose `detail` names its only open operation. If the list is
+    /// too large, steps, waits and branches are dropped first.
     var openOperations: [ActiveOperation] {
         guard !forks.isEmpty, forks.count <= ActiveOperation.countMax else { return [] }
         // Exclude finished forks, which a replay reenters only to register compensations.

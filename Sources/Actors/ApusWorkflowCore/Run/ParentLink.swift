@@ -9,9 +9,10 @@ package struct ParentLink: Hashable, Sendable {
     /// A hash of the run's identity and the operation's path. It changes after a rewind or a restart.
     package var executionHash: UInt64
 
+    /// Creates a link to the `start` operation at `path`.
     /// - Parameters:
-    ///   - actor: the bytes that identify the parent actor.
-    ///   - run: the bytes that identify the current execution of its run.
+    ///   - actor: The bytes that identify the parent actor.
+    ///   - run: The bytes that identify the current execution of the parent's run.
     package init(actor: [UInt8], run: [UInt8], path: HistoryPath) {
         self.actorHash = XXH64.hash(actor)
         operationHash = StableNames.seed(run: [], path: path, count: 0)

@@ -10,7 +10,7 @@ extension RunCore {
         isChanged = true
     }
 
-    /// Reverts `expect(child:)` if the call did not start the child.
+    /// Reverts `expect(child:)`. Call this if the child was not started after all.
     package mutating func stopExpecting(child: String) {
         guard let place = record.startingChildren.firstIndex(of: child) else { return }
         record.startingChildren.remove(at: place)

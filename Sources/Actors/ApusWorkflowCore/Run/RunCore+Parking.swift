@@ -11,7 +11,7 @@ extension RunCore {
     package mutating func addStrike(_ reason: String, at time: Timestamp) -> Bool {
         record.strikes.removeAll { Timestamp(rawValue: $0.time) + Self.strikeWindow < time }
         record.strikes.append(Strike(time: time.rawValue, reason: reason))
-        // Many branches can trap at once, and a record with more strikes could not be decoded.
+        // Cap the list, because decoding rejects a longer one and many branches can trap at once.
         if record.strikes.count > Strike.countMax { record.strikes.removeFirst() }
         isChanged = true
         return record.strikes.count >= Self.strikesMax

@@ -4,8 +4,8 @@ extension RunCore {
     package enum Command: Hashable, Sendable {
         case pause, resume, rewind, restart
         case cancel(rollback: Bool)
-        /// A cancellation from another run. The sender does not retry, so a stalled run accepts it and rolls
-        /// back once its code matches its history.
+        /// A cancellation sent by another run. Even a stalled run accepts it, because the sender never
+        /// retries. The rollback then waits until compatible code is deployed.
         case cancelByRun(rollback: Bool)
     }
 
@@ -43,8 +43,8 @@ extension RunCore {
     private func cancelDecision(rollback: Bool) -> CommandDecision {
         let status = record.status
         guard !status.hasEnded else { return .noChange("the run is already \(status.name)") }
-        // Ignore a cancellation during a rollback, unless it skips compensation and the run is paused or
-        // stalled.
+        // Ignore a cancellation if a rollback is already in progress. As an exception, a paused or stalled
+        // run can be cancelled without compensation.
         if record.pendingCommand == nil, let failure = rollbackCause ?? record.failure,
             rollback || !status.isSuspended
         {

@@ -53,7 +53,7 @@ extension RunCore {
         return (ticket, proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time))
     }
 
-    /// Reopens a step whose effect has succeeded and whose commit turn is pending. No attempt begins.
+    /// Reopens a step whose body has succeeded, so that only its commit turn is retried.
     package mutating func reopenForCommit(_ node: Node, in scope: Node, _ retry: RetryPolicy) -> Ticket {
         let ticket = newTicket()
         steps[ticket] = StepProgress(
@@ -112,17 +112,16 @@ extension RunCore {
             return .attemptAfter(recordOperation(operation, at: step.node, time))
         }
         guard step.hasUnrecordedCrash else { return .attempt }
-        // Commit the crash count first. If the next process does not find this record, it knows that the new
-        // attempt never started, and does not count it.
+        // Commit the previous crash to the history before retrying. After another crash, a missing record
+        // shows that the retry never started, so it is not counted.
         step.phase = .committing
         return .attemptAfter(recordRetry(step, as: ticket, at: time))
     }
 
-    /// Records that the process exited while the step may have been running. Regardless of the cause, this is
-    /// an attempt that does not count against the retry limit (W13).
+    /// Records that the process exited while the step may have been running. This counts as an attempt, but
+    /// not against the retry limit (W13).
     ///
-    /// Only the latest crash is added, because each earlier process that reached the step recorded its
-    /// predecessor's.
+    /// Only the latest crash is added, because earlier crashes were recorded when the step was last retried.
     /// - Returns: `.quarantine` after too many crashes, or nil if the step may be retried.
     private mutating func recordCrash(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
@@ -303,8 +302,8 @@ extension RunCore {
         return history.entries
     }
 
-    /// Removes the compensations of interrupted steps whose effect never began.
-    /// - Returns: the sequence numbers of the entries to delete.
+    /// Removes the compensations of interrupted steps whose body never started.
+    /// - Returns: The sequence numbers of the entries to delete.
     package mutating func removeUnusedRollbacks(under scope: Node) -> [UInt64] {
         tickets(under: scope).flatMap { ticket -> [UInt64] in
             guard let node = steps[ticket]?.node,

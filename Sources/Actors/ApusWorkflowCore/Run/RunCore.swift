@@ -16,7 +16,7 @@ package struct RunCore: ~Copyable, Sendable {
     package struct Wait: Hashable, Sendable {
         package enum Goal: Hashable, Sendable {
             case sleep
-            /// The next attempt of the step with the same ticket.
+            /// The retry delay of a step. The wait and the step share a ticket.
             case retry
             case message(queues: [String], limit: Int)
             /// A response from the actor `target`. `needsRun` is true if it comes from that actor's run
@@ -24,7 +24,8 @@ package struct RunCore: ~Copyable, Sendable {
             case answer(target: String, needsRun: Bool = false)
             /// Outbox capacity for a message to another actor.
             case room(target: String)
-            /// A permit to run `step`, from the named limits or, if there are none, from the node's capacity.
+            /// Permission to run `step`: a slot in each of `limits`, or free node capacity if `limits` is
+            /// empty.
             case permit(step: String, limits: [String])
         }
 
@@ -232,8 +233,8 @@ package struct RunCore: ~Copyable, Sendable {
         return over
     }
 
-    /// The number of concurrently executing branches. A branch that awaits a join or race is replaced by its
-    /// running children in this count.
+    /// The number of concurrently executing branches. A branch that awaits a nested join or race is not
+    /// counted, but the running nested branches are.
     private var activeBranchCount: Int { forks.values.reduce(1) { $0 + $1.runningCount - 1 } }
 
     /// Whether every active branch is suspended in a wait.
@@ -314,8 +315,8 @@ extension RunCore {
         end(failure.isCancellation ? .cancelled : .failed, failure, at: time)
     }
 
-    /// Stalls the run until different code is deployed (W7). If `isQuarantined` is true, the run crashes the
-    /// process (W13), so restarts and ownership changes do not wake it.
+    /// Stalls the run until different code is deployed (W7). Pass `isQuarantined` if the run has repeatedly
+    /// crashed the process (W13). Restarts and ownership changes then do not wake it.
     package mutating func stall(_ reason: String, isQuarantined: Bool, at time: Timestamp) {
         let isNew = record.detail != reason
         let since = isNew ? time : Timestamp(rawValue: record.statusChangedAt)
@@ -349,7 +350,7 @@ extension RunCore {
         (record.crashWakeCount, record.pendingCommand) = (0, command)
     }
 
-    /// Sets the digest of the run's input, before the run has a history.
+    /// Sets the digest of the run's input. Call this before the run starts, because it resets the history.
     package mutating func setDigest(input: [UInt8]) {
         record.inputDigest = InputDigest.empty.adding(input)
         history = record.emptyHistory

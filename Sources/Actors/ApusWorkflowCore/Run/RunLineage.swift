@@ -9,7 +9,8 @@ package struct RunLineage: Hashable, Sendable {
         package var startedAt: UInt64
         package var endedAt: UInt64
         package var failure: FailureRecord?
-        /// The sequence number of its first entry. Its entries end before the current run's `firstSequence`.
+        /// The sequence number of the previous run's first history entry. That run's entries end before the
+        /// current run's `firstSequence`.
         package var firstSequence: UInt64
         fileprivate var rewinds: [UInt64]
     }

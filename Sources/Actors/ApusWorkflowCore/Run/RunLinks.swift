@@ -9,7 +9,7 @@ package struct RunLinks: Hashable, Sendable {
 
     /// The actor whose run started this run as its child.
     package internal(set) var parent: String?
-    /// The first actors that called this actor or sent it a message.
+    /// The addresses of the first `callersMax` actors that called this actor or sent it a message.
     package internal(set) var callers: [String]
 
     package init(parent: String? = nil, callers: [String] = []) {

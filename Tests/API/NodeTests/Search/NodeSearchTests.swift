@@ -272,7 +272,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
 
     @Test("The backfill skips actors for which an attribute traps, and an action can repair them")
     func backfillSkipsTrappingActors() async {
-        // Trapped threads never end, so the nodes run in a process of their own.
+        // Run in a child process, because a thread whose user code has trapped never exits.
         await #expect(processExitsWith: .success) { try await NodeSearchTests().backfillWithTraps() }
     }
 

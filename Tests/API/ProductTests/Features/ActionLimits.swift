@@ -27,8 +27,8 @@ struct ActionLimits: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard case .write(let id, let limit, let isAbove) = operation, actor.acceptsActions else { return }
         let response = try await actor.post("actions/perform", Call(Self.self, operation).json)
-        // If clients are connected, the replay log stores each event again, so the record may exceed the
-        // limit anyway.
+        // Events are stored a second time for connected clients, so the record may be too large even if
+        // `isAbove` is false.
         let isDoubled = limit == .recordOfEvents && actor.model(of: Connections.self).hasClients
         try verify(
             response.isSuccess || isAbove || isDoubled, "a value below a limit is accepted",

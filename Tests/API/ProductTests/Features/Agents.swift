@@ -1,7 +1,7 @@
 import ApusAgents
 
-/// Runs a tool loop as a worker's job. The comparison with the reference run verifies that each tool call
-/// executes once.
+/// Tests an agent's tool loop inside a workflow. The results must match the crash-free reference run, which
+/// shows that each tool call executes once.
 struct Agents: Feature {
     enum Operation: Codable { case generate(Int) }
 

@@ -3,7 +3,8 @@ import ApusProtocol
 import ApusTransport
 import NIOHTTP1
 
-/// Blobs that clients, turns and steps store. Each blob's name is a number, which determines its content.
+/// Tests storing blobs from clients, turns and steps. Each blob's name is a number, which determines its
+/// content.
 struct Blobs: Feature {
     enum Operation: Codable {
         case upload(Int), store(Int), storeAndThrow(Int)

@@ -54,7 +54,8 @@ struct Helpdesk: ChatAgent {
     }
 }
 
-/// Prompts, approvals, stops and run management of a chat.
+/// Tests a chat agent: sending prompts, approving tool calls, stopping answers, and restarting or destroying
+/// the chat.
 struct Chats: Feature {
     enum Operation: Codable {
         case prompt(Int)

@@ -3,7 +3,8 @@ import ApusCLI
 import ApusRuntime
 import NIOHTTP1
 
-/// Deploys and rollbacks that change steps, limits, attributes and hooks while runs use them.
+/// Tests deploying and rolling back code that changes steps, limits, attributes and hooks while runs are in
+/// progress.
 struct CodeChanges: Feature {
     /// The difference between the two releases of a courier's workflow.
     enum Change: Codable, CaseIterable {
@@ -23,12 +24,13 @@ struct CodeChanges: Feature {
         case finish
     }
 
-    /// The maximum number of deploys per script. Each deploy takes seconds in a cluster, and may count toward
-    /// the crash limit that quarantines a hanging step.
+    /// The maximum number of deploys per script. Deploys are slow in a cluster. They can also crash nodes,
+    /// and too many crashes during one step quarantine its run.
     private static let deploysMax = 2
     private var deployCount = 0
     private var dataChanges: DataChanges = DataChanges()
-    /// The incompatibilities that the last deploy check found, by key; nil after a restore.
+    /// The incompatibility that the last deploy check predicted for each actor key. It is nil after a
+    /// restore.
     private var predictions: [String: String]? = [:]
     private var couriers: [(key: String, change: Change)] = []
 
@@ -85,8 +87,8 @@ struct CodeChanges: Feature {
         self.predictions = predictions
         let isChanged = world.deployment.runsChangedCode
         for (key, change) in couriers {
-            // Only check that every stall was predicted. A predicted stall may not occur until the hanging
-            // step ends.
+            // Check that every stall was predicted, but not the reverse: an incompatible run may not stall
+            // until its hanging step ends.
             let isPredicted = { (actor: JSONValue) in
                 actor["run"]?["status"]?.string != "stalled" || predictions[key] != nil
             }

@@ -15,7 +15,8 @@ struct ConcurrentCommands: Feature {
         try await actor.deployment.settle()
         let run = try await world.get(path).body["run"]?["id"]?.string
         let condition = Payload.object(["ifRun": run, "ifMatch": "status=completed"]).text
-        // The winner varies, so these requests bypass the comparison with the reference run.
+        // Either request may win, so bypass `World.send`, which expects the same responses as in the
+        // reference run.
         let ports = actor.deployment.ports
         async let deletion = Self.post("delete", condition, port: ports[0])
         let other = try await Self.post("\(operation)", "", port: ports[ports.count - 1])

@@ -84,7 +84,7 @@ struct Connections: Feature {
             actor.list(Self.name) == expectedHooks, "onConnect and onDisconnect run once for each connection",
             "\(actor.list(Self.name)), expected \(expectedHooks)")
         guard lastNumber > 0 else { return }
-        // The latest connection of a user provides the user's presence.
+        // If a user has several connections, expect the presence value of the newest one.
         let presence = Dictionary(clients.map { (Self.user(of: $0), $1.number) }, uniquingKeysWith: max)
         var positions: [Int: String] = [:]
         for (index, client) in clients {
@@ -183,8 +183,8 @@ struct Connections: Feature {
 extension Subject {
     typealias ConnectionPresence = Int
 
-    /// Effectively disables the timeout. A failover restarts the grace period, so timeouts would occur at
-    /// different times than in the reference run.
+    /// Makes the reconnection grace period so long that connections never time out. A failover restarts this
+    /// period, so timeouts would make the results differ from the reference run.
     var connectionOptions: ConnectionOptions { ConnectionOptions(gracePeriod: .days(10_000)) }
 
     /// Registers a connection. `parameters` contains the client's index and its connection number.

@@ -3,7 +3,8 @@ import ApusCLI
 import ApusRuntime
 import NIOHTTP1
 
-/// The part of `CodeChanges` that changes states, actions, queues, schedules and kinds.
+/// A helper of `CodeChanges` that tests deploys in which state types, actions, queues, schedules and kinds
+/// change.
 struct DataChanges {
     /// The run status or error code that each actor has after the changed release is deployed, or nil if the
     /// actor keeps working. A `Dossier`'s key selects the data that it stores.

@@ -8,18 +8,19 @@ struct Effects: Feature {
     /// The index in the service call log at which the current execution starts. Earlier calls are not looked
     /// up in the history, because a command may have deleted their entries.
     private var firstEffectIndex = 0
-    /// The positions in the service call log at which an operator repeated work with new idempotency keys.
+    /// The positions in the service call log after which repeated steps may use new idempotency keys, for
+    /// example because of a rewind or restart.
     private var resetIndices: [Int] = []
     /// The positions in the service call log at which this actor was restored individually.
     private var actorRestores: [Int] = []
     /// The service calls that the last rewind or restart interrupted. `check` clears the list after verifying
     /// them.
     private var interruptedCalls: [MockServices.Effect] = []
-    /// The idempotency keys of the compensations for `interruptedCalls`, which a rewind deletes from the
-    /// history.
+    /// The idempotency keys of the calls that compensated `interruptedCalls`. They are not expected in the
+    /// history, because a rewind deletes their entries.
     private var discardedKeys: [String] = []
-    /// Set if the current execution was cancelled: whether it rolls back, and how often `onCancel` had run
-    /// before.
+    /// Non-nil if the current execution was cancelled. `rollback` is whether the command requested
+    /// compensation, and `earlierHooks` is the number of `onCancel` calls before the command.
     private var cancellation: (rollback: Bool, earlierHooks: Int)?
 
     static var targets: [String] { [ActorKeys.deployment] }
@@ -68,7 +69,8 @@ struct Effects: Feature {
                 "\(actor.list(Self.name).count - cancellation.earlierHooks) calls; \(actor.runSummary)")
         }
         if actor.status != "paused" { interruptedCalls = [] }
-        // The parent can restart the child at any time, so each of the child's calls is verified only once.
+        // Exclude the child's finished calls from later checks, because its parent can restart it at any
+        // time.
         if isChild {
             firstEffectIndex =
                 actor.effects.first { $0.element.outcome == .inFlight }?.offset
@@ -85,7 +87,8 @@ struct Effects: Feature {
                     "different effects have different idempotency keys",
                     "\(other.workID) and \(effect.workID) both have \(effect.key)")
             }
-            // Child and compensation calls cannot be ordered relative to a reset, so any reset exempts them.
+            // A rewind or restart between two calls allows a new key. For child and compensation calls the
+            // order is unknown, so a rewind or restart at any time allows one.
             let isAmbiguous = actor.key == ActorKeys.child || effect.step == ServiceClient.compensationStep
             guard let previous = all[..<index].lastIndex(where: { $0.workID == effect.workID }),
                 !resetIndices.contains(where: { isAmbiguous || (previous < $0 && $0 <= index) })
@@ -106,7 +109,7 @@ struct Effects: Feature {
 
     private func checkHistory(contains effects: [MockServices.Effect], _ actor: TestActor) async throws {
         var (missing, history) = (effects, "")
-        // A paged fan-out removes its finished pages from the history.
+        // Skip the finished calls of a paged fan-out, which deletes each finished page from the history.
         missing.removeAll { $0.outcome != .inFlight && $0.path.contains("/paged/") }
         for isPrevious in [false, true] where !missing.isEmpty {
             history += try await actor.world.history(of: actor.key, previous: isPrevious)
@@ -131,8 +134,8 @@ struct Effects: Feature {
             let last = actor.effects.last { firstEffectIndex <= $0.offset && $0.offset < effectCount }?
                 .element
             if actor.status == "paused", let last, last.outcome == .cutOff { interruptedCalls.append(last) }
-            // A crash in this script line may have repeated steps with their old keys. Record a reset after
-            // those calls too.
+            // A crash during this command may have repeated steps with their old idempotency keys. Allow new
+            // keys after those repeated calls too.
             let known = Set(actor.world.effectsBeforeLine.map(\.key))
             let repeated = actor.effects.last { $0.offset >= effectCount && known.contains($0.element.key) }
             if let repeated { resetIndices.append(repeated.offset + 1) }
@@ -144,8 +147,8 @@ struct Effects: Feature {
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         firstEffectIndex = actor.world.effectsBeforeLine.count
         if scope == .actor { actorRestores.append(firstEffectIndex) }
-        // Allow new idempotency keys if the restore reverts a reset, or may have discarded an approval or a
-        // stop. Both change the keys of later calls.
+        // Allow new idempotency keys if the restore undoes a rewind or restart, or may have discarded an
+        // approval or stop message. Each of these changes the keys of later calls.
         if resetIndices != backup.resetIndices || actor.model(of: Approvals.self).isUsed {
             resetIndices.append(firstEffectIndex)
         }

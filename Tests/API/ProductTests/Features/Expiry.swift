@@ -20,8 +20,8 @@ struct Expiry: Feature {
     enum Operation: Codable { case use, keep, unkeep, delete, previewDelete, wait }
 
     private static let path = "/actors/ticket/t"
-    /// The allowed expiry delay. After a crash, the last-use time is approximate, and a new owner defers
-    /// deletion.
+    /// How long a ticket may outlive its retention period. After a crash, its last-use time is approximate,
+    /// and the partition's new owner delays deletions.
     private static let tolerance = Ticket.period / 16 + .seconds(60)
 
     /// The start of the retention period; nil if the ticket does not exist.

@@ -1,7 +1,8 @@
 import Apus
 import ApusCLI
 
-/// Deploys that add a migration. Outside the reference run, each migration spans many records.
+/// Tests deploys that add a database migration. Each migration is split across many records, except in the
+/// reference run.
 struct Migrations: Feature {
     enum Operation: Codable { case deploy, read }
 

@@ -74,8 +74,8 @@ struct Queues: Feature {
             return
         }
         sentIDs.insert(operation.id)
-        // Expect the message to be processed, unless the run may have ended. A parked actor's status does not
-        // show that.
+        // Expect the message to be processed, unless the actor is parked and its run may have ended. The
+        // `parked` status hides whether the run has ended.
         if !actor.isParked || !mayHaveEnded { deadlineByMessage[operation.id] = due }
     }
 
@@ -132,8 +132,8 @@ struct Queues: Feature {
             self = backup
             return
         }
-        // Expect the backup's messages, plus newer messages that are still unprocessed. The restore reverts
-        // the rest.
+        // Expect the backup's messages and any newer unprocessed messages. The restore undoes the newer
+        // messages that were already processed.
         let processed = actor.list(Self.name)
         let unprocessed = deadlineByMessage.filter {
             !processed.contains($0.key) && !backup.sentIDs.contains($0.key)

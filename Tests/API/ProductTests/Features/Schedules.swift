@@ -11,7 +11,7 @@ struct Schedules: Feature {
         case declareAtWake
         case cancel(name: String)
         case cancelAsOperator(name: String)
-        /// The action that a schedule invokes. `count` only varies the input.
+        /// The action that a schedule invokes. `count` exists only to give each firing a different input.
         case fire(count: Int)
     }
 

@@ -22,7 +22,8 @@ struct Searches: Feature {
         guard isChecked else { return }
         var query = "/actors?fields=key&kind=subject&prefix=\(actor.key)"
         if let status = actor.status { query += "&status=\(status)" }
-        // Filter by attributes unless the actor is parked. A restored actor has none until it is released.
+        // Skip the attribute filter for a parked actor, because a restored actor has no search attributes
+        // until it is released.
         if actor.exists, !actor.isParked {
             let tags = actor.list(Self.name)
             query += "&attr.tagCount=\(tags.count)&attr.tags=\(tags.last.map(String.init) ?? "")"
@@ -41,8 +42,8 @@ struct Searches: Feature {
     }
 
     private func checkCounts(_ actor: TestActor) async throws {
-        // Some features create actors that have no model, so list the actors. Skip the check if there are
-        // many, as after `RunLimits`.
+        // List the actors, because some features create actors that the test does not track. Skip the check
+        // if there are 20 or more.
         let listed = try await actor.world.get("/actors?fields=key&kind=subject&limit=20").body["actors"]
         let keys = (listed?.array ?? []).compactMap { $0["key"]?.array?.first?.string }
         guard keys.count < 20 else { return }

@@ -52,7 +52,8 @@ struct StepLimits: Feature {
             return
         case .service(let mode): return actor.deployment.services.set(mode, for: key)
         case .override(var count):
-            // Keep one slot available: after a crash, a running attempt must acquire its slot again.
+            // Do not lower the limit to 0 while a step is running, because the step must reacquire its slot
+            // after a crash.
             if Self.runningAttempts(of: actor) > 0 { count = max(1, count) }
             response = try await actor.world.send(.POST, "/limits/\(key)", #"{"concurrency":\#(count)}"#)
         case .reset: response = try await actor.world.send(.DELETE, "/limits/\(key)")
@@ -112,8 +113,8 @@ struct StepLimits: Feature {
         guard case .job(let id) = operation else { return 0 }
         let key = limitKey(of: workflow.key.parts[0])
         _ = try await workflow.forEach("limited", over: [0, 1, 2]) { branch, index in
-            // These rates are too high to delay a step, but their stored windows must survive every
-            // operation.
+            // These rate limits are too high to delay a step. They only exercise the storage of rate-limit
+            // state.
             let limit = StepLimit.concurrency(key, 2).rate(1_000, per: .seconds(1)).rate(
                 9_000, per: .hours(1))
             return try await branch.step("call", limit: limit, timeout: nil) {

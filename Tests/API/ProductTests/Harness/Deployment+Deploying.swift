@@ -39,7 +39,8 @@ extension Deployment {
     /// Switches from `Program` to `ChangedProgram`, or back.
     func deploy(_ style: DeployStyle) async throws {
         try await start(nodes)
-        // Advance the clock first, because a node records an attempt only after it has run for 100 ms.
+        // Advance the clock so that running steps are recorded. A node records a step attempt only after it
+        // has run for 100 ms.
         try await settle()
         try await advance(by: .milliseconds(100))
         runsChangedCode.toggle()

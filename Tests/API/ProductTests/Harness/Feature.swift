@@ -18,9 +18,10 @@ protocol Feature: Sendable {
     static var targets: [String] { get }
     static var usage: FeatureUsage { get }
     static func randomOperation(_ dice: inout Dice) -> Operation
-    /// Operations at the start of a script, for each target.
+    /// Returns the operations to perform on each target actor at the start of a script.
     static func openingOperations(_ dice: inout Dice) -> [Operation]
-    /// Operations at the end of a script, for each target. They unblock pending work and read results.
+    /// The operations to perform on each target actor at the end of a script. They unblock pending work and
+    /// read results.
     static var closingOperations: [Operation] { get }
     /// Returns whether the format version must be raised before the operation. It is raised to version 3 for
     /// the features in `Upgrades.featuresOfVersion3`, and otherwise to the current version.

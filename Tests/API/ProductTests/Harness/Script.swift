@@ -50,8 +50,8 @@ struct Script: CustomStringConvertible {
             let position = dice.number(0...body.count)
             body.insert(try randomLine(feature, &dice), at: position)
         }
-        // Run the opening operations of unselected features too, so that other features can act on their
-        // runs.
+        // Include the opening operations of all features, because they start runs that the selected features
+        // can act on.
         for feature in Features.all { lines += try openingLines(feature, &dice) }
         lines += body
         for feature in usable.reversed() { lines += try closingLines(feature) }

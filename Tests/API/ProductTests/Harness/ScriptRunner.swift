@@ -105,8 +105,8 @@ struct ScriptRunner {
         world.models[line.target]?.features[index] = feature
     }
 
-    /// Checks the invariants, and retries before reporting a violation, because `settle` cannot detect a task
-    /// that is switching threads.
+    /// Checks the invariants after a script line. A failed check is retried up to three times, because
+    /// `settle` can return early while a task is switching threads.
     private func check(after line: Script.Line) async throws -> Observation {
         for pause in [10, 50, 200] {
             try await world.deployment.settle()

@@ -47,8 +47,8 @@ struct TestActor {
         nonmutating set { world.models[key]?.isParked = newValue }
     }
 
-    /// Whether a script may call an action now. The actor must not be parked, and must exist unless it is a
-    /// worker, because other actors need an input when they are created.
+    /// Whether a script may call an action now: the actor is not parked, and it either exists or is a worker.
+    /// Only workers can be created by an action, because they need no input.
     var acceptsActions: Bool { !isParked && (exists || ActorKeys.workers.contains(key)) }
 
     /// The actor's model of another feature, as it was before the current line.
