@@ -7,7 +7,8 @@ package protocol ClusterAdministration: Sendable {
 /// The operations under `/cluster`. `ClusterDocuments.swift` defines their request and response bodies.
 package enum ClusterOperation: Hashable, Sendable {
     case describe, nodes, partitions
-    /// Returns the `RoutingMap` changes since version `after`, waiting up to `waitMillis` for a change.
+    /// Returns the `RoutingMap` changes since version `after`, or the whole map if `after` is `nil`. Waits up
+    /// to `waitMillis` for a change.
     case map(after: UInt64?, waitMillis: UInt64)
     case initialize, join
     case tokens, createToken

@@ -58,7 +58,8 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
 package struct NodesDocument: Hashable, Sendable, Codable {
     package struct Node: WireDocument {
         package var node: UInt64 = 0
-        /// `joining`, `up` or `down`, or `unknown` if the responding node's partition map may be stale.
+        /// The node's state: `joining`, `up` or `down`. It is `unknown` if the responding node's partition
+        /// map may be stale.
         package var state: String = ""
         package var draining: Bool = false
         package var since: String = ""
@@ -140,7 +141,7 @@ package struct TokensDocument: Hashable, Sendable, Codable {
 
 /// The request bodies of the `POST` routes under `/cluster`.
 package enum ClusterRequest {
-    /// `POST /cluster/init`, which returns a `ClusterDocument`.
+    /// The body of `POST /cluster/init`. The response is a `ClusterDocument`.
     package struct Initialize: WireDocument {
         package var partitions: Int?
         package var replicationFactor: Int?
@@ -160,7 +161,7 @@ package enum ClusterRequest {
         }
     }
 
-    /// `POST /cluster/join`, which returns a `ClusterDocument`.
+    /// The body of `POST /cluster/join`. The response is a `ClusterDocument`.
     package struct Join: Hashable, Sendable, Codable {
         /// The address at which an existing cluster member serves clients.
         package var seed: String
@@ -172,7 +173,7 @@ package enum ClusterRequest {
         }
     }
 
-    /// `POST /cluster/tokens`, which returns a `TokensDocument.Token`.
+    /// The body of `POST /cluster/tokens`. The response is a `TokensDocument.Token`.
     package struct CreateToken: WireDocument {
         package var validSeconds: Int?
         package var uses: Int?
@@ -189,8 +190,8 @@ package enum ClusterRequest {
     /// The body of `POST /cluster/down`, which declares a node down.
     package struct Down: Hashable, Sendable, Codable {
         package var node: UInt64
-        /// Whether to proceed even if the node is the only voter. Without a voter, the partition map cannot
-        /// change.
+        /// Whether to declare the node down even if it is the only Raft voter. Without a voter, the partition
+        /// map cannot change.
         package var onlyVoter: Bool?
 
         package init(node: UInt64, onlyVoter: Bool? = nil) {

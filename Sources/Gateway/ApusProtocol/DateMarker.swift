@@ -1,8 +1,8 @@
 /// Marks dates in stored JSON so that HTTP responses can show them as text.
 ///
-/// Foundation encodes a `Date` as seconds since 2001, which is the form in state, records and Swift clients.
-/// Other clients expect text. Dates are therefore stored with a distinctive exponent, as in
-/// `804589200.25E+000`. Every JSON parser reads the same number, and no ordinary encoder writes this suffix.
+/// Foundation encodes a `Date` as seconds since 2001. Actor state, log records and Swift clients use that
+/// number, but other clients expect text. To tell dates from other numbers, Apus appends a zero exponent, as
+/// in `804589200.25E+000`. The suffix does not change the number's value, and no ordinary encoder writes it.
 package enum DateMarker {
     /// The suffix that marks a number as a date.
     static let mark = Array("E+000".utf8)
@@ -16,8 +16,8 @@ package enum DateMarker {
             ? digits + "E+000" : nil
     }
 
-    /// Returns the length of the JSON without date markers. For compatibility, size limits ignore the
-    /// markers. If the JSON already fits `limit`, returns its full length without scanning.
+    /// Returns the byte count to compare with the size limit `limit`. For compatibility, date markers do not
+    /// count toward size limits. They are subtracted only if the JSON exceeds `limit`, which avoids a scan.
     package static func unmarkedByteCount(of json: [UInt8], ifOver limit: Int) -> Int {
         guard json.count > limit else { return json.count }
         var (index, marks) = (0, 0)

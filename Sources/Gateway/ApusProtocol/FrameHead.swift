@@ -44,9 +44,9 @@ extension ServerFrame {
         return .error(id: id, .undecodableReply("\(error)"))
     }
 
-    /// A version of the frame that clients can always decode. Earlier releases could store invalid or too
-    /// deeply nested JSON. A reply with such a payload becomes an error, and an event's payload becomes a
-    /// string.
+    /// The frame with any undecodable payload replaced: a reply becomes an error, and an event's payload
+    /// becomes a string. This is needed because earlier releases could store invalid or too deeply nested
+    /// JSON.
     package var sanitized: ServerFrame {
         switch self {
         case .reply(let id, let reply):
@@ -78,7 +78,8 @@ extension ActorReply {
 }
 
 extension Payload {
-    /// Returns the error that this value would cause when nested `levels` deep in a document, if any.
+    /// Returns an error if the value contains `NaN`, or would exceed the nesting limit inside `levels`
+    /// enclosing containers.
     func validationError(atDepth levels: Int) -> JSONError? {
         do throws(JSONError) {
             try JSONScanner.check(written: bytes.span, levels: JSONScanner.depthMax - levels)

@@ -5,8 +5,8 @@ extension JSONScanner {
     /// document.
     package static let valueDepthMax = 60
 
-    /// Rejects `NaN`, which Foundation writes for a `Decimal`, and nesting beyond `levels`. This is much
-    /// faster than `validate`, because it assumes that the rest is well-formed.
+    /// Throws if encoder output is nested deeper than `levels` or contains `NaN`, which Foundation writes for
+    /// `Decimal.nan`. This is much faster than `validate`, because it checks no other syntax.
     package static func check(written bytes: borrowing Span<UInt8>, levels: Int) throws(JSONError) {
         var depth = 0
         var index = 0

@@ -29,15 +29,16 @@ package struct LimitRule: Hashable, Sendable {
 
     package var isEmpty: Bool { concurrency == nil && rate == nil }
 
-    /// Returns this rule, with any unset bounds taken from `other`.
+    /// Returns a copy that uses the concurrency limit of `other` if this rule has none, and the rates of
+    /// `other` if this rule has no rates.
     package func fallingBack(to other: LimitRule) -> LimitRule {
         var rule = LimitRule(concurrency: concurrency ?? other.concurrency)
         rule.rates = rates.isEmpty ? other.rates : rates
         return rule
     }
 
-    /// Matches each rate in `others` to a distinct rate of this rule, and returns the indices of the matches.
-    /// An equal rate is preferred, then a rate with the same period, then the first unmatched rate.
+    /// For each rate in `others`, returns the index of its counterpart in `rates`, or `nil` if none is left.
+    /// Each index is used once. Equal rates are paired first, then rates with the same period, then the rest.
     package func indices(matching others: [Rate]) -> [Int?] {
         var found = [Int?](repeating: nil, count: others.count)
         let tests: [(Rate, Rate) -> Bool] = [

@@ -5,7 +5,7 @@ public struct MessageOptions: Hashable, Sendable {
     /// The priority, from 0 to 9. Messages with a higher priority are received first.
     public var priority: UInt8
     /// A key that deduplicates messages to one queue for 24 hours, regardless of the sender. A duplicate gets
-    /// the original response. `send` and `request` have separate key spaces.
+    /// the original response. A `send` and a `request` with the same key are not duplicates of each other.
     public var deduplicationKey: String?
 
     /// The highest valid priority.

@@ -12,7 +12,8 @@ package enum ReplyPart: Hashable, Sendable {
     /// The maximum length of a position.
     package static let positionBytesMax = 256
 
-    /// The credit that the part consumes: its size, plus a fixed overhead that bounds the number of parts.
+    /// The flow control credit that the part consumes, in bytes. A data part costs its size plus 64, which
+    /// limits how many tiny parts can be buffered. Other parts are free.
     package var cost: Int {
         switch self {
         case .opened, .head: 0
@@ -71,7 +72,7 @@ package struct StreamStart: Hashable, Sendable {
     /// The credit that a new stream starts with, in bytes.
     package static let windowBytes = 64 << 10
 
-    /// The available credit, in bytes. It is negative if the last part overdrew it.
+    /// The available credit, in bytes. It is negative if the last part cost more than the remaining credit.
     package var credit: Int
     /// The position of the last value that the consumer received. The producer resumes after this position.
     package var position: String?
@@ -83,15 +84,16 @@ package struct StreamStart: Hashable, Sendable {
 
 /// The producer's end of a streamed reply, with credit-based flow control.
 ///
-/// A producer yields parts while it has credit, and then waits for a signal. Each stream therefore buffers at
-/// most one window and one part, however slow its reader is.
+/// A producer yields parts while it has credit, and then waits for a `StreamSignal`. A stream therefore
+/// buffers at most `StreamStart.windowBytes` plus one part, even if its reader is slow.
 package protocol ReplyStream: AnyObject, Sendable {
     /// Whether the producer may yield a value.
     var hasCredit: Bool { get }
     var progress: StreamProgress { get }
 
-    /// Makes the caller the stream's producer. It replaces the producer of an earlier attempt.
-    /// - Parameter signal: Called on any thread, and immediately if the stream is already closed.
+    /// Registers the caller as the stream's producer, replacing the producer of any earlier attempt.
+    /// - Parameter signal: Receives the consumer's signals on any thread. If the stream is already closed, it
+    ///   is called immediately.
     func attach(_ signal: @escaping @Sendable (StreamSignal) -> Void) -> StreamStart
 
     /// Sends a part to the consumer. The part must not reveal uncommitted state. Do not call this method
@@ -100,8 +102,8 @@ package protocol ReplyStream: AnyObject, Sendable {
 }
 
 extension ActorRequest {
-    /// Prepares a streaming request for a retry. Clears the timeout if the stream has opened, and the
-    /// identity if the stream resumes from a position.
+    /// Prepares a streaming request for a retry. If the stream has opened, removes the timeout. If the stream
+    /// resumes from a position, also removes the `identity` that deduplicates the request.
     package mutating func prepareRetry(after progress: StreamProgress) {
         if progress != .none { timeLeftMillis = nil }
         // Resume as a new request, because the client may already have acknowledged the old sequence number.

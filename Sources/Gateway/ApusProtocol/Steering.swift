@@ -65,8 +65,8 @@ public struct Steering: Hashable, Sendable {
 
     /// The command to execute.
     public var command: Command
-    /// The sender's name, which is recorded with the command. It can be empty. With authentication, the node
-    /// replaces it with the token's name.
+    /// The name of the sender, which is recorded with the command and can be empty. If authentication is
+    /// enabled, the node records the name of the sender's token instead.
     public var by: String
     /// Restricts the command to runs with one of these statuses. If empty, any status is allowed.
     public var ifStatus: [String] = []
@@ -89,7 +89,8 @@ extension Steering {
         }
     }
 
-    /// The run statuses that a bulk command selects if its filter specifies none; empty for all statuses.
+    /// The run statuses that a bulk command selects if its filter has no status. An empty list selects all
+    /// statuses.
     public var usualStatuses: [String] {
         switch command {
         case .recover: ["failed", "stalled", "quarantined"]
@@ -181,8 +182,8 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
 }
 
 extension Steering {
-    /// The prefix of the reason that is recorded for an actor that is parked during a restore. It changes to
-    /// `restoredPrefix` once the last chunk is written.
+    /// The prefix of an actor's park reason while the actor is being restored. `restoredPrefix` replaces it
+    /// after the last chunk is written.
     package static let restoringPrefix = "its restore has not ended: "
     package static let restoredPrefix = "it is restored and not released: "
 }

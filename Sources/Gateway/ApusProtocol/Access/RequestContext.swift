@@ -1,6 +1,13 @@
 import ApusBase
 
 /// The origin of a client's request: the caller, the connection and the trace.
+///
+/// ```swift
+/// let post = Action<String, NoOutput> { turn, text in
+///     guard let author = turn.caller?.name else { throw ActorError("anonymous", "sign in to post") }
+///     turn.state.posts.append("\(author): \(text)")
+/// }
+/// ```
 public struct RequestContext: Hashable, Sendable {
     /// The name of the caller's token, `jwt:SUBJECT` for a JWT, or `nil` if the node does not require tokens.
     public var name: String?

@@ -63,8 +63,9 @@ extension JSONValue {
     }
 }
 
-/// Writes documents in one pass. Unlike `JSONEncoder`, it embeds an actor's values without parsing them. It
-/// supports synthesized conformances of structures, which neither throw nor request nested containers.
+/// A single-pass JSON encoder for documents. Unlike `JSONEncoder`, it embeds already encoded JSON without
+/// decoding it. Encoded types must not throw or request nested containers. Structs with a synthesized
+/// `Encodable` conformance meet this requirement.
 final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
     var bytes: [UInt8] = []
     private var closingBrackets: [UInt8] = []

@@ -141,8 +141,9 @@ package struct BlobWrite: Hashable, Sendable {
         fingerprint = fingerprint.map { XXH64.hash(next, seed: XXH64.hash(description, seed: $0)) }
     }
 
-    /// Validates the blob's ID and size, and the alignment of this part's end.
-    /// - Parameter uploadBytesMax: The kind's maximum blob size for client uploads.
+    /// Validates the blob's ID and size. Also checks that every part except the last ends on a chunk
+    /// boundary.
+    /// - Parameter uploadBytesMax: The kind's maximum blob size for client uploads. 0 forbids them.
     package func validate(uploadBytesMax: Int) throws(ActorError) {
         let limit = origin == .client ? min(uploadBytesMax, Blob.bytesMax) : Blob.bytesMax
         guard limit > 0 else {
@@ -191,6 +192,6 @@ extension ActorError {
 }
 
 extension ActorReply {
-    /// The content of the reply to a `BlobRequest`.
+    /// The payload of an `output` reply to a `BlobRequest`. It is empty for any other reply.
     package var blobOutput: Payload { if case .output(let output) = self { output } else { Payload([]) } }
 }

@@ -44,7 +44,8 @@ package struct ConnectionRequest: Hashable, Sendable {
 }
 
 extension ActorRequest.Operation {
-    /// Whether the operation opens or resumes a connection, and so lasts until its client disconnects.
+    /// Whether the operation opens or resumes a connection. Such a request stays pending until the client
+    /// disconnects.
     package var isConnect: Bool {
         if case .connection(let use) = self { use.command == .connect } else { false }
     }

@@ -1,7 +1,7 @@
 /// Parses the JSON body of a queue request.
 enum MessageMembers {
     private static let knownNames = ["body", "wait", "timeoutMs", "delayMs", "priority", "dedupKey"]
-    /// Common wrong names and their corrections.
+    /// Maps commonly mistaken JSON member names to the correct names.
     private static let corrections = [
         "delay": "delayMs", "timeout": "timeoutMs", "dedup": "dedupKey", "deduplicationKey": "dedupKey",
         "deduplication_key": "dedupKey", "message": "body", "prio": "priority",

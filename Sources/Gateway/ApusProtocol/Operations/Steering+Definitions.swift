@@ -79,8 +79,8 @@ extension Steering {
             activation: .wakes,
             repetition: repetition, reply: .verbatim, label: name
         ) { arguments in
-            // Validate even the members that this command does not use. If one is invalid, an older node
-            // forwards the command as an ordinary action without a scope check, so it must be rejected.
+            // Reject invalid members even if this command does not use them. An older node that fails to
+            // parse any member forwards the command as an ordinary action, without checking its scope.
             _ = try ["reason", "step", "schedule", "queue", "to", "piece", "source"].map(arguments.string)
             _ = try (["rollback", "preview"].map(arguments.flag), arguments.integer("message"))
             var steering = try Steering(command(arguments), by: arguments.string("by") ?? "")

@@ -3,7 +3,7 @@ import ApusBase
 /// A search that either lists one page of actors or counts the matching actors.
 package struct ActorSearch: Hashable, Sendable {
     package static let limitMax = 1_000
-    /// The maximum number of distinct groups in a count. The response contains the largest groups.
+    /// The maximum number of distinct groups in a count. A count with more groups fails.
     package static let groupsMax = 10_000
     package static let groupingsMax = 6
     package static let parametersMax = 256
@@ -143,8 +143,8 @@ package struct ActorSearch: Hashable, Sendable {
 
     // MARK: Encoding for other nodes
 
-    /// Translates `missing=step` and `missing=errorType` to and from the legacy forms `step=` and
-    /// `errorType=`, which nodes of every release understand.
+    /// Swaps `missing=step` with its legacy form `step=`, and `missing=errorType` with `errorType=`. The
+    /// conversion works in both directions. Nodes of every release accept the legacy forms.
     private static func translatingMissingFilters(in query: String) -> String {
         let pairs: [Substring] = ["step=", "missing=step", "errorType=", "missing=errorType"]
         return query.split(separator: "&").map { pairs.firstIndex(of: $0).map { pairs[$0 ^ 1] } ?? $0 }

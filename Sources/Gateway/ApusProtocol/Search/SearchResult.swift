@@ -72,8 +72,8 @@ package struct SearchResult: Hashable, Sendable {
             searchedPartitions += result.searchedPartitions
             partitionCount = result.partitionCount
         }
-        // Drop hits after the earliest cursor of any node, because that node may have further hits that sort
-        // before them.
+        // Each node's hits are complete only up to its cursor. Cut the merged list at the earliest cursor, so
+        // that the next page does not skip any hits.
         nextPosition = results.compactMap(\.nextPosition).min(by: search.sort.precedes)
         if let nextPosition { hits.removeAll { search.sort.precedes(nextPosition, $0.position) } }
         hits.sort { search.sort.precedes($0.position, $1.position) }
