@@ -37,9 +37,9 @@ extension ActorReference {
         return reference
     }
 
-    /// Throws if the kind has a mutating action with the same name as the read-only built-in method `name`.
-    /// The caller may have meant the action, which would silently not run. For a query, the compiler reports
-    /// the wrong result type.
+    /// Throws if the kind has a mutating action that takes no input and has the same name as the read-only
+    /// built-in method `name`. The caller may have meant that action, which would silently not run. Queries
+    /// need no check, because their different result type causes a compiler error.
     func requireUnambiguous(read name: String) throws(ActorError) {
         if Self.action(named: name) is any MutatingAction {
             try requireUnambiguous(name, input: NoInput.self)

@@ -29,7 +29,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
 
     var connection: ApusConnection { get throws(ClientError) { try connectionResult.get() } }
 
-    /// An action: `try await client.counter("a").increment(4)`.
+    /// Returns a callable action, as in `try await client.counter("a").increment(4)`.
     public subscript<Input, Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorAction<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> {
@@ -47,7 +47,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// A query: `try await client.counter("a").count()`.
+    /// Returns a callable query, as in `try await client.counter("a").count()`.
     public subscript<Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorQuery<Definition, Output>>
     ) -> BoundAction<NoInput, Output> {
@@ -56,7 +56,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// A query with an input: `try await client.shop("a").price("tea")`.
+    /// Returns a callable query that takes an input, as in `try await client.shop("a").price("tea")`.
     public subscript<Input, Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorQueryWithInput<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> {
@@ -65,7 +65,8 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// A stream action: `for try await number in client.timer("a").countdown(3) { … }`.
+    /// Returns a callable streaming action, as in `for try await number in client.timer("a").countdown(3) { …
+    /// }`.
     public subscript<Input, Value>(
         dynamicMember path: KeyPath<Definition.Actions, ActorStreamAction<Definition, Input, Value>>
     ) -> BoundStreamAction<Input, Value> {
@@ -78,8 +79,8 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     @_disfavoredOverload
     public subscript(dynamicMember name: String) -> UndeclaredAction { UndeclaredAction() }
 
-    /// Creates the actor if it does not exist.
-    /// - Returns: Whether the actor was created. Otherwise the input is ignored.
+    /// Creates the actor if it does not exist. If it exists, the input is ignored.
+    /// - Returns: Whether the actor was created.
     @discardableResult
     public func create(_ input: Definition.Input? = nil) async throws -> Bool {
         try requireUnambiguous("create", input: input == nil ? NoInput.self : Definition.Input.self)

@@ -9,7 +9,8 @@ public struct ClientConfiguration: Sendable {
     /// The client calls it for each new socket and before the token expires. If it throws, the client tries
     /// again later, and requests wait until their timeout.
     public var accessTokenProvider: (@Sendable () async throws -> String)?
-    /// A PEM file with the certificate authorities to trust for `https` URLs. The default is the system's.
+    /// A PEM file with the certificate authorities to trust for `https` URLs. If `nil`, the system's trust
+    /// store is used.
     public var caFile: String?
     /// The maximum number of pending requests. Further requests fail with `ClientError.tooManyRequests`.
     public var pendingMax = 10_000
@@ -23,8 +24,8 @@ public struct ClientConfiguration: Sendable {
     public var backoffMax: Duration = .seconds(30)
     /// The timeout of one connection attempt.
     public var connectTimeout: Duration = .seconds(10)
-    /// The time without incoming data after which a connection is pinged. It is closed if the same time
-    /// passes again without a response.
+    /// How long a connection may receive no data before the client pings the node. If no response arrives
+    /// within the same interval, the client closes the connection.
     public var heartbeat: Duration = .seconds(30)
     /// The ping interval that replaces `heartbeat` while requests are pending and another node is available.
     public var probe: Duration = .seconds(2)

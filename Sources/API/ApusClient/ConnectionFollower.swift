@@ -4,7 +4,8 @@ import ApusProtocol
 import ApusTransport
 import Synchronization
 
-/// Keeps the streamed request of one connection open, and passes its values to an inbox.
+/// Maintains the streaming request that carries an actor connection's messages, and passes the messages to a
+/// `ConnectionInbox`.
 ///
 /// `RoutingCore` resumes the stream after short outages. This type retries after longer outages, and opens a
 /// new connection if the old one has timed out.

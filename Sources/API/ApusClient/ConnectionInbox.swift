@@ -26,7 +26,8 @@ final class ConnectionInbox: Sendable {
     private struct State {
         var identity = (id: ConnectionID(rawValue: 0), user: "")
         var readers: [Topic: [Values.Continuation]] = [:]
-        /// Buffered values of topics that have no reader yet. A topic's first reader receives them.
+        /// Values that arrived before their `Topic` had a reader. The first reader of that topic receives
+        /// them.
         var unclaimedValues: [Topic: Values] = [:]
         var presenceReaders: [PresenceUpdates.Continuation] = []
         var presence: [ExactString: Payload] = [:]

@@ -116,7 +116,7 @@ extension ApusConnection {
                 try? JSONDecoder().decode(ErrorResponseBody.self, from: Data($0.body))
             }?.error
             if let error, !error.isTransient { throw error }
-            // Retry a proxy's 5xx response, which means that the node is unavailable. Fail on other statuses.
+            // A response without an Apus error may come from a proxy. Retry it only if its status is 5xx.
             if let reply, error == nil, reply.status < 500 { throw ClientError.unexpectedReply }
             guard ContinuousClock.now < deadline else { throw error ?? ClientError.timedOut }
             tries += 1

@@ -32,8 +32,8 @@ public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
 
         public mutating func next() async throws -> Element? {
             guard !hasEnded else { return nil }
-            // Mark the sequence as ended until a value is decoded. If an error is thrown first, the reader is
-            // released, which cancels the request.
+            // Set `hasEnded` and take the reader now, and restore both on success. An error then ends the
+            // sequence and releases the reader, which cancels the request.
             hasEnded = true
             let current = try reader.take() ?? stream.makeReader()
             guard let value = try await withUnwrappedErrors(current.next) else { return nil }

@@ -14,8 +14,8 @@ extension WorkflowCore {
         var ordinal = 0
     }
 
-    /// Enters a branch. Pass `isReplayOnly` if its join or race has ended, so that the branch starts no new
-    /// operation.
+    /// Enters a branch. If its join or race has already ended, pass `isReplayOnly` to prevent the branch from
+    /// starting new operations.
     package mutating func enter(
         branch name: String, of fork: Node, isReplayOnly: Bool = false
     ) throws(Divergence) -> Node {
@@ -132,8 +132,8 @@ extension WorkflowCore {
         rootProgress.crashCount > 0 || branches.values.contains { $0.crashCount > 0 }
     }
 
-    /// Clears the crash count of a branch that returned during replay, and so had no step running at the
-    /// crash.
+    /// Clears the crash count of a branch that returned during replay. Such a branch had no running step when
+    /// the process crashed.
     package mutating func recordEnd(of branch: Node) { branches[branch.index]?.crashCount = 0 }
 
     /// Returns whether the run has made progress since `time`. Attempts of unfinished steps do not count.
@@ -164,7 +164,8 @@ extension WorkflowCore {
 
     // MARK: Progress
 
-    /// Advances the branch's time and input digest past a recorded scope that the code has left.
+    /// Updates the branch's replay time and input digest from the entry of a scope that the workflow has
+    /// left.
     package mutating func advancePast(_ scope: Node) {
         if let entry = items[Int(scope.index)].entry { advancePast(entry, at: scope.index) }
     }

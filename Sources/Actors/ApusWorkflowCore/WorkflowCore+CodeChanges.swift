@@ -45,7 +45,8 @@ extension WorkflowCore {
         }
     }
 
-    /// Returns a step in a subtree whose interrupted attempt may have had its effect.
+    /// Returns the path of a step under `index` that was interrupted and may already have had side effects,
+    /// or nil if there is none.
     private func interruptedStep(under index: Int32) -> HistoryPath? {
         let entry = items[Int(index)].entry
         guard entry?.operation.isOpen ?? true else { return nil }

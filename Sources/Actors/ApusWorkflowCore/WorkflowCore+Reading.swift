@@ -38,7 +38,7 @@ extension WorkflowCore {
 }
 
 extension HistoryOperation {
-    /// Whether the operation is unfinished. In a cancelled branch, it stays unfinished.
+    /// Whether the operation has no recorded outcome yet. An operation in a cancelled branch remains open.
     package var isOpen: Bool {
         switch self {
         case .step(.started, _, _, _), .step(.retrying, _, _, _), .rollback(.started, _, _, _),

@@ -180,8 +180,8 @@ extension WorkflowCore {
 
     // MARK: Compensations
 
-    /// Returns a recovery that retries the run's failed compensations, or nil if it was not rolled back.
-    /// Throws if the rollback succeeded, because the run cannot resume.
+    /// Returns a recovery that retries the run's failed compensations, or nil if the run was not rolled back.
+    /// Throws `.undone` if the rollback succeeded, because the run can then no longer resume.
     private func retryRollbacks(_ search: RecoverySearch) throws(RecoveryRejection) -> RunRecovery? {
         var again = RunRecovery()
         again.isRollback = true
@@ -205,8 +205,9 @@ extension WorkflowCore {
         return nil
     }
 
-    /// Returns whether a compensation belongs to a failure that the workflow caught, or to a step that a join
-    /// or race interrupted, rather than to a rollback of the whole run. Entries in `deleted` are ignored.
+    /// Returns whether a compensation ran for only a part of the run: a failed `attempt` scope, or a step
+    /// that a join or race interrupted. Returns false if it belongs to a rollback of the whole run. Entries
+    /// in `deleted` are ignored.
     func isCaught(_ index: Int32, besides deleted: Set<UInt64>) -> Bool {
         let wasInterrupted = belongsToUnfinishedStep(index)
         var index = items[Int(index)].parent
@@ -232,8 +233,8 @@ extension WorkflowCore {
         return counts
     }
 
-    /// Reassigns to a resumed branch the messages that were requeued when it was cancelled. Throws if another
-    /// part of the run has since received any of them.
+    /// Takes back the messages that a branch requeued when it was cancelled, so that the branch can resume.
+    /// Throws if another part of the run has since received any of them.
     private func reclaimMessages(
         in scope: Int32, _ search: inout RecoverySearch, _ isQueued: (UInt64) -> Bool
     ) throws(RecoveryRejection) {

@@ -21,7 +21,7 @@ package enum RewindRejection: Error, Hashable, Sendable, CustomStringConvertible
     /// The target is in a join or race that cancelled some branches, whose messages may have been delivered
     /// elsewhere.
     case branchesCancelled(HistoryPath, fork: HistoryPath)
-    /// A step before the target was compensated.
+    /// The step at this path precedes the rewind target and has already been compensated.
     case undone(HistoryPath)
 
     package var description: String {
@@ -95,7 +95,8 @@ extension WorkflowCore {
         guard index > 0 else { return false }
         switch items[Int(index)].entry?.operation {
         case .join, .race: return true
-        // Several children without entries must be branches, because a sequential scope has at most one.
+        // A sequential scope has at most one child without an entry, so several such children must be
+        // branches.
         case nil: return items[Int(index)].children.values.count { items[Int($0)].entry == nil } > 1
         default: return false
         }

@@ -43,8 +43,8 @@ extension WorkflowCore {
         return names
     }
 
-    /// Returns the compensations that a checkpoint discards: those of its branch, or of the whole run if it
-    /// is not in a branch.
+    /// Returns the compensations that a checkpoint discards. Inside a branch, these are the branch's
+    /// compensations. At the top level, they are all of the run's compensations.
     package func rollbacks(before checkpoint: Node) -> [Node] { rollbacks(under: branch(of: checkpoint)) }
 
     /// Removes a compensation.

@@ -58,10 +58,11 @@ package struct WorkflowCore: Sendable {
     /// The number of recorded operations that the current execution has not reached yet.
     package private(set) var unvisitedEntryCount = 0
 
+    /// Creates an empty history.
     /// - Parameters:
-    ///   - startedAt: when the run began, microseconds since 1970.
-    ///   - sequence: the first number that may be given to an entry.
-    ///   - input: the digest of the run's input.
+    ///   - startedAt: When the run began, in microseconds since 1970.
+    ///   - sequence: The sequence number of the first entry.
+    ///   - input: The digest of the run's input.
     package init(startedAt: UInt64, from sequence: UInt64 = 1, input: InputDigest = .empty) {
         rootProgress = Progress(replayTime: startedAt, inputDigest: input)
         nextSequence = max(1, sequence)
@@ -236,7 +237,8 @@ package struct WorkflowCore: Sendable {
         return found
     }
 
-    /// Sets the request that awaits a received message's completion. The change is invisible to the code.
+    /// Sets the request that awaits a received message's completion, and returns the updated entry to store.
+    /// The change does not affect replay.
     package mutating func setRequester(
         _ requester: [UInt8], of index: Int, at next: Node
     ) -> HistoryEntry {

@@ -39,8 +39,8 @@ struct ModelContext {
     private static let excerptBytesMin = 256
 
     private let summary: Summary?
-    /// The current prompt, if the summary covers it. It is kept because the model must always receive the
-    /// current prompt verbatim.
+    /// The current prompt if it is among the summarized messages, and otherwise nil. The model must always
+    /// receive the current prompt verbatim.
     private let coveredPrompt: StoredMessage?
     private var recentMessages: [StoredMessage]
 
@@ -72,7 +72,8 @@ struct ModelContext {
     /// Whether any message contains provider-specific data, such as signed reasoning, which can become
     /// invalid if earlier content changes.
     var hasProviderData: Bool {
-        // Ignore data from custom models, which expect the current context to be in the system prompt.
+        // Consider only the built-in providers. Custom models expect the latest `context:` text in the system
+        // prompt, which a true result would prevent.
         let protocols: Set<String?> = ["anthropic", "openai", "openai-output", "openai-responses"]
         return recentMessages.lazy.flatMap(\.message.parts).contains { part in
             switch part {
@@ -116,7 +117,8 @@ struct ModelContext {
             { add(updates.removeFirst()) }
             messages += stored.modelMessages
         }
-        // Add the remaining updates, unless the last message is a paused response, which must stay last.
+        // Add the remaining updates, unless the last message is the assistant's. The provider paused that
+        // response, and can continue it only if it stays last.
         for update in updates where messages.last?.role != .assistant { add(update) }
         return messages
     }
@@ -132,7 +134,8 @@ struct ModelContext {
         thresholdTokens: Int, instructions: String
     ) -> (request: ModelRequest, lastCovered: MessageKey)? {
         guard tokenEstimate > thresholdTokens else { return nil }
-        // Keep the last message verbatim, plus preceding messages up to a quarter of the threshold.
+        // Exclude the newest messages from the summary: always the last message, and earlier ones while their
+        // total fits in a quarter of the threshold.
         var older = recentMessages.dropLast()
         var keptBytes = Array(recentMessages.suffix(1)).contentBytes
         while older.count > 1, let last = older.last {

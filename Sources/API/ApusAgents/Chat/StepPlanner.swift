@@ -16,7 +16,8 @@ struct CallProgress: Codable, Sendable {
     private static let overflowsMax = 4
 
     var retries = RetryState()
-    /// The context size to compact to, after the provider has rejected a larger context.
+    /// The token limit to which the conversation must be reduced. It is set after the provider rejects a
+    /// request as too long.
     private(set) var contextTokensMax: Int?
     private var overflows = 0
     /// Set after summarizing has failed. The answer then uses the full context.
@@ -26,7 +27,8 @@ struct CallProgress: Codable, Sendable {
     /// The reason why the provider rejected the last request. If set, the next plan tries a reduced
     /// conversation.
     var rejection: AttemptFailureReason?
-    /// The reduction of the conversation that the current attempt uses, if any.
+    /// The content that the current attempt omits after a provider's rejection, or nil if it omits nothing
+    /// new.
     var repair: ContextRepair?
 
     /// Halves the context size limit after the provider rejected `tokens` as too long. Returns whether to
@@ -121,8 +123,8 @@ struct StepPlanner: Sendable {
             instructions: compaction.instructions)
     }
 
-    /// Returns the next repair to try: the smallest that omits more than `tried` and actually changes the
-    /// request. Returns nil if none remains.
+    /// Returns the first candidate repair that omits more messages than `tried` and produces a different
+    /// request, or nil if there is none.
     private func nextRepair(
         after tried: ContextRepair?, _ reason: AttemptFailureReason, at step: MessageKey, _ db: Database
     ) throws -> ContextRepair? {

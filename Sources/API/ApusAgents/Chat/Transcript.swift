@@ -30,8 +30,8 @@ struct Transcript {
                 (SELECT min(number) FROM agent_exchanges WHERE status IN ('queued', 'running'))
             ORDER BY position DESC LIMIT 1
             """
-        // Check the visible state, because a sub-agent's row still awaits approval after its parent call has
-        // failed.
+        // Check `visibleParts` too, because the row of a sub-agent's call stays `awaitingApproval` after its
+        // parent call has failed.
         let uses = try db.first(MessageKey.self, query).flatMap(message)?.visibleParts.toolUses ?? []
         return uses.contains { $0.state == .awaitingApproval }
     }

@@ -1,7 +1,8 @@
 import Apus
 import ApusModels
 
-/// Identifies a message in a chat. Position 0 is the prompt, and each later position is one model response.
+/// Identifies a message by its exchange number and its position in that exchange. In each exchange, position
+/// 0 is the prompt, and each later position is one model response.
 struct MessageKey: Hashable, Comparable, Codable, Sendable {
     var exchange: Int
     var position: Int
@@ -22,7 +23,8 @@ struct CallKey: Hashable, Codable, Sendable {
 
     var id: String { "call-\(message.exchange)-\(message.position)-\(place)" }
 
-    /// Returns the ID that clients see. The tag distinguishes calls that reuse a position after a restore.
+    /// Returns the call ID that clients see. The random `tag` keeps the ID unique if a different call gets
+    /// the same position after a backup is restored.
     func publicID(tag: String) -> String { "\(id)-\(tag)" }
 
     var condition: SQL {

@@ -2,8 +2,8 @@ import Apus
 import ApusBase
 import ApusModels
 
-/// The commands of a chat. Each takes effect in its own turn, so its effect is durable when the caller gets a
-/// response. The run only receives a signal to cancel or continue its work.
+/// The commands of a chat. Each command updates the database in the caller's turn, so its effect is durable
+/// when the caller gets a response. It then signals the run to cancel or continue its work.
 extension Turn where Definition: ChatAgent {
     private static var promptBytesMax: Int { 256 << 10 }
     private static var unfinishedAnswersMax: Int { 100 }
@@ -184,9 +184,10 @@ extension Turn where Definition: ChatAgent {
 
     mutating func signal(_ signal: ChatSignal) { send(signal, to: \.chat.signals) }
 
-    /// Prepares the unfinished answers for a restarted run, which continues them from the transcript.
+    /// Prepares the unfinished answers so that a restarted run can continue them from the transcript.
     ///
-    /// A call that was running is not repeated, because its steps would get new idempotency keys.
+    /// A tool call that was running gets an error result. Repeating it would be unsafe, because its steps
+    /// would get new idempotency keys.
     mutating func resumeAnswers() throws {
         try releaseGrants()
         for row in try Transcript(db: db).unfinishedExchanges() {

@@ -3,7 +3,7 @@ import ApusModels
 
 /// The commands that change earlier messages. They do not undo the effects or the usage of an answer.
 extension Turn where Definition: ChatAgent {
-    /// Deletes a prompt with its answer, which is stopped if it is unfinished.
+    /// Deletes a prompt and its answer. An unfinished answer is stopped first.
     /// - Throws: The `ActorError` `unknown_message`.
     public mutating func deleteExchange(id: String) throws {
         let row = try exchange(id)

@@ -16,8 +16,8 @@ import ApusModels
 public struct Tool<Definition: DurableActor>: Sendable {
     enum Content: Sendable {
         case function(ToolFunction<Definition>)
-        /// A named set of tools that is discovered at run time. The closure lists the tools in a step, whose
-        /// name it receives.
+        /// A named set of tools that is discovered at run time. The closure receives a step name, and lists
+        /// the tools in a step with that name.
         case set(name: String, @Sendable (String, inout Workflow<Definition>) async throws -> [Tool])
     }
 

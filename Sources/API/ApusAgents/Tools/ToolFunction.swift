@@ -78,7 +78,8 @@ struct ToolCallContext<Definition: DurableActor>: Sendable {
     /// Stores the result in the turn that produced it. Returns `false` if the call already has a result.
     var store: @Sendable (inout Turn<Definition>, ToolOutput) throws -> Bool = { _, _ in true }
 
-    /// Stores the result, or rolls the turn back if the call was stopped.
+    /// Stores the result. Throws if the call already has a result because it was stopped; the error rolls the
+    /// turn back.
     func storeOrThrow(_ output: ToolOutput, in turn: inout Turn<Definition>) throws {
         guard try store(&turn, output) else { throw ToolError(ToolOutput.stopped.content) }
     }

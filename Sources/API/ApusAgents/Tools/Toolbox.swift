@@ -28,8 +28,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 do { remaining += try await list(step, &workflow).reversed() } catch var failure
                     as StepFailure
                 {
-                    // Ignore the failure if the history continues past it: the set was optional before a
-                    // deploy.
+                    // If the history shows that the answer continued, the tool set was optional in the code
+                    // that recorded it, so ignore the failure.
                     if name == "tools", recorded["answer"] != nil { continue }
                     failure.message = "cannot list the tools of \"\(setName)\": \(failure.message)"
                     throw failure
@@ -64,8 +64,9 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     /// The first `schemaProblem` among the tools, or nil if all their schemas are complete.
     var schemaProblem: String? { definitions.compactMap { functions[$0.name]?.schemaProblem }.first }
 
-    /// Marks unsafe tool calls as truncated, so that they cannot run even after a deploy. A call is unsafe if
-    /// its response ended abnormally, or if its invalid arguments would bypass approval.
+    /// Sets `isTruncated` on tool calls that must never run, even after a deploy. This applies to all calls
+    /// of a response that ended abnormally, and to calls with invalid arguments whose tool has an approval
+    /// rule.
     func markingInvalidCalls(_ response: ModelResponse) -> ModelResponse {
         var response = response
         for case (let index, .toolCall(var call)) in response.message.parts.enumerated() {
@@ -98,9 +99,10 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             @escaping @Sendable (inout Workflow<Definition>) async throws -> ToolOutput
         ) async throws -> ToolOutput?
 
-    /// Runs a call and stores its result. A failure becomes an error result, after any compensation.
+    /// Runs a tool call and stores its result. If the call fails, compensates its steps and stores an error
+    /// result.
     ///
-    /// The call must be the last work of its scope.
+    /// This must be the last operation in its workflow scope.
     /// - Returns: The result, or `nil` if a deploy has changed the tool and its history was skipped.
     func run(
         _ site: ToolCallContext<Definition>, in workflow: inout Workflow<Definition>,

@@ -93,8 +93,8 @@ extension AnswerReader {
             messages.append(UIMessage.prompt(of: exchange))
             let isFinished = exchange.answer.status.isFinished
             if !isFinished { pending.append(.string(UIMessage.answerID(for: exchange.answer.id))) }
-            // Omit a streaming answer, because a resuming client would append the replay to the partial
-            // message.
+            // Omit an answer that is still in progress. The client streams it from the beginning, and would
+            // otherwise show its text twice.
             if isFinished || exchange.steps.last?.isPaused == true {
                 messages.append(UIMessage.answer(of: exchange))
             }
@@ -102,7 +102,8 @@ extension AnswerReader {
         let oldest = exchanges.last?.number ?? 0
         let hasOlder = try await !self.exchanges(TranscriptPage(before: oldest, limit: 1).query).isEmpty
         let before = hasOlder ? RawJSON.integer(oldest) : nil
-        // Include the exchange numbers, so that clients can detect an edit or regeneration that kept its ID.
+        // Include the exchange numbers, because an edited or regenerated message can keep its ID. Clients
+        // detect the change by its new number.
         let numbers =
             exchanges.isEmpty ? nil : RawJSON.array(exchanges.reversed().map { .integer($0.number) })
         return [

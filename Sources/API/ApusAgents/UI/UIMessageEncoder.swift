@@ -50,7 +50,7 @@ struct UIMessageEncoder {
                 chunks.append(["type": "tool-approval-request", "toolCallId": id, "approvalId": id])
             }
         } else if use.state == .running {
-            // Resending the input removes the approval request from other clients' displays.
+            // The call was approved. Send its input again, which makes clients hide the approval request.
             chunks.append(input)
         }
         switch use.state {

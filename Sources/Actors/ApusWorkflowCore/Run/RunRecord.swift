@@ -25,7 +25,8 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 
 /// The stored status and metadata of a run. Its history is stored separately.
 package struct RunRecord: Hashable, Sendable {
-    /// The newest version. A record is written in the oldest version that can hold it.
+    /// The newest version of the record's encoding. A record is written in the oldest version that can
+    /// represent it.
     package static let version: UInt8 = 11
     package static let outputBytesMax = 256 << 10
 
@@ -54,10 +55,11 @@ package struct RunRecord: Hashable, Sendable {
     /// The number of trailing elements of `children` that store a `ParentLink` to this run. The other
     /// children were started before format version 3.
     package var linkedChildCount = 0
-    /// Children whose start call is still pending. One that turns out to exist already is not adopted.
+    /// The children whose start call has not returned yet. Each moves to `children` when the call returns,
+    /// unless an unrelated actor already existed at its address.
     package var startingChildren: [String] = []
     private static let childrenMax = 10_000
-    /// The operation of another run that started this one.
+    /// The parent's `start` operation, or nil if this is not a child run.
     package var parent: ParentLink?
     package var links = RunLinks()
     package var inputDigest = InputDigest.empty

@@ -39,7 +39,8 @@ package struct StepProgress: Hashable, Sendable {
     var hasUnrecordedCrash = false
     /// Whether the next attempt must wait for `RunCore.admit`.
     var needsPermit = false
-    /// Whether the step has a former name, so that the history must show which name an attempt used.
+    /// Whether the step was renamed. If so, its first attempt is recorded before it starts, so that the
+    /// history shows which name was used.
     var isRenamed: Bool = false
 
     /// Restores the attempt counts from `recorded`, the step's history entry.
@@ -66,7 +67,7 @@ package struct StepProgress: Hashable, Sendable {
     /// Whether the step may be attempted only once, regardless of the outcome.
     package var isSingleAttempt: Bool { retry.retries == 0 }
 
-    /// Whether the start of the next attempt must be durable before the effect runs.
+    /// Whether the start of the next attempt must be committed before the step's body runs.
     var recordsStart: Bool { isSingleAttempt || (compensatesFailure || isRenamed) && attempts == 0 }
 
     /// Returns the history operation for this step in the given state.

@@ -1,8 +1,8 @@
 /// When an actor must be woken. It is stored, so that it survives restarts and ownership changes.
 package enum WakeTime: Hashable, Sendable {
     case never
-    /// Immediately. Stored while work is running, so finding it at activation means that the process crashed
-    /// (W13).
+    /// Wake immediately. This value is stored while work is running, so an activation that finds it knows
+    /// that the process crashed (W13).
     case interrupted
     /// Immediately, because work is due. Nothing was interrupted.
     case atOnce

@@ -25,8 +25,8 @@ public struct Blob: Codable, Hashable, Sendable {
     package static let bytesMax: Int = 16 << 30
     package static let defaultContentType: String = "application/octet-stream"
 
-    /// Creates a reference. It truncates a long name and replaces a malformed content type instead of
-    /// rejecting them, because both often come from a third party.
+    /// Creates a reference. A long name is truncated and a malformed content type is replaced. Neither is an
+    /// error, because both values often come from a third party.
     package init(id: String, kind: String, key: [String], size: Int, name: String?, contentType: String?) {
         (self.id, self.kind, self.key, self.size) = (id, kind, key, size)
         self.name = name?.isEmpty == true ? nil : name?.prefix(bytes: 1_024)

@@ -5,7 +5,7 @@
 /// pending blobs.
 package struct BlobRecord: Hashable, Sendable {
     package enum Stage: UInt8, Sendable {
-        /// Part of the content is missing.
+        /// The upload is in progress, so the content is incomplete.
         case uploading
         /// The content is complete. The blob is published once the step result or message that refers to it
         /// is stored.

@@ -1,5 +1,6 @@
-/// The 64-bit xxHash (Collet, "xxHash fast digest algorithm", format specification 0.1.1). It links the
-/// records of a log into a chain, where two logs that agree on one link agree on everything before it.
+/// The 64-bit xxHash (Collet, "xxHash fast digest algorithm", format specification 0.1.1). Each log record
+/// stores this hash of its predecessor, so two logs that match at one record also match at all earlier
+/// records.
 package enum XXH64 {
     private static let p1: UInt64 = 0x9E37_79B1_85EB_CA87
     private static let p2: UInt64 = 0xC2B2_AE3D_27D4_EB4F

@@ -8,7 +8,8 @@ package enum EnumCases {
         let metadata = unsafeBitCast(type, to: UnsafeRawPointer.self)
         guard metadata.load(as: Int.self) == enumMetadataKind else { return nil }
         let descriptor = metadata.load(fromByteOffset: MemoryLayout<Int>.size, as: UnsafeRawPointer.self)
-        // The counts follow the descriptor's flags, parent, name, accessor and field list.
+        // The case counts start at byte 20, after the descriptor's flags, parent, name, accessor and field
+        // list.
         return (
             Int(descriptor.load(fromByteOffset: 20, as: UInt32.self) & 0xFF_FFFF),
             Int(descriptor.load(fromByteOffset: 24, as: UInt32.self))

@@ -126,7 +126,7 @@ package struct TypeProbe {
     ) -> TypeShape {
         let mirror = Mirror(reflecting: value)
         switch shape {
-        // An empty struct makes no decoding calls.
+        // An empty struct makes no decoding calls, so its shape was not recorded. It is an empty object.
         case .unknown where mirror.displayStyle == .struct && mirror.children.isEmpty:
             return .object([], isWhole: true)
         case .object(let fields, isWhole: true):

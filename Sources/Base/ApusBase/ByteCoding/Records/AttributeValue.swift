@@ -78,7 +78,7 @@ package struct AttributeValue: Hashable, Comparable, Sendable {
         return index - start
     }
 
-    // The fallback is unreachable, because both initializers produce valid bytes.
+    // The `false` fallback is unreachable, because both initializers produce decodable bytes.
     package var content: Content { Self.decode(bytes) ?? .boolean(false) }
 
     private static func decode(_ bytes: [UInt8]) -> Content? {

@@ -20,7 +20,8 @@ package struct JournalRecord: Hashable, Sendable {
 
     package static let version: UInt8 = 1
     package static let headerBytes = 48
-    /// The largest body that a node writes; such a record fits into one frame of every release.
+    /// The maximum size of a record body that a node writes. A record of this size fits into one network
+    /// frame in every release.
     ///
     /// Readers do not enforce the limit, because release 0.2 acknowledged larger records.
     package static let bodyBytesMax = (16 << 20) - 1024

@@ -48,7 +48,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case blobChunk = 27
     /// The values of an actor's search attributes (`AttributeRecord`); one item.
     case attributes = 17
-    /// An actor's last use and its exemption from retention, and the partition's policies (`RetentionItem`).
+    /// Retention data (`RetentionItem`). An actor stores when it was last used and whether it is exempt. A
+    /// partition stores the retention policies.
     case retention = 18
     /// The trace in which the actor was created (`TraceContext`); one item with an empty identifier.
     case trace = 23
@@ -120,8 +121,8 @@ package struct TurnBody: Sendable {
     private var writer: ByteWriter
     package private(set) var operationCount = 0
 
-    /// Starts a body for `actor`. Pass nil if the record creates an actor without replacing one; the record's
-    /// position then becomes the actor's ID.
+    /// Starts a record body for `actor`. Pass nil if the record creates an actor at an unused address. The
+    /// record's log position then becomes the actor's ID.
     package init(actor: ActorID?) { self.init(actor: actor, expecting: 256 - JournalRecord.headerBytes) }
 
     /// Reserves `byteCount` bytes for the body. The record retains this memory until it is applied.

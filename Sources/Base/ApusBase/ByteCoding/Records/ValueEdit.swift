@@ -139,7 +139,8 @@ extension ValueEdit {
         var (oldEnd, newEnd) = (oldRange.lowerBound, newRange.lowerBound)
         var place = newEnd
         while place + blockBytes <= newRange.upperBound {
-            // Try an in-place overwrite first. Otherwise, check whether this block has moved.
+            // First look for the block at the same relative offset in the old value. If it is not there, look
+            // it up by hash in case it has moved.
             let distance = place - newEnd
             var found = oldEnd + distance
             if distance > overwrittenBytesMax || found + blockBytes > oldRange.upperBound
@@ -155,7 +156,8 @@ extension ValueEdit {
             while found - before > oldEnd, place - before > newEnd,
                 old[found - before - 1] == new[place - before - 1]
             { before += 1 }
-            // Reject a short, distant match. It may be a coincidence, and would skip reusable bytes.
+            // Reject a short match far ahead in the old value. Copying only moves forward, so a coincidental
+            // match would skip bytes that could be reused.
             guard found - oldEnd - distance <= skipRatioMax * (before + count) else {
                 place += 1
                 continue
