@@ -40,7 +40,7 @@ struct Admission {
         limit = min(Self.initialLimit, limitMax)
     }
 
-    /// Whether the caller must keep calling `tick`.
+    /// Whether any request is queued. While this is true, the caller must call `tick` periodically.
     var hasWaiters: Bool { !waiters.isEmpty }
 
     mutating func enqueue(_ request: Int, timeout: Duration) -> [Decision] {

@@ -27,7 +27,8 @@ struct ConnectionSettings: Sendable {
         configuration.timeout.connect = .seconds(10)
         // Close idle connections before the server does, which is often after a minute or less.
         configuration.connectionPool.idleTimeout = .seconds(20)
-        // Allow twice as many connections as requests, so that none waits for a connection to finish closing.
+        // Allow twice as many connections as concurrent requests, so that connections that are still closing
+        // do not delay new requests.
         configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 2 * Admission.poolSize
         // Leave retries to the step's retry policy.
         configuration.connectionPool.retryConnectionEstablishment = false

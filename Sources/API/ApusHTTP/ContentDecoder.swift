@@ -65,8 +65,8 @@ final class ContentDecoder {
         let header = input.prefix(2).reduce(0) { $0 << 8 | Int($1) }
         let (isGzip, isZlib) = (header == 0x1F8B, header & 0x0F00 == 0x0800 && header % 31 == 0)
         guard isGzip || !hasEndedMember else {
-            // Ignore trailing data, as browsers do. Keep its first two bytes, so that later input is ignored
-            // too.
+            // Ignore data after the end of the compressed stream, as browsers do. Keep its first two bytes,
+            // so that later calls also fail this check.
             input = input.prefix(2)
             return false
         }

@@ -86,7 +86,7 @@ public enum HTTP {
         return response
     }
 
-    /// The default request timeout.
+    /// The default request timeout: five minutes.
     public static let defaultTimeout = Duration.seconds(300)
 
     private static func sendExpectingSuccess(_ call: HTTPCall) async throws -> HTTPAnswer {

@@ -15,7 +15,8 @@ public struct HTTPCall: Sendable {
     public var timeout: Duration?
     /// The maximum time to wait for more data from the server, or `nil` for no limit.
     public var idleTimeout: Duration?
-    /// The maximum size of the decompressed response, or of one server-sent event.
+    /// The maximum size of a decompressed response body. For an event stream, the limit applies to each
+    /// event.
     public var answerBytesMax = 64 << 20
     /// Whether to follow redirects. Convenience methods such as ``HTTP/get(_:headers:timeout:)`` always
     /// follow them.
@@ -72,6 +73,7 @@ public struct HTTPCall: Sendable {
         return sendsIdempotencyKey && !hasIdempotentMethod ? StepAttempt.current?.idempotencyKey : nil
     }
 
-    /// Whether sending the request twice has the same effect as sending it once.
+    /// Whether the transport may resend the request. This requires `allowsResending`, and either an
+    /// idempotent method or an idempotency key.
     var isRepeatable: Bool { allowsResending && (hasIdempotentMethod || idempotencyKey != nil) }
 }

@@ -3,7 +3,8 @@ import ApusTracing
 import AsyncHTTPClient
 import NIOHTTP1
 
-/// Spans in OpenTelemetry's conventions for HTTP clients, without the path, the query and the headers.
+/// Creates spans that follow OpenTelemetry's conventions for HTTP clients. The spans omit the request's path,
+/// query and headers.
 extension TraceSpan {
     static func startHTTPCall(_ method: String, to server: ServiceAddress.Server) -> TraceSpan? {
         startChild(method, kind: .client) {

@@ -31,8 +31,9 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
 }
 
 extension HTTPStatusError: RetryAdvising {
-    /// Retries 408, 425, 429 and 5xx, honoring `Retry-After`. Retries 409 a limited number of times, and only
-    /// after an earlier attempt. Other statuses are not retried.
+    /// Advises a retry for 408, 425, 429 and 5xx, honoring `Retry-After`. Also advises a retry for 409 in
+    /// attempts 2 to 10, because the server may still be processing an earlier attempt. Other statuses are
+    /// not retried.
     public var retryAdvice: RetryAdvice {
         switch status {
         case 408, 425, 429, 500...: return answer.retryAfter.map { .after($0) } ?? .byPolicy

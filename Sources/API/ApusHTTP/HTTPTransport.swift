@@ -14,7 +14,8 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Sends calls through async-http-client, and applies the rules for admission, resending and redirects.
+/// Sends requests through async-http-client. It limits concurrency for each server, resends requests when
+/// that is safe, and follows redirects.
 package final class HTTPTransport: Sendable {
     static let shared = HTTPTransport(environment: ProcessInfo.processInfo.environment)
 

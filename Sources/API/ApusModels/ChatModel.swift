@@ -1,7 +1,7 @@
 /// A language model that continues a conversation.
 ///
-/// One call is one attempt: an implementation sends at most one request and never retries. The step that
-/// contains the call retries according to its policy and the advice of the ``ModelError``.
+/// An implementation must send at most one request for each call, and must never retry. The enclosing step
+/// handles retries, based on its retry policy and the ``ModelError/retryAdvice`` of the error.
 public protocol ChatModel: Sendable {
     /// Generates the next assistant message, and passes its pieces to `onDelta` as they arrive.
     ///

@@ -33,8 +33,9 @@ public struct ModelResponse: Hashable, Sendable, Codable {
         self.usage = usage
     }
 
-    /// Decodes the text of a response to a request that had an output schema.
-    /// - Throws: ``ModelError``, which is retryable unless the model was cut short or refused.
+    /// Decodes the response text as the typed output that `schema` describes.
+    /// - Throws: ``ModelError``. The error is retryable unless the response was truncated or the model
+    ///   refused.
     public func output<Value>(_ schema: TypedSchema<Value>) throws(ModelError) -> Value {
         if let failure { throw failure }
         do { return try schema.decode(message.text) } catch {

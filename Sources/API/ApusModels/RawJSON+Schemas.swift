@@ -27,8 +27,9 @@ extension RawJSON {
         ]
     }
 
-    /// Whether providers support this schema in strict mode: every value has a type, objects forbid
-    /// additional properties, and nothing is recursive.
+    /// Whether providers accept this schema in strict mode. Every value must have a type, objects must forbid
+    /// additional properties, and only basic keywords and formats may occur. All properties must be required
+    /// unless `allowsOptionalFields` is true.
     package func isEnforceable(allowsOptionalFields: Bool) -> Bool {
         let keywords: Set = [
             "type", "properties", "required", "additionalProperties", "items", "anyOf", "enum", "format",

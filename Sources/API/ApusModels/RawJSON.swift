@@ -97,7 +97,8 @@ public struct RawJSON: Hashable, Sendable, CustomStringConvertible {
         (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map(fragment)
     }
 
-    /// The members of an object in their original order, or `nil` if a name occurs twice.
+    /// The members of an object in their original order. It is `nil` if the value is not an object or has a
+    /// duplicate key.
     public var members: [(name: String, value: RawJSON)]? {
         (try? JSONSlice.members(of: bytes.span))?
             .sorted { $0.value.range.lowerBound < $1.value.range.lowerBound }

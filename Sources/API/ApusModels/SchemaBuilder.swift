@@ -35,8 +35,8 @@ final class SchemaBuilder {
         let earlier = incompleteTypes
         var (schema, value) = derive(type)
         if let first = value, recursiveNames[id] != nil, incompleteTypes != earlier {
-            // Derive again, using the first result as the sample for recursive fields, to discover the fields
-            // after them.
+            // Decoding stopped at a recursive field for lack of a sample value. Derive the schema again with
+            // the first result as the sample, to discover the remaining fields.
             (sampleValues[id], incompleteTypes) = (first, earlier)
             (schema, value) = derive(type)
         }

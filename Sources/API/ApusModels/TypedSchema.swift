@@ -45,8 +45,8 @@ public struct TypedSchema<Value: Codable>: Sendable {
         }
     }
 
-    /// Parses a model's output, and returns both the bare value and the form that the schema describes. The
-    /// output may omit the `value` wrapper.
+    /// Parses a model's output, and returns it without (`value`) and with (`whole`) the `{"value": …}`
+    /// wrapper. The model may omit the wrapper. If the schema has no wrapper, both results are equal.
     private func parse(_ text: String) throws(SchemaMismatch) -> (value: RawJSON, whole: RawJSON) {
         guard let parsed = RawJSON(parsing: text) ?? RawJSON(parsing: Self.strippingCodeFence(text)) else {
             throw SchemaMismatch("the text is not valid JSON")

@@ -63,7 +63,8 @@ struct AccessOptions: ParsableArguments {
         }
         _ = try Self.number(rateLimit, "APUS_RATE_LIMIT")
         _ = try Self.number(actorRateLimit, "APUS_ACTOR_RATE_LIMIT")
-        // An empty variable is probably a missing secret, and must not silently disable authentication.
+        // Reject an empty variable. It probably indicates a missing secret, and must not silently disable
+        // authentication.
         for name in ["APUS_OPERATOR_TOKEN", "APUS_OPERATOR_TOKEN_FILE"]
         where operatorTokenFile == nil && getenv(name).map({ $0.pointee == 0 }) ?? false {
             throw ValidationError("\(name) is set but empty")

@@ -41,8 +41,8 @@ extension ApusNode {
         /// The number of steps that run at once; further steps wait. The default is 10,000, or fewer to fit
         /// `memoryBytesMax`.
         public var runningStepsMax: Int?
-        /// The memory that the whole process may use. The node sizes its limits to fit, and rejects new
-        /// actors at 90% of it. By default, an embedded node does not watch the process's memory.
+        /// The memory limit for the whole process. The node derives its other limits from this value, and
+        /// rejects new actors when usage reaches 90% of it. If `nil`, the node does not monitor memory usage.
         public var memoryBytesMax: Int?
         /// The folder or `s3://BUCKET/PREFIX` to which the node backs up every change. The S3 settings come
         /// from the environment.

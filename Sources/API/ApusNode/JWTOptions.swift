@@ -103,8 +103,8 @@ struct JWTOptions: ParsableArguments {
         ServeCommand.environment(name).map { [$0] } ?? []
     }
 
-    /// One issuer for each pair of key set URL and issuer name. The pairing prevents one provider from
-    /// signing tokens in the name of another.
+    /// The issuers that `--jwks-url` and `--jwt-issuer` configure. If both flags are repeated, their values
+    /// are paired in order, so that one provider cannot sign tokens in the name of another.
     private var keySets: [JWTIssuer] {
         get throws {
             if jwksURL.count <= 1 || jwtIssuer.count <= 1 {

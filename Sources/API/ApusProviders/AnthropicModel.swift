@@ -16,7 +16,8 @@ public struct AnthropicModel: ProviderModel {
 
     /// The settings that all providers support, such as the model's name.
     public var settings: ProviderSettings
-    /// The output token limit for requests that do not set `outputTokensMax`, which the API requires.
+    /// The output token limit for requests that do not set `outputTokensMax`. The API requires a limit in
+    /// every request.
     public var defaultOutputTokensMax = 8_192
     /// The value of the `anthropic-version` header.
     public var apiVersion = "2023-06-01"
@@ -26,8 +27,9 @@ public struct AnthropicModel: ProviderModel {
     public var cachesPrompts: Bool = true
     private let endpoint: ProviderEndpoint
 
-    /// Creates a model. Without `baseURL`, the defaults come from `ANTHROPIC_BASE_URL` and
-    /// `ANTHROPIC_API_KEY`.
+    /// Creates a model. If `baseURL` is `nil`, the URL defaults to the environment variable
+    /// `ANTHROPIC_BASE_URL`, and the key to `ANTHROPIC_API_KEY`. If you pass `baseURL`, neither variable is
+    /// used.
     public init(
         _ name: String, baseURL: String? = nil, apiKey: String? = nil, headers: [String: String] = [:],
         extraBody: RawJSON = [:]

@@ -25,7 +25,8 @@ public struct OpenAIModel: ProviderModel {
     public var usesStrictSchemas: Bool
     private let endpoint: ProviderEndpoint
 
-    /// Creates a model. Without `baseURL`, the defaults come from `OPENAI_BASE_URL` and `OPENAI_API_KEY`.
+    /// Creates a model. If `baseURL` is `nil`, the URL defaults to the environment variable
+    /// `OPENAI_BASE_URL`, and the key to `OPENAI_API_KEY`. If you pass `baseURL`, neither variable is used.
     public init(
         _ name: String, baseURL: String? = nil, apiKey: String? = nil, headers: [String: String] = [:],
         extraBody: RawJSON = [:]

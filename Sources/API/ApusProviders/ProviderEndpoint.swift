@@ -67,7 +67,8 @@ struct ProviderEndpoint: Sendable {
         while !decoder.hasEnded {
             let chunk: [UInt8]?
             do { chunk = try await chunks.next(isolation: #isolation) } catch let error as HTTPCallError {
-                // If the finish reason has arrived, only the usage is missing, so keep the response.
+                // The stream was interrupted. Keep the response if its finish reason has arrived, because
+                // only the token usage can be missing.
                 guard let response = try? decoder.response() else { throw Self.mapError(error) }
                 return response
             } catch { throw Self.mapError(error) }

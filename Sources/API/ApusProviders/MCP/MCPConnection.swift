@@ -58,7 +58,8 @@ final class MCPConnection: Sendable {
             return server["supportedVersions"]?.elements?.contains(.string(MCPSession.stateless.version))
                 ?? false
         } catch  where error is MCPError || error is HTTPStatusError {
-            // Treat any rejection as an older server. If the cause is different, `initialize` reports it.
+            // Assume that the server is too old for `server/discover`. If the error has another cause,
+            // `initialize` will report it.
             return false
         }
     }
@@ -108,8 +109,8 @@ final class MCPConnection: Sendable {
         ]
         let (reply, sessionID): ([String: RawJSON], String?)
         do { (reply, sessionID) = try await transport.exchange(message, headers: headers) } catch {
-            // Cancel explicitly, except over stateless HTTP, where closing the connection cancels the
-            // request.
+            // Notify the server that the request is cancelled. Stateless HTTP needs no notification, because
+            // closing the connection cancels the request.
             if session != nil, session != .stateless || process != nil,
                 Task.isCancelled || error is HTTPCallError
             {
