@@ -2,8 +2,8 @@ import ApusProtocol
 import ApusStorage
 
 extension ActorError {
-    /// The error for a transient failure to read the state store. The request had no effect, so clients, the
-    /// inbox and stored calls retry it.
+    /// The error for a transient failure to read the state store. The request had no effect, so clients,
+    /// `Inbox` and `StoredCalls` retry it.
     static let storeUnavailable = ActorError(
         .nodeOverloaded, "the node cannot read its storage at the moment; try again later")
 

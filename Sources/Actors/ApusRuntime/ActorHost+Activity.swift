@@ -32,7 +32,8 @@ package struct HostActivity: Sendable {
         nextDeadline = [nextDeadline, other.nextDeadline].compactMap { $0 }.min()
     }
 
-    /// Whether the host is idle, ignoring the `sleeping` step attempts that the test expects to be running.
+    /// Returns whether the host has no work other than exactly `sleeping` running step attempts. Tests pass
+    /// the number of attempts that they are delaying.
     package func isQuiescent(exceptAttempts sleeping: Int) -> Bool {
         !isBusy && runningAttemptCount == sleeping
     }

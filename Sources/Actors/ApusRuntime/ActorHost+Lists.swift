@@ -6,7 +6,8 @@ import Logging
 
 /// Paginated listing of a node's actors.
 extension ActorHost {
-    /// A page ends once it exceeds this size. It always contains at least one actor, however large.
+    /// The size in bytes above which no more actors are added to a page. The last actor can take the page
+    /// past this size.
     private static let pageBytesMax = 4 << 20
 
     package func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
@@ -44,8 +45,8 @@ extension ActorHost {
         return (Array(found.sorted().prefix(limit)), found.count > limit)
     }
 
-    /// Returns the JSON descriptions of as many actors as fit in a page, and of at least one. The element for
-    /// a deleted actor is nil.
+    /// Returns the JSON descriptions of the actors in `page`, stopping once their total size exceeds
+    /// `pageBytesMax`. The element for a deleted actor is nil.
     /// - Parameter fields: The JSON members to include besides the address. If empty, all are included.
     func describe(_ page: [ActorAddress], fields: Set<String> = []) async throws(ActorError) -> [Payload?] {
         let live = try await descriptions(ofLive: page, fields: fields)

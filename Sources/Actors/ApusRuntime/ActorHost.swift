@@ -38,10 +38,10 @@ package final class ActorHost: ActorService {
     /// Routes the calls that asynchronous actions make to other actors. If nil, this host handles them.
     private let service = Mutex<(any ActorService)?>(nil)
 
-    /// - Parameters:
-    ///   - carrier: sends messages to partitions on other nodes; nil on a single node.
-    ///   - onFailure: called once, on any thread, if the journal fails. No further write is acknowledged, and
-    ///     the process should exit (R14).
+    /// Creates a host that runs actors of the given kinds.
+    /// - Parameter carrier: Sends messages to partitions on other nodes. It is nil on a single node.
+    /// - Parameter onFailure: Called once, on any thread, if the journal fails. No further write is
+    ///   acknowledged, and the process should exit (R14).
     package init(
         kinds: [any ActorKindDefinition], store: any HostStore, clock: any HostClock = SystemClock(),
         settings: HostSettings = HostSettings(), carrier: (any PartitionCarrier)? = nil, logger: Logger,
@@ -327,8 +327,8 @@ extension ActorHost {
                 let waited = start.duration(to: .now)
                 for shard in shards {
                     shard.executor.post { [self] in
-                        // Update the stop state first, because a busy shard may not have done so since the
-                        // stop began.
+                        // Refresh `requestedDelay` first, because a busy shard may not have updated it since
+                        // the stop began.
                         shard.gracefulStop.advance(shard.liveActors)
                         let delay = shard.gracefulStop.requestedDelay
                         requestedStopDelay.withLock { $0 = max($0, delay) }

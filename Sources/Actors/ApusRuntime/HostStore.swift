@@ -9,8 +9,9 @@ package protocol HostStore: AnyObject, Sendable {
     var backlogBytes: Int { get }
     /// Whether the free disk space of a node that stores the partition is below its reserve.
     func isLowOnDisk(_ partition: PartitionID) -> Bool
-    /// Whether an epoch starts with a record even if the log is empty. A cluster needs that record's commit
-    /// to emit `.serve`. A single node skips it, so that unused partitions have no files.
+    /// Whether to write an epoch's initial record even if the partition's log is empty. In a cluster, a
+    /// partition starts serving only after that record commits. A single node omits the record, so that
+    /// unused partitions have no files.
     var startsEmptyLogs: Bool { get }
     /// The newest format version that all nodes can read. It never decreases.
     var formatVersion: FormatVersion { get }

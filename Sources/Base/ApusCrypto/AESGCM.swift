@@ -34,7 +34,7 @@ package struct AESGCM {
                 EVP_CipherUpdate(context, &output, &written, $0.baseAddress, count)
             }) == 1,
             isSealing || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, size, &tag) == 1,
-            // GCM has no padding, so this writes no bytes.
+            // Finalizing writes no output, because GCM has no padding.
             EVP_CipherFinal_ex(context, &output, &written) == 1,
             !isSealing || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, size, &tag) == 1
         else { return nil }

@@ -34,8 +34,8 @@ package final class VerifyingKey: @unchecked Sendable {
         case .rsaPKCS1, .rsaPSS:
             // An exponent of 1 would let anyone forge signatures. The upper limits bound verification time.
             guard hasOddNumber("n", bits: 2_048...8_192), hasOddNumber("e", bits: 2...33) else { return nil }
-        // Require an uncompressed point. OpenSSL checks that the point is on the curve, but also accepts the
-        // point at infinity.
+        // Require an uncompressed point (prefix 4). This excludes the point at infinity, which would pass
+        // OpenSSL's check that the point is on the curve.
         case .ecdsa: guard raw.first == 4 else { return nil }
         case .ed25519: break
         }

@@ -33,15 +33,15 @@ extension ClusterMember {
             let hasSuccessor = map.nodes.contains {
                 $0.isUp && $0.id != instance.node && $0.profile.weight > 0
             }
-            // Restart the deadline while running steps are using the longer grace period that they requested.
+            // Extend the deadline while a handover waits for steps that requested a longer grace period.
             if await control.isDelayingHandover { deadline = .now + limit }
             return owned == 0 || !hasSuccessor || isStuck || ContinuousClock.now >= deadline
         }
         return owned
     }
 
-    /// Gives up leadership and asks to be declared down, so that other nodes need not detect a failure. Call
-    /// it after the host has stopped.
+    /// Transfers Raft leadership and asks the control plane to mark this node as down, so that other nodes do
+    /// not have to wait for failure detection. Call this after the actor host has stopped.
     func announceShutdown() async {
         // Return early if no other voter is live, because no node could commit this node's `nodeDown`
         // command.

@@ -25,8 +25,8 @@ package struct MemberConfiguration: Sendable {
     package var consensusDirectory: String
     /// The settings for the leader's automatic decisions, or nil to leave all decisions to the operator.
     package var controller: Controller.Settings? = Controller.Settings()
-    /// The limits on concurrent partition moves. They are high because most partitions are small and catch up
-    /// from the log.
+    /// The limits on concurrent partition moves. The defaults are high because most partitions are small, so
+    /// a new replica can copy their log and needs no snapshot.
     package var moveLimits = {
         var limits = Planner.Limits()
         limits.transfersMax = 256
@@ -157,12 +157,14 @@ package final class ClusterMember: Sendable {
         self.stopTimeout = stopTimeout
     }
 
-    /// Starts a member. It accepts requests immediately and registers with the control plane in the
-    /// background.
+    /// Starts a cluster member, which accepts requests immediately and registers with the control plane in
+    /// the background.
     ///
     /// `store` must be opened for replication and not yet started. `makeHost` must create and start the actor
-    /// host. `onFailure` is called at most once, on any thread; the member then acknowledges nothing more,
-    /// and the process must exit.
+    /// host.
+    ///
+    /// `onFailure` reports a fatal error. It is called at most once, on an arbitrary thread. The member
+    /// acknowledges no writes after that, and the process must exit.
     package static func start(
         _ configuration: MemberConfiguration, store: PartitionStore, logger: Logger,
         makeHost: (ReplicationDriver, any PartitionCarrier) -> any PartitionHost,

@@ -38,8 +38,9 @@ extension ClusterService {
         ]
     }
 
-    /// Merges the actor listings of all owners. To avoid an incomplete result, it fails if a partition has no
-    /// owner, or if ownership changes during each of three attempts.
+    /// Lists actors across the cluster by merging the pages from all partition owners. Throws rather than
+    /// return an incomplete list: if a partition has no owner, an owner fails to respond, or ownership
+    /// changes during all three attempts.
     package func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         let limit = min(max(1, limit), PeerCall.listMax)
         for _ in 0..<3 {
@@ -69,8 +70,8 @@ extension ClusterService {
         return all
     }
 
-    /// Runs a list or search request on `node` and returns its page of results. Times out, because an owner
-    /// that cannot reach its replicas never responds.
+    /// Runs a list or search request on `node` and returns a page of results. The request has a timeout,
+    /// because an owner that cannot reach its replicas never responds.
     private func document(for body: PeerCall.Body, at node: NodeID) async throws(ActorError) -> Payload {
         let (outcomes, report) = AsyncStream<CallOutcome>.makeStream()
         let timer = Task { [limits] in

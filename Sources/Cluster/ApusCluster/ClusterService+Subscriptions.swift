@@ -7,7 +7,7 @@ import Synchronization
 /// An event subscription and the owner to which it is currently attached.
 final class RoutedSubscription: Sendable {
     enum Attachment {
-        /// Detached, and waiting for the partition to have an owner.
+        /// The subscription is waiting for the actor's partition to have an owner.
         case unattached
         case attaching
         case host(SubscriptionID)

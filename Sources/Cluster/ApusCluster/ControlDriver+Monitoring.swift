@@ -7,8 +7,10 @@ import Synchronization
 
 /// Publishes this node's readiness, and reports its failovers.
 extension ControlDriver {
-    /// Marks this node as ready once its replicas are in sync. Readiness is never revoked: a node failure
-    /// makes all other nodes rebuild replicas, which would remove them all from the load balancer at once.
+    /// Marks this node as ready once its replicas are in sync.
+    ///
+    /// Readiness is never revoked. After a node fails, all other nodes rebuild replicas, so revoking it would
+    /// remove them all from the load balancer at once.
     func checkReadiness() {
         guard !maps.hasCaughtUp.load(ordering: .relaxed), let instance = client.instance,
             client.map?.hasCaughtUp(instance) == true

@@ -119,8 +119,8 @@ package actor ControlDriver: ControlPlane {
         return client.isIsolated || client.instance == nil && silence >= .seconds(2) ? silence : nil
     }
 
-    /// Connects the failure detector, which supplies suspicions for the heartbeats and gossips this node's
-    /// health.
+    /// Sets the failure detector. This node's heartbeats report the peers that the detector suspects, and the
+    /// detector gossips this node's health.
     func connect(to gossip: GossipDriver) { self.gossip = gossip }
 
     var localNode: NodeID { setup.replica.node }
@@ -174,7 +174,8 @@ package actor ControlDriver: ControlPlane {
         return outcomes
     }
 
-    /// Submits commands to the leader. Calls `then` once, on the loop, with nil if the outcome is unknown.
+    /// Submits commands to the Raft leader, and calls `then` once on the mesh event loop. `then` receives
+    /// their outcomes, or nil if the outcome is unknown or the driver has stopped.
     func propose(_ commands: [Command], then: @escaping @Sendable ([Outcome]?) -> Void) {
         guard !hasEnded else { return then(nil) }
         let token = allocateToken()
@@ -183,8 +184,8 @@ package actor ControlDriver: ControlPlane {
         deliverLocalMessages()
     }
 
-    /// Requests a Raft membership change. Calls `then` once, on the loop, with true if the change is
-    /// confirmed.
+    /// Requests a Raft membership change, and calls `then` once on the mesh event loop. `then` receives
+    /// whether the change was confirmed.
     func changeVoters(_ change: Raft.Change, then: @escaping @Sendable (Bool) -> Void) {
         guard !hasEnded else { return then(false) }
         let token = allocateToken()

@@ -120,7 +120,7 @@ package actor GossipDriver {
         switch effect {
         case .send(let message, let node):
             let frame = Frame(ClusterFrames.gossip, message.encoded())
-            // A failed send is treated as packet loss.
+            // Ignore a failed send, because the gossip protocol tolerates packet loss.
             transport.assumeIsolated { _ = $0.send(frame, to: node, on: .control) }
         case .changed(let node, let status):
             let level: Logger.Level = status.state == .unreachable ? .warning : .info

@@ -15,7 +15,7 @@ extension MapCache {
         if limit > .zero {
             let id = registerRouteWaiter()
             let timer = Task { [self] in
-                // The sleep is cancelled if the wait ends early.
+                // Ignore the error, which only means that the wait ended early and cancelled this timer.
                 try? await Task.sleep(for: limit)
                 endRouteWait(id)
             }

@@ -14,8 +14,8 @@ package struct LogTail: Hashable, Sendable {
     /// The total size of the records in memory.
     package private(set) var byteCount = 0
 
-    /// Creates an empty suffix after `base`, which must be committed. `epochs` lists the epochs up to `base`
-    /// in ascending order.
+    /// Creates a tail with no records in memory. `base` must be the mark of a committed record. `epochs`
+    /// lists the epochs up to `base` in ascending order.
     package init(base: LogMark, epochs: [EpochStart]) {
         self.base = base
         end = base

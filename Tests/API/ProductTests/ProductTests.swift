@@ -14,8 +14,9 @@ struct ProductTests {
         nodes == 1 ? [1, 2, 3, 9, 13, 16, 28] : [8, 14]
     }
 
-    /// Returns the fixed seeds by default. `APUS_PRODUCT_MINUTES` selects consecutive seeds for that time,
-    /// from `APUS_PRODUCT_SEED` or a random seed. `APUS_PRODUCT_SEED` alone selects one seed.
+    /// Returns the seeds to run, which are `fixedSeeds` by default. Set `APUS_PRODUCT_SEED` to run one seed.
+    /// Set `APUS_PRODUCT_MINUTES` to run consecutive seeds for that long, starting at that seed or a random
+    /// one.
     private static func seeds(nodes: Int) -> AnySequence<UInt64> {
         let chosen: UInt64? = setting("SEED").flatMap { UInt64($0) }
         guard let minutes = setting("MINUTES").flatMap({ Double($0) }) else {

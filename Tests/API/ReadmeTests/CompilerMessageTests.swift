@@ -125,7 +125,7 @@ struct CompilerMessageTests {
             let messages = output.split(separator: "\n").filter { $0.contains("Mistakes.swift:\(line):") }
             // Use the first error, or the warnings if the mistake compiles.
             let first: String = messages.first { $0.contains("error:") }.map(String.init) ?? messages.joined()
-            // For some mistakes, the compiler's message varies between runs. The page's row lists each form.
+            // Some diagnostics vary between runs, so accept every variant on the troubleshooting page.
             let row = page.split(separator: "\n").first { !mistake.isClear && $0.contains(mistake.message) }
             let alternatives: [String] = row?.matches(of: /, or `([^`]+)`/).map { String($0.1) } ?? []
             let isExpected: Bool = ([mistake.message] + alternatives).contains { first.contains($0) }

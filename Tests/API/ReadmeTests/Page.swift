@@ -39,8 +39,8 @@ struct Page {
         }
     }
 
-    /// The examples with private top-level declarations, so that all pages can be compiled as one module
-    /// even though they reuse type names.
+    /// The page's example code, with `private` added to each top-level declaration. This allows all pages to
+    /// be compiled as one module even though they reuse type names.
     var isolatedSource: String {
         let declaration = /((?:@\w+(?:\(.*\))? )*)((?:final class|struct|enum|actor|protocol|func|let) .*)/
         return examples.map { line in

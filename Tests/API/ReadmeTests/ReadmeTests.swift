@@ -23,7 +23,7 @@ struct ReadmeTests {
             try folder.write(page.isolatedSource, to: name)
             names.append(name)
         }
-        // Type checking alone misses the ownership errors of `Workflow` and `Turn`, and data races.
+        // Compile to SIL, because type checking alone detects neither ownership errors nor data races.
         let (status, output) = try folder.run(
             ["swiftc", "-emit-sil", "-o", "/dev/null", "-module-name", "Manual"] + compilerFlags() + names)
         #expect(status == 0, "\(output)")

@@ -80,7 +80,7 @@ struct RejectedNodeTests {
 
     @Test("W8: a workflow or a turn cannot escape its scope")
     func workflowAndTurnCannotEscape() throws {
-        // Escape and ownership errors are diagnosed only after type checking.
+        // Keep this source free of type errors, which would hide the escape and ownership diagnostics.
         try expectCompileErrors(
             """
             import Apus

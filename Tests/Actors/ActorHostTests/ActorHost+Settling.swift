@@ -4,8 +4,9 @@ import TestAids
 @testable import ApusRuntime
 
 extension ActorHost {
-    /// Waits until the host has processed its queued work, by letting each shard run 20 rounds. The count
-    /// restarts while the watchdog has detached a thread, which can happen on a busy machine.
+    /// Waits until the host has processed its queued work, by letting each shard run 20 rounds. On a busy
+    /// machine, the watchdog may detach a slow thread from its shard. Counting then restarts once no thread
+    /// is detached.
     func settle() async {
         var rounds = 0
         await eventually {

@@ -100,8 +100,8 @@ struct DivergenceTests {
         }
         let changed = Change(
             name: change.name, code: Self.wrappedInLoop(change.code), expectedPhrases: expectedPhrases)
-        // A thrown error exits the loop, so that case reports its unvisited history entries at the end of the
-        // run and needs different expected phrases.
+        // The change that throws an error exits the loop. Its divergence is detected only at the end of the
+        // run, so it has a different message.
         let error = change.name == "an error before its time"
         try await check(
             error

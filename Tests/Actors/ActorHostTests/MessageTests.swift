@@ -8,8 +8,8 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
-/// Tests messages and calls live, with hibernation at every wait, and with a crash after every record. The
-/// actors "c" and "e" share a partition, and "a" is in another.
+/// Tests messages and calls in three modes: normally, with hibernation at every wait, and with a crash after
+/// every record. Actors "c" and "e" share a partition, and actor "a" is in another partition.
 @Suite("Messages between actors")
 struct MessageTests {
     /// Returns a workflow that runs `body` in actor "a". All other actors record the numbers that they

@@ -30,8 +30,8 @@ struct OneCommitTests {
         try node.submit("read", .action("count", input: .null))
         await node.settle()
         #expect(inside.all == ["turned"] && node.arrivals.all.count == 1)
-        // The message, the turn and the reply each have a pending record. With a step, there is no reply yet,
-        // because the step waits for the commit.
+        // Expect one uncommitted record each for the message, the turn and the reply. If the workflow has a
+        // step, there is no reply record yet, because the step waits for the commit.
         #expect(node.store.heldCommitCount == (hasStep ? 2 : 3))
         node.store.releaseDurable(hasStep ? nil : 3)
         #expect(await node.arrivals(4).count == 4)

@@ -106,7 +106,8 @@ import WorkflowTrials
         let filled = Mutex<MemoryStore?>(nil)
         try await inWarehouse(script: Self.importer) { node in
             try await Self.fill(node)
-            // Use an idempotency key, because the nodes below reuse this session's sequence numbers.
+            // Identify this request by an idempotency key. A session sequence number would collide with the
+            // requests to the nodes below.
             _ = try await node.perform("depot", "a", .steer(Steering(.pause(reason: ""))), as: .key("pause"))
             filled.withLock { $0 = node.store.reopened(crashAfter: nil) }
         }

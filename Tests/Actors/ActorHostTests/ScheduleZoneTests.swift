@@ -122,7 +122,8 @@ struct ScheduleZoneTests {
                 schedule.rule = rule
                 var (effects, turn) = (TurnEffects(), RecordableTurn())
                 effects.schedules = [.set(schedule)]
-                // Apply the effects directly, because validation would reject the abbreviation.
+                // Store the schedule directly, because validation would reject its abbreviated time zone
+                // name.
                 actor.parts.schedules.apply(effects, to: &turn, actor)
                 actor.record(turn) {}
             }

@@ -73,8 +73,8 @@ import WorkflowTrials
             if case .success = result { atReply.withLock { $0 = clock.wakeCount } }
         }
         settle()
-        // Expect 11 wakes before the reply: five timers in the action's round, five in the commit's round,
-        // and one for the new actor.
+        // Expect 11 wakes before the reply. The action and its commit take one shard round each, and each
+        // round fires five timers. The new actor adds one more wake.
         let wakes = atReply.withLock { $0 }
         #expect(wakes == before + 11)
         #expect(host.shards[0].counters.runsEnded == UInt64(count))

@@ -2,7 +2,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 
-/// An actor's connections, with their stored items and their presence feed.
+/// A test fixture that combines one actor's `ConnectionTable` and `PresenceFeed` with in-memory storage.
 struct Room {
     private(set) var table = ConnectionTable()
     var feed = PresenceFeed(ConnectionTable())

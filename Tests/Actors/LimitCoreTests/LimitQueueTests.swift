@@ -345,7 +345,7 @@ private struct Model {
                 limit.queue.start(Harness.id(model.holders[index].number), at: limit.now)
             default: limit.now += pick(1, 3, 9) * 1_000_000
             }
-            // Ignore grants to current slot holders, because an audit sends those grants again.
+            // Ignore grants to steps that already hold a slot, because the queue periodically resends them.
             grants = (grants + limit.advance()).filter { !model.holders.map(\.number).contains($0) }
             try #require(grants == model.advance(at: limit.now), "operation \(number)")
         }

@@ -56,7 +56,7 @@ struct DeduplicationCoreTests {
             #expect(core.check(.session(SessionID(high: 1, low: 3), sequence: 1)) == .new)
         }
         #expect(table.items.count == 2)
-        // A request's reply must be kept even if its own acknowledgement number already covers it.
+        // The reply to request 66 must be stored even if that request claims to acknowledge all replies.
         table.perform(core.record(Self.request(66), .reply([]), acknowledged: .max, at: 6))
         #expect(core.check(Self.request(66)) == .known(.reply([])))
     }

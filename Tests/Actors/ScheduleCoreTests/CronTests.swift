@@ -95,7 +95,7 @@ struct CronTests {
     @Test(
         "A daily schedule fires once on days when the clocks change",
         arguments: [
-            // The hour from 02:00 is skipped on 28 March 2027, and repeated on 31 October.
+            // The hour from 02:00 to 03:00 is skipped on 28 March 2027, and occurs twice on 31 October.
             (
                 "30 2 * * *", "2027-03-26T12:00:00Z",
                 ["2027-03-27 02:30 +1", "2027-03-28 03:00 +2", "2027-03-29 02:30 +2"]

@@ -71,7 +71,8 @@ struct ScheduleTableTests {
         }
         var (table, stored) = (ScheduleTable(), ItemStore())
         stored.apply(table.set(try schedule(every: 3600, missed: .none)))
-        // A delay of two minutes counts as missed, but 30 seconds does not.
+        // A firing that is two minutes late is skipped as missed. A firing that is 30 seconds late still
+        // runs.
         #expect(fire(&table, at: 3720, &stored) == [])
         #expect(fire(&table, at: 7230, &stored) == [7200])
     }

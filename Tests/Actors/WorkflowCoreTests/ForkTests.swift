@@ -69,7 +69,7 @@ struct ForkTests {
         #expect(entries.map(\.path.description) == ["j/a/1", "j/b/1", "j/a/2"])
         #expect([a, b, .root].map { core.replayTime(in: $0) } == [30, 20, 5])
 
-        // A replay in which branch b runs first.
+        // Replay the history, and run branch b first this time.
         var next = WorkflowCore(startedAt: 5)
         for entry in entries { next.restore(entry) }
         let again = try next.visit(.name("j"), kind: .join, in: .root)

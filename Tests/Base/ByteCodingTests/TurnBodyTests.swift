@@ -106,7 +106,8 @@ struct TurnBodyTests {
 
     @Test("A partition-level operation can change only items")
     func onlyItemsBelongToAPartition() {
-        // Invalid contents: create, set, wake, destroy, a nested `ofPartition`, and no operation.
+        // Each body wraps something invalid in `ofPartition`: a create, set, wake or destroy operation,
+        // another `ofPartition`, or nothing.
         for bytes: [UInt8] in [
             [0, 8, 1, 1, 97, 1, 1, 97, 0], [0, 8, 2, 1, 0], [0, 8, 3, 0], [0, 8, 7], [0, 8, 8, 5, 7, 1, 9],
             [0, 8],

@@ -4,7 +4,7 @@ import Testing
 
 private enum Status: String, Codable { case open, done }
 private enum Colour: String, Codable, CaseIterable { case red, green }
-/// The raw value "a" is also one of the probe's sample strings.
+/// An enum whose raw value "a" coincides with a sample string that `TypeProbe` feeds to decoders.
 private enum Grade: String, Codable, CaseIterable { case a, b }
 private enum Level: Int, Codable { case low = 1, high }
 private enum Payment: Codable { case card(number: String), cash }
@@ -171,7 +171,7 @@ struct TypeProbeTests {
             (TypeProbe.shape(of: Empty.self), .object([], isWhole: true)),
             (TypeProbe.shape(of: [String]?.self), .optional(.array(.string))),
             (TypeProbe.shape(of: [Int: Bool].self), .map(.boolean)),
-            // Swift encodes other key types as an array of alternating keys and values.
+            // A dictionary whose keys are not `String` or `Int` is encoded as an array of keys and values.
             (TypeProbe.shape(of: [Double: Bool].self), .array(.unknown)),
         ])
     func standardTypesHaveExpectedShapes(_ found: TypeShape, _ wanted: TypeShape) { #expect(found == wanted) }

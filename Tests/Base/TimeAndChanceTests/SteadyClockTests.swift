@@ -34,7 +34,7 @@ struct SteadyClockTests {
             // The error is at most 1% of the roughly 20 seconds for which the system clock was wrong.
             #expect(abs(off) <= 220_000, "after \(tenths) tenths of a second")
         }
-        // The clock converges again at the same rate.
+        // By the end, the clock has converged to the correct time again.
         #expect(shown.last == Self.start + 300 * Self.microsPerSecond)
     }
 
@@ -56,7 +56,7 @@ struct SteadyClockTests {
             let wall = Timestamp(rawValue: random.next() % (2 * Self.start))
             let shown = clock.smooth(ClockReading(wall: wall, monotonic: monotonic)).wall.rawValue
             #expect(shown >= before.wall)
-            // The clock may run 1% fast, plus the correction that one slew window allows.
+            // Between readings, allow the clock to run 1% fast and to apply up to 40 ms of correction.
             #expect(
                 shown - before.wall <= (monotonic - before.monotonic) / 100 * 101 + 2 * Self.microsPerSecond
                     / 50)

@@ -32,7 +32,7 @@ struct TimestampTests {
         #expect(Duration.seconds(Int64.max).wholeMicroseconds == .max)
         #expect(Duration.seconds(-9_223_372_036_855).wholeMicroseconds == .min)
         #expect(Duration.seconds(Int64.min).wholeMicroseconds == .min)
-        // The whole seconds fit, but the fraction overflows.
+        // These durations overflow `Int64` microseconds only when the fractional second is added.
         #expect((Duration.seconds(9_223_372_036_854) + .microseconds(775_808)).wholeMicroseconds == .max)
         #expect((Duration.seconds(-9_223_372_036_854) - .microseconds(775_809)).wholeMicroseconds == .min)
     }

@@ -238,7 +238,7 @@ package struct DeduplicationCore: Sendable {
 
     /// Returns the deduplication state to keep when the actor is destroyed, so that a new actor with the same
     /// key does not execute retried requests again. Each outcome is mapped through `survives`, and the newest
-    /// are kept up to a total size of `bytesMax`. Retries of older session requests are rejected.
+    /// are kept up to a total size of `bytesMax`. Retries of older requests are rejected.
     package func inheritedEntries(
         bytesMax: Int, _ survives: (Outcome) -> Outcome
     ) -> (core: DeduplicationCore, changes: [Change]) {

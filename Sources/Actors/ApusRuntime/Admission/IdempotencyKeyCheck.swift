@@ -49,8 +49,8 @@ extension ActorRequest {
             }
         var input = operation.input
         if case .steer(var steering) = operation {
-            // Exclude the condition, because a retried bulk command recomputes it and may get a different
-            // value.
+            // Leave the command's precondition out of the fingerprint, because a retried bulk command
+            // recomputes it and may get a different value.
             steering.condition = CommandCondition()
             input = steering.document
         }

@@ -7,8 +7,9 @@ import ApusProtocol
 struct KindAdmission {
     let shard: Shard
 
-    /// Throws if the kind requires explicit creation, and the operation is not an explicit creation or lacks
-    /// a required input. A webhook event may still create an actor that needs no input.
+    /// Checks that `operation` may create the actor. If the kind requires explicit creation, only
+    /// `getOrCreate` with any required input may do so. A webhook event may also create the actor if the kind
+    /// needs no input.
     func checkCreation(of address: ActorAddress, by operation: ActorRequest.Operation?) throws(ActorError) {
         let kind = try shard.kind(address)
         guard kind.options.creation == .explicit else { return }
@@ -33,8 +34,8 @@ struct KindAdmission {
             throw ActorError(
                 .forbidden, "action \"\(name)\" is internal; only schedules and other actors can call it")
         }
-        // Before format version 3, forwarded client requests have no context, so they look like calls from
-        // actors.
+        // Before format version 3, a client request forwarded by another node has no context and looks like a
+        // call from an actor. Until the upgrade, accept only calls from `StoredCalls`.
         guard request.isStoredCall || shard.store.formatVersion >= .v3 else {
             throw .upgradePending("calling an internal action", needs: .v3)
         }

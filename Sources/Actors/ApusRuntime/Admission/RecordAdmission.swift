@@ -2,7 +2,8 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 
-/// Decides whether a record of an actor may be written: every node must be able to read it back.
+/// Checks the size and format version of an actor's record before it is written, so that every node can read
+/// it.
 ///
 /// `ActorCommit.seal` passes each record through `admit`. Turns and management commands also run this check
 /// in advance, so that they can fail before they change anything in memory.
@@ -16,7 +17,8 @@ struct RecordAdmission {
 
     /// The categories of stored data that require format version 2.
     enum Feature {
-        /// Databases, schedules and state edits. A version 1 node stops when it has to store one of these.
+        /// Databases, schedules and state deltas. A node that supports only format version 1 stops if it has
+        /// to store such data.
         case storage
         /// Run records, history entries and calls between runs. A version 1 node stores these, but cannot
         /// load the actor.
@@ -25,8 +27,8 @@ struct RecordAdmission {
 
     /// The format version of the cluster or data directory.
     var version: FormatVersion
-    /// The version 2 feature that this actor's stored data already uses, if any. It remains allowed at
-    /// version 1, because an earlier release wrote such data without checking the version.
+    /// The format version 2 feature that this actor's stored data already uses, if any. The actor may keep
+    /// using it at format version 1, because an earlier release wrote such data without checking the version.
     var storedFeature: Feature?
 
     /// Whether records that use `feature` may be written for this actor.
@@ -120,7 +122,7 @@ struct RecordAdmission {
 }
 
 extension ItemSpace {
-    /// The format version that added the space.
+    /// The oldest format version that supports this item space.
     fileprivate var firstFormatVersion: FormatVersion {
         switch rawValue {
         case ...10: .v1
@@ -132,7 +134,8 @@ extension ItemSpace {
 }
 
 extension TurnOperation {
-    /// An upper bound of the operation's size in a record, except for the address of a new actor.
+    /// An upper bound on the operation's encoded size in bytes. For `create`, it does not include the actor's
+    /// address.
     var byteCount: Int {
         switch self {
         case .set(_, let value), .changeDatabase(let value), .delete(_, let value): 16 + value.count

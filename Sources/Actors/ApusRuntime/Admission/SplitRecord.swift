@@ -32,7 +32,8 @@ package enum SplitRecord {
         }
     }
 
-    /// The item space that stores staged parts. It reuses `completion`, which has no other use.
+    /// The item space in which the parts of a split record are stored until they are applied.
+    /// `ItemSpace.completion` is otherwise unused.
     static let space = ItemSpace.completion
     /// The maximum size of a part. A part that contains a single operation can be larger.
     private static let partBytes = 4 << 20

@@ -4,7 +4,7 @@ import ApusProtocol
 import ApusStorage
 import Synchronization
 
-/// The host that `BlobPart` needs for transfers. It adds access to the actor's partition.
+/// A `PartHost` that also gives `BlobPart` access to the actor's partition.
 protocol BlobHost: PartHost {
     var partition: OwnedPartition { get }
 }
@@ -162,7 +162,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             ? .object(["offset": record.size]) : Payload(encoding: record.reference(in: host.address))
     }
 
-    /// Returns the holder ID under which a webhook uploaded the message's blobs, or nil if it uploaded none.
+    /// Returns the `BlobRecord.holder` value of the blobs that were uploaded for a webhook event. Returns nil
+    /// if `message` is not a webhook event or has no blobs.
     /// - Throws: `lostUpload` if blobs are missing because the actor was destroyed during the delivery.
     func holder(of message: ActorRequest) throws(ActorError) -> String? {
         guard message.isWebhookEvent,

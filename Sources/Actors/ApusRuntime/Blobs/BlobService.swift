@@ -65,8 +65,8 @@ struct BlobService {
         do throws(ActorError) {
             if case .write(let write) = use {
                 guard actor.admission.version >= .v4 else { throw .blobsNeedUpgrade }
-                // Unlike other writes by running code, a blob is rejected on low disk, because it could use
-                // up the reserved space.
+                // Reject blob writes when disk space is low, because they could exhaust the disk reserve.
+                // Other writes from running steps and actions are still allowed.
                 if actor.shard.store.isLowOnDisk(actor.partition.id) { throw .lowOnDisk }
                 try write.validate(uploadBytesMax: 0)
             }
@@ -98,8 +98,8 @@ struct BlobService {
         actor.record(operations) {
             guard shard.store.backlogBytes > Self.backlogBytesMax else { return done(result) }
             let applied = shard.store.appliedPosition(of: partition.id)
-            // Unless the backlog is very large, wait for only one more record, so that committing and
-            // applying overlap.
+            // Delay the reply until the state store has applied one more record, so that the next write
+            // overlaps with applying the rest. If the store is far behind, wait for all committed records.
             let next = min(partition.committedPosition, LogPosition(rawValue: applied.rawValue + 1))
             let isFarBehind = shard.store.backlogBytes > 2 * Self.backlogBytesMax
             partition.whenApplied(isFarBehind ? partition.committedPosition : next) { done(result) }
@@ -128,7 +128,8 @@ struct BlobService {
         }
         if case .list(let after) = use { return try list(after: after, of: actor, at: address) }
         let id = use.readID ?? ""
-        // Read the pending item first, because the blob may be published between the two reads.
+        // Look up the blob as pending first and as published second. The opposite order would miss a blob
+        // that is published between the two reads.
         let stored =
             try item(BlobRecord.Prefix.pending.itemID(id), .blob)
             ?? item(BlobRecord.Prefix.published.itemID(id), .blob)

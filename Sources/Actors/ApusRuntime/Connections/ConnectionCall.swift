@@ -16,7 +16,8 @@ struct ConnectionCall {
         self.request = request
         input = try ConnectionInput(use.document)
         key = ConnectionKey(id: session, number: input.number, subject: context?.subject)
-        // Attach only to read the position. `ConnectionGroup` installs the real handler later.
+        // Attach an empty handler to obtain the stream's resume position. `ConnectionGroup` installs the real
+        // handler later.
         position = stream?.attach { _ in }.position
     }
 }

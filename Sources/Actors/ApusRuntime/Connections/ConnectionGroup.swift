@@ -55,7 +55,8 @@ final class ConnectionGroup: @unchecked Sendable {
     private var sinceCheckpoint = (events: 0, bytes: 0)
     private var nextFlush = Timestamp(rawValue: 0)
     private var isFlushPosted = false
-    /// The earliest time of the next expiry request. It is `distantFuture` while a request is in progress.
+    /// The earliest time at which to ask the actor to close expired connections. It is `distantFuture` while
+    /// such a request is in progress.
     private var nextExpiry = Timestamp(rawValue: 0)
     private var timerDeadline: Timestamp?
 
@@ -89,8 +90,8 @@ final class ConnectionGroup: @unchecked Sendable {
         readers[record.ordinal] = reader
         if follows { presenceReaders[record.ordinal] = reader }
         gracePeriods.cancel(record.id)
-        // The group itself ends this reply when the epoch ends. Remove the request from the partition's open
-        // requests, which are searched linearly.
+        // Remove this long-lived request from `openRequests` to keep searches of that set short. This group
+        // ends the reply itself when the epoch ends.
         request.leaveOpenSet()
         _ = output.attach { [weak self, weak reader, executor = partition.shard.executor] signal in
             guard let self, let reader else { return }

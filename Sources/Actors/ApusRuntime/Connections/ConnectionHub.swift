@@ -74,8 +74,8 @@ final class ConnectionHub {
     }
 
     private func resume(_ call: ConnectionCall) {
-        // Confirm ownership first. A former owner would report a gap for a position that the new owner
-        // issued.
+        // Confirm that this node still owns the partition. A former owner would not recognize a resume
+        // position from the new owner, and would wrongly report missed events.
         shard.store.confirmRead(partition.id) { [partition] isOwner in
             partition.shard.executor.post {
                 isOwner ? partition.connections.attach(call) : call.request.reply(.failure(.moved))
@@ -113,7 +113,8 @@ final class ConnectionHub {
         if let group = groups[address], group.actor == id {
             remove(group, DisconnectReason.actorDestroyed.error)
         }
-        // Remove the connection marker. If a crash loses this record, the next owner removes it.
+        // Delete the stored marker that indicates that this actor has connections. If a crash loses the
+        // deletion, the partition's next owner repeats it.
         shard.post { [partition] in
             if partition.isServing { partition.record([Self.marker(of: id, false)]) }
         }

@@ -17,8 +17,9 @@ final class StagingDriver {
     private let pagesPerRecord: Int
     private let completion: (_ failure: (any Error)?) -> Void
 
-    /// - Parameter done: called when the turn has ended. After a failure the database must not be used until
-    ///   another driver has recovered it.
+    /// Creates a driver and begins a turn, which blocks the actor's other work.
+    /// - Parameter done: Called when the turn has ended. After a failure, do not use the database until
+    ///   another driver has run `recover`.
     init(
         _ database: DatabasePart, _ host: any DatabaseHost, done: @escaping (_ failure: (any Error)?) -> Void
     ) {
@@ -38,7 +39,8 @@ final class StagingDriver {
         }
     }
 
-    /// Completes a committed change, or removes an uncommitted one.
+    /// Recovers from an interrupted multi-record database change: completes the change if it was committed,
+    /// and removes it otherwise.
     func recover() {
         host.whenApplied(host.lastPosition) { [self] in
             do {

@@ -3,7 +3,8 @@ import ApusBase
 import ApusProtocol
 
 extension ActorHost {
-    /// Lists the limits of this node's partitions as a page of actors, which a cluster can merge.
+    /// Lists the limits that this node's partitions manage. The result uses the `ActorPage` format, so that a
+    /// cluster can merge the pages of its nodes.
     func listLimits(after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         var pages: [ActorPage] = []
         for shard in shards {

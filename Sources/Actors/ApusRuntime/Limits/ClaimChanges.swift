@@ -3,10 +3,11 @@ import ApusBase
 import ApusProtocol
 import DequeModule
 
-/// Unrecorded changes to a partition's claims, and the messages that they send to limits.
+/// The changes to a partition's `StepClaim` values that have not been written yet, and the resulting limit
+/// messages.
 ///
-/// They are attached to the partition's next record after admission, whichever actor it belongs to. A release
-/// is therefore part of the record that ends its step, and is not lost if that record is rejected.
+/// They are added to the partition's next record that passes `RecordAdmission`, whichever actor wrote it. A
+/// slot is therefore released in the record that ends its step, or in a later record if that one is rejected.
 struct ClaimChanges {
     enum Change {
         case acquire(LimitMessage)
@@ -20,7 +21,7 @@ struct ClaimChanges {
         case remove(pause: Pause?)
     }
 
-    /// A request that the limit with this key grant no further slots for the duration.
+    /// A limit key, and the duration for which that limit must stop granting slots.
     typealias Pause = (key: String, duration: Duration)
 
     /// The maximum number of changes in a record. They must fit in the space that `RecordAdmission` reserves.

@@ -79,7 +79,8 @@ final class Limiter {
     /// first overrides the limit's rule; a null input removes the override.
     func perform(_ request: ShardRequest) throws(ActorError) {
         let address = request.request.target
-        // Reject attempts to address a limit as an actor. Unlike `/limits` requests, they have a context.
+        // Reject actor requests that target a limit's address. They have a request context, whereas `/limits`
+        // requests do not.
         guard request.request.context == nil, ActorAddress(limit: address.limitKey) == address else {
             throw .kindNotFound(address.kind.name, known: Array(shard.kinds.keys))
         }

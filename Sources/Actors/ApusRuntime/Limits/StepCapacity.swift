@@ -8,7 +8,8 @@ import DequeModule
 /// Each actor kind has its own queue. Queues are served round-robin, so that one kind's backlog cannot starve
 /// the others. Steps that already hold a limit slot share a separate queue.
 final class StepCapacity {
-    /// The maximum number of claims offered per round, so that waking actors cannot starve requests.
+    /// The maximum number of waiting steps that are offered capacity in one event loop round. It prevents
+    /// waking their actors from starving client requests.
     private static let offersPerRoundMax = 64
 
     /// This shard's share of `HostSettings.runningStepsMax`.
@@ -40,8 +41,8 @@ final class StepCapacity {
 
     /// Whether capacity is available and no other step is queued for it.
     var hasRoom: Bool { nodeWaiterCount == 0 && runningCount + offeredCount < runningLimit }
-    /// Whether there is free capacity and no outstanding offer, so that a step can start without a claim
-    /// lookup.
+    /// Whether capacity is free and none is reserved for a waiting step. If so, a step can start without
+    /// looking up its `StepClaim`.
     var isUncontended: Bool { offeredCount == 0 && hasRoom }
 
     /// Whether so many steps wait that a new one will not start soon.
@@ -57,10 +58,11 @@ final class StepCapacity {
     func attemptStarted() { runningCount += 1 }
     func attemptEnded() { runningCount -= 1 }
 
-    /// Throws if the shard accepts no more actors from clients.
+    /// Throws `node.overloaded` if a request may not create an actor because memory is low or too many steps
+    /// are waiting.
     func admitActor(for request: ShardRequest) throws(ActorError) {
-        // Never reject a stored call, because that would fail the calling run. `deferredStarts` defers it
-        // instead.
+        // Accept requests from `StoredCalls`, because a rejection would fail the calling run.
+        // `deferredStarts` delays the start of child runs instead.
         guard !request.isStoredCall else { return }
         if isShortOfMemory {
             throw ActorError(.nodeOverloaded, "the node is close to its memory limit; try again later")

@@ -75,7 +75,8 @@ final class StepClaims {
         do { try partition.outbox.checkRoom(for: targets.map { ($0, 1_024) }) } catch {
             return nil
         }
-        // Flush earlier changes, so that the claim is stored in the record that clears the actor's wake time.
+        // If the pending changes already fill a record, write them now. The new claim must fit in the record
+        // that clears the actor's wake time.
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
         let claim = insert(
             ClaimRecord(
@@ -155,7 +156,7 @@ final class StepClaims {
         if changes.count > 0 { changes.write(to: &body, partition.outbox) }
     }
 
-    /// Writes the changes that were not attached to another record.
+    /// Writes all pending claim changes by appending empty records, to which the changes are added.
     func recordChanges() {
         while changes.count > 0, partition.isServing, !shard.isStopping { partition.record([]) }
     }
@@ -164,7 +165,8 @@ final class StepClaims {
 
     /// Handles a limiter's response to a slot request, and records the result with the new inbox position.
     func receive(_ grant: ActorMessage, at place: InboxPosition) {
-        // Flush earlier changes, so that the request for a further limit is stored together with this grant.
+        // If the pending changes already fill a record, write them now. The request for the step's next limit
+        // must fit in the same record as this grant.
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
         var operations = [partition.inbox.markApplied(place)]
         defer { partition.record(operations) }
@@ -247,7 +249,7 @@ final class StepClaims {
         if let ticket = claim.ticket { return actor.run.permits.resume(ticket) }
         guard actor.run.isStopped || isExpired(claim) else { return actor.run.permits.removeUnreached() }
         remove(claim)
-        // This process cannot run the actor, so store a wake time for the next process.
+        // This process cannot run the actor. Store a wake time, so that the run is retried after a restart.
         if actor.isParked { actor.recordWake() }
     }
 

@@ -24,7 +24,7 @@ struct ActorCommit {
     /// activation must not write further records.
     var isDiscarded = false
     /// Whether pending work is blocked until compatible code is deployed. If so, records store an immediate
-    /// wake time for the next owner, and `wake` applies only to this process.
+    /// wake time instead of `wake`, so that the partition's next owner retries the work.
     var awaitsDeploy: Bool = false
     /// The value of `awaitsDeploy` in the last record.
     private(set) var storedAwaitsDeploy: Bool = false
@@ -64,13 +64,14 @@ struct ActorCommit {
 
     mutating func removeAll() { (operations, byteCount) = ([], 0) }
 
-    /// Builds the record and clears the pending operations.
+    /// Builds the actor's next record and clears the pending operations.
     /// - Parameters:
-    ///   - actor: nil if the record creates the actor without replacing a tombstone.
-    ///   - last: operations that follow the pending ones.
-    ///   - entry: a history entry that follows `last`.
-    ///   - wake: when a restart must wake the actor; nil if the actor is deleted.
-    /// - Throws: if `RecordAdmission` rejects the record. `run` and `wake` then still describe storage.
+    ///   - actor: The actor's ID, or nil if the record creates the actor without replacing a tombstone.
+    ///   - last: The operations to write after the pending operations.
+    ///   - entry: A history entry to write after `last`.
+    ///   - wake: When to wake the actor after a restart, or nil if the actor is being deleted.
+    /// - Throws: An error if `RecordAdmission` rejects the record. The `run` and `wake` properties are then
+    ///   unchanged.
     mutating func seal(
         of actor: ActorID?, _ last: [TurnOperation], _ entry: HistoryEntry?, _ run: inout RunCore,
         wake: WakeTime?, version: FormatVersion, _ scratch: inout ByteWriter

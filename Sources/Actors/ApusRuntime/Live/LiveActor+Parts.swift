@@ -134,7 +134,7 @@ extension LiveActor: ScheduleHost {
     var originalID: UInt64 { run.record.lineage.origin ?? id.rawValue }
 
     var mayFireSchedules: Bool {
-        // A stalled run without a wake time has crashed the process, so its schedules must not fire.
+        // Block schedules if the run is stalled with no wake time, which means that it crashed the process.
         !isParked && !shard.isStopping && !shard.gracefulStop.defersSteps && !partition.defersSteps
             && shard.settings.replayCheck == nil
             && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)

@@ -4,7 +4,6 @@ import ApusProtocol
 import ApusWorkflowCore
 import Logging
 
-/// Writes the actor's records.
 extension LiveActor {
     /// Appends a record that includes the pending operations, and calls `then` when it is committed.
     func record(_ operations: [TurnOperation], _ then: @escaping () -> Void) {
@@ -12,7 +11,8 @@ extension LiveActor {
         record(operations, .call(then))
     }
 
-    /// Appends any changes, followed by `entry`, and performs `release` after the commit.
+    /// Writes pending changes, `operations` and `entry` as one record, if there is anything to write.
+    /// Performs `release` after the commit.
     func record(_ operations: [TurnOperation], noting entry: HistoryEntry? = nil, _ release: Release) {
         if !commit.isEmpty || !operations.isEmpty || entry != nil || run.isChanged {
             appendOrDiscard(operations, entry, wake: wakeTime())
@@ -64,7 +64,6 @@ extension LiveActor {
     ) throws(ActorError) {
         if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { updateRunStatus() }
         if commit.awaitsDeploy { compatibility.refreshStatus() }
-        // Count the record's database commits. Skip the count if there are no operations.
         let changes =
             commit.isEmpty && operations.isEmpty
             ? 0 : parts.database.connection.commitCount(in: commit.operations + operations)
@@ -78,9 +77,9 @@ extension LiveActor {
         if changes > 0 { parts.database.connection.markRecorded(changes, at: lastPosition) }
     }
 
-    /// Adds the run's current waits to the next record.
+    /// Updates the run's status, including the events that it is waiting for, for the next record.
     func updateRunStatus() {
-        // Keep the stored waits of a closed run, because they are no longer in memory.
+        // Keep the stored status of a closed run, because its waiting operations are no longer in memory.
         guard !run.isClosed || commit.wake.isNow else { return }
         run.updateStatus()
         if run.record != commit.run { run.markChanged() }
@@ -96,7 +95,8 @@ extension LiveActor {
             return earliestWakeTime(run.wakeTime(after: commit.wake, isLeaving: isLeaving))
         }
         if lifecycle.isCommandOnly, !run.status.hasEnded {
-            // A management command runs no user code, so keep the wake time, minus the crash marker.
+            // The actor was loaded only for a management command. Keep its wake time, but replace
+            // `interrupted`, which would indicate a crash.
             return commit.wake == .interrupted ? .atOnce : commit.wake
         }
         let isOver = (run.status.hasEnded || run.status == .paused) && parts.wakeTime == nil
@@ -109,12 +109,12 @@ extension LiveActor {
         return isKnown ? commit.wake : .nextStart
     }
 
-    /// Returns the earlier of the run's wake time and the parts' wake time.
+    /// Returns the earlier of the run's wake time (`wake`) and the earliest wake time of any `ActorPart`.
     private func earliestWakeTime(_ wake: WakeTime) -> WakeTime {
         guard let due = parts.wakeTime else { return wake }
         switch wake {
         case .interrupted, .atOnce: return wake
-        // A stalled run without a wake time has crashed the process, and must not be woken.
+        // Do not wake a run that is stalled with no wake time, which means that it crashed the process.
         case .never: return run.status == .stalled ? .never : .at(due.rawValue)
         case .at(let time): return .at(min(time, due.rawValue))
         case .nextStart: return .atOnce

@@ -5,7 +5,7 @@ import ApusProtocol
 import ApusWorkflowCore
 import Logging
 
-/// Passes the requests of clients and the messages of other actors to the responsible part.
+/// Dispatches client requests and messages from other actors to the `ActorPart` that handles them.
 extension LiveActor {
     func perform(_ request: ShardRequest) {
         // Queue the request if a turn is running, such as a large migration started by activation.
@@ -50,8 +50,8 @@ extension LiveActor {
         }
     }
 
-    /// Rejects a request that needs the code of a parked actor. A call from another actor instead waits until
-    /// the actor is released.
+    /// Rejects a request because the actor is parked, which disables its user code. If possible, a call from
+    /// another actor is instead suspended until the actor can run again.
     func rejectParked(_ request: ShardRequest, _ rejection: ActorError) {
         if !partition.calls.suspend(request) { shard.replyToRead(request, with: .failure(rejection)) }
     }
@@ -106,8 +106,8 @@ extension LiveActor {
         }
     }
 
-    /// Performs a synchronous action or a destruction that another actor requests, and records the response.
-    /// - Throws: `cluster.upgrade_pending` or a type mismatch, in which case the call may have to wait.
+    /// Runs a synchronous action or `onDestroy` for a call from another actor, and records the response.
+    /// - Throws: `cluster.upgrade_pending` or a type mismatch, so that the call can be stored and retried.
     func receive(
         _ action: String, _ input: [UInt8], _ message: ActorMessage, at place: InboxPosition
     ) throws(ActorError) {

@@ -17,7 +17,8 @@ extension LiveActor: RunHost {
     }
 
     var isCodeUnchanged: Bool {
-        // An actor's ID is the position of its first record. A restore command replaces the history.
+        // The history came from this code if the actor was created in this epoch (its ID is the position of
+        // its first record) and no management command may have replaced the history.
         shard.settings.isFirstProgram
             || shard.settings.replayCheck == nil && id.rawValue > partition.startPosition.rawValue
                 && run.record.recentCommands.isEmpty

@@ -64,8 +64,8 @@ extension LiveActor {
         if turn.hasMessages || turn.hasSchedules || parts.deadline < armedDeadline ?? .max { armTimer() }
     }
 
-    /// Returns a closure that publishes the turn's events, decisions and connection changes, and then calls
-    /// `then`.
+    /// Returns a closure that publishes the turn's events, audit log entries and connection changes, and then
+    /// calls `then`.
     private func publishing(_ turn: RecordableTurn, before then: @escaping () -> Void) -> () -> Void {
         if turn.broadcasts.isEmpty, turn.decisions.isEmpty, turn.connections.isEmpty { return then }
         return { [self] in

@@ -14,7 +14,6 @@ import Logging
 /// `@unchecked Sendable`: the mutable state is used only by the thread that runs its shard.
 final class LiveActor: @unchecked Sendable {
     let shard: Shard
-    /// The partition that owns this activation.
     let partition: OwnedPartition
     let slot: ActorSlot
     let address: ActorAddress
@@ -116,8 +115,8 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether user code is disabled in this activation.
     var isParked: Bool { lifecycle.rejectsCode }
-    /// Set if an operator has parked the actor or it is quarantined. Format version 1 cannot store a
-    /// quarantine, which then lasts only until the upgrade or the next restart.
+    /// Why user code is disabled, if an operator parked the actor or it is quarantined. Format version 1
+    /// cannot store a quarantine, so there it lasts only until the upgrade or the next restart.
     var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }
     /// Like `explicitParking`, but also set if this process cannot use some of the actor's data.
     var parking: Parking? { explicitParking ?? partition.actors.statusOverride(of: id) }

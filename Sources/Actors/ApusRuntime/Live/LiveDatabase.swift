@@ -51,7 +51,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// Whether the turn has run a statement.
     private var isInTransaction = false
     /// Whether the current bulk transaction must fit in one record, because the format version does not
-    /// support staging.
+    /// support multi-record database changes.
     private var lacksStaging = false
 
     /// Creates a database without opening it. `isSimulated` disables statement timeouts and makes random

@@ -19,8 +19,8 @@ class OpenCall: OpenEntry, @unchecked Sendable {
         actor.calls.insert(self)
     }
 
-    /// Fails the call because the epoch has ended. Its record may or may not be committed, so it must not
-    /// report success, but the suspended task must be able to finish.
+    /// Fails the call when the epoch ends, so that the suspended task can finish. The call cannot report
+    /// success, because its record may not have been committed.
     func failAtEpochEnd() {}
 
     /// Unregisters the call. Returns false if it has already ended and must not be resumed again.

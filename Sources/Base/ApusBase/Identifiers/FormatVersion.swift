@@ -6,7 +6,7 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
 
     package init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// Actors, queues, timers and workflow histories.
+    /// The initial version, which stores actors, queues, timers and workflow histories.
     package static let v1 = Self(rawValue: 1)
     /// Adds databases, schedules, run management, state edits, tokens and backups.
     package static let v2 = Self(rawValue: 2)

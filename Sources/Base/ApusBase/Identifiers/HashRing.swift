@@ -6,7 +6,7 @@ package struct HashRing: Hashable, Sendable {
     /// The cluster's hash seed.
     package let seed: (UInt64, UInt64)
 
-    /// Returns nil unless `partitionCount` is a power of two from 1 to 65,536.
+    /// Creates a ring. Returns nil unless `partitionCount` is a power of two from 1 to 65,536.
     package init?(partitionCount: Int, seed: (UInt64, UInt64)) {
         guard 1...65_536 ~= partitionCount, partitionCount & (partitionCount - 1) == 0 else { return nil }
         self.partitionCount = partitionCount

@@ -6,7 +6,8 @@ struct BoundCollection: Hashable, Sendable {
         /// The collection cannot be expanded into an `IN` list. The string is the reason for the error
         /// message.
         case unexpandable(String)
-        /// `[UInt8]`, which is a BLOB but may have been meant as a list of numbers.
+        /// The collection is a `[UInt8]`. In an `IN` list, it could mean either one BLOB or a list of
+        /// numbers.
         case bytes
     }
 
@@ -106,7 +107,8 @@ struct InListExpansion {
         return nil
     }
 
-    /// Finds each `?` that is a whole item of an `IN` list, keyed by its byte offset.
+    /// Finds the `?` placeholders that directly follow `IN` or are complete items of an `IN` list. The result
+    /// is keyed by byte offset.
     private static func positions(in tokens: [ArraySlice<UInt8>]) -> [Int: (position: Position, token: Int)] {
         func token(_ index: Int, isOneOf texts: String...) -> Bool {
             tokens.indices.contains(index) && texts.contains { tokens[index].isSQLToken($0) }

@@ -56,7 +56,8 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
         text += "?"
     }
 
-    /// Adds a collection whose position is relative to the current end of the statement.
+    /// Registers a collection from a fragment that is about to be appended, and shifts its offset and
+    /// parameter index accordingly.
     private mutating func append(_ collection: BoundCollection) {
         var moved = collection
         moved.offset += text.utf8.count

@@ -7,7 +7,7 @@ import Foundation
 /// Formats and parses SQLite's UTC date strings, such as `2026-03-01 09:30:00.250`, which sort
 /// chronologically.
 package enum SQLDate {
-    /// Returns nil for dates outside the years 0 to 9999, which the format cannot represent.
+    /// Formats a date. Returns nil outside the years 0 to 9999, which the format cannot represent.
     static func text(of date: Date) -> String? {
         let milliseconds = (date.timeIntervalSince1970 * 1000).rounded()
         // The range runs from the first millisecond of year 0 through the last millisecond of year 9999.

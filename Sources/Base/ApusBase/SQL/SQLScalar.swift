@@ -8,7 +8,7 @@ import Foundation
 protocol SQLScalar {
     /// The value to store, or nil if SQLite cannot store it exactly.
     var sqlValue: SQLValue? { get }
-    /// Returns nil if the stored value cannot be converted to this type.
+    /// Converts a stored value to this type, or returns nil if that is not possible.
     init?(_ value: SQLValue)
 }
 
@@ -118,7 +118,8 @@ extension URL: SQLScalar {
 }
 
 extension Decimal: SQLScalar {
-    /// Stored as text to keep every digit. A DECIMAL or NUMERIC column converts it to a 15-digit REAL.
+    /// The number as text, which preserves every digit, or nil for NaN. Note that SQLite converts this text
+    /// to a 15-digit REAL in a DECIMAL or NUMERIC column.
     var sqlValue: SQLValue? { isNaN ? nil : .text(description) }
 
     init?(_ value: SQLValue) {

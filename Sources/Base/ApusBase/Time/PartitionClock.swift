@@ -18,7 +18,7 @@ package struct ClockReading: Hashable, Sendable {
 package struct PartitionClock: Hashable, Sendable {
     /// The percentage by which the wall clock may outrun the monotonic clock.
     static let driftPercent: UInt64 = 1
-    /// The largest forward correction that is accepted immediately.
+    /// The largest forward jump of the wall clock that is accepted immediately.
     static let slackMicros: UInt64 = 200_000
 
     package private(set) var now: Timestamp

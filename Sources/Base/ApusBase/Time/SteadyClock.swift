@@ -6,7 +6,8 @@
 package struct SteadyClock: Hashable, Sendable {
     /// The maximum slew rate. At 1%, a correction of 1 s takes 100 s.
     static let driftPercent: UInt64 = 1
-    /// The anchor is reset at this interval, so that unused slew allowance does not accumulate.
+    /// How often the reference reading is renewed. The allowed correction grows with the time since that
+    /// reading, so this interval limits the size of any single correction.
     static let windowMicros: UInt64 = 1_000_000
 
     private var anchor: ClockReading

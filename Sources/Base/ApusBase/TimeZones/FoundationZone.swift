@@ -3,12 +3,11 @@ import Foundation
 /// A time zone that uses the rules compiled into Foundation.
 ///
 /// On Linux, system updates do not change these rules, so they are only a fallback for names without a zone
-/// file. The fallback keeps schedules from earlier releases firing, because those can use names such as
-/// abbreviations.
+/// file. Schedules created by earlier releases can use such names, for example abbreviations.
 package struct FoundationZone: ZoneRules {
     private let zone: TimeZone
 
-    /// Returns nil if Foundation does not know the name.
+    /// Looks up a time zone by name. Returns nil if Foundation does not recognize the name.
     package init?(_ name: String) {
         guard !Self.isMalformedOffset(name) else { return nil }
         let known =

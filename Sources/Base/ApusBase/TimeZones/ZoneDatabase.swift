@@ -3,7 +3,7 @@ import Synchronization
 
 /// Finds time zones by name in the system's zone files, and caches them until `reload` sees a change.
 package final class ZoneDatabase: Sendable {
-    /// Searches the directory in `TZDIR`, then the usual system directories.
+    /// The shared database, which searches the directory in `TZDIR` and then the usual system directories.
     package static let system = ZoneDatabase(
         directories: [ProcessInfo.processInfo.environment["TZDIR"] ?? ""].filter { !$0.isEmpty } + [
             "/usr/share/zoneinfo", "/var/db/timezone/zoneinfo", "/usr/share/lib/zoneinfo", "/etc/zoneinfo",

@@ -141,8 +141,8 @@ struct Placement {
 
     // MARK: Bounds
 
-    /// Returns the range of loads that need no rebalancing: `share` plus or minus the `hysteresis` fraction.
-    /// The lower bound is rounded down and the upper bound is rounded up.
+    /// Returns the range of loads that need no rebalancing. The range is `share` plus or minus the
+    /// `hysteresis` fraction, widened to whole numbers.
     func balancedRange(_ share: Double) -> ClosedRange<Int> {
         let low = min((share * (1 - limits.hysteresis)).rounded(.down), share.rounded(.up) - 1)
         let high = max((share * (1 + limits.hysteresis)).rounded(.up), share.rounded(.down) + 1)

@@ -2,7 +2,7 @@ import ApusBase
 
 /// An in-sync replica's report of where its log ends.
 package struct LogReport: Hashable, Sendable {
-    /// The end of a log. Logs are compared by the epoch of their last record first.
+    /// The epoch and position of a log's last record. Values are ordered by epoch, and then by position.
     package struct End: Hashable, Comparable, Sendable {
         package var epoch: Epoch
         package var position: LogPosition

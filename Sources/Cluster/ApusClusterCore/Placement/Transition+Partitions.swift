@@ -32,8 +32,8 @@ extension Transition {
             }
         case .add(let instance):
             guard let node = map[instance.node] else { throw .unknownNode }
-            // The incarnation that caught up must still be current. Since the request, the node may have
-            // restarted or lost its disk (R8).
+            // Reject the addition if the learner's node has restarted or replaced its disk since the owner
+            // saw it catch up (R8).
             guard node.instance == instance || disabledRules.contains(.identitiesInChanges) else {
                 throw .staleIncarnation(node.instance)
             }

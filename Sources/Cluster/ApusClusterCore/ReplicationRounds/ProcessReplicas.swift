@@ -92,8 +92,8 @@ package struct ProcessReplicas: Sendable {
         }
         for (request, outcome) in zip(requests, outcomes) {
             switch outcome {
-            // These rejections are permanent, because they mean that the incarnation in the request has
-            // ended.
+            // Report only these rejections to the replica. They are permanent, because the process named in
+            // the request has restarted or is down.
             case .refused(.staleIncarnation), .refused(.notUp):
                 replication.handle(.changeRefused(request), of: request.partition, now: now)
             default: break

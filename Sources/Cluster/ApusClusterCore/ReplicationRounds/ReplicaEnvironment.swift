@@ -10,7 +10,7 @@ package protocol ReplicaEnvironment {
 
     /// Writes a batch to the journal, and calls `ProcessReplicas.didPersist` after the sync.
     func write(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64)
-    /// Reads records for a lagging replica, and reports `logRead`.
+    /// Reads journal records for a lagging replica, and delivers them as a `ReplicaEvent.logRead` event.
     func readLog(
         of partition: PartitionID, for replica: ReplicaID, after position: LogPosition, bytesMax: Int)
     /// Lets the state store apply the records up to these positions.
@@ -43,12 +43,14 @@ package protocol ReplicaEnvironment {
 
     /// Reports a new commit position. On the owner, the host releases the outputs that waited for it (R17).
     func didCommit(_ position: LogPosition, of partition: PartitionID, isOwner: Bool)
-    /// Instructs the host to append the epoch's first record after `end`, with a time no earlier than `time`.
+    /// Instructs the actor host to append the new epoch's first record after `end`. The record's timestamp
+    /// must not be earlier than `time`.
     func beginEpoch(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64)
-    /// Allows the host to run turns.
+    /// Allows the actor host to run turns in the partition, now that the epoch's first record is committed.
     func serve(_ partition: PartitionID, in epoch: Epoch)
-    /// Ends the host's ownership of the epoch. Uncommitted records have an unknown outcome.
+    /// Notifies the actor host that this process no longer owns the partition in `epoch`. Uncommitted records
+    /// have an unknown outcome.
     func endOwnership(_ partition: PartitionID, in epoch: Epoch)
-    /// Delivers the result of `confirmRead`.
+    /// Completes a read that waited for confirmation that this process still owns the partition.
     func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool)
 }

@@ -1,7 +1,7 @@
 import ApusBase
 import ApusReplicationCore
 
-/// The batched effects of one round of replica events.
+/// The effects of all replica events since the previous round, batched so that they share one journal write.
 package struct ReplicaRound: Sendable {
     /// An effect, with its partition's state at the end of the round.
     struct Action: Sendable {

@@ -2,8 +2,8 @@ import ApusBase
 import ApusStorage
 import Foundation
 
-/// The `witness` file, which stores a copy of the last transaction's `Seal` outside the database, so that
-/// lost transactions can be detected.
+/// The `witness` file, which stores a second copy of the Raft state's digest (`Seal`). Comparing it with the
+/// copy in the database detects transactions that SQLite has lost.
 final class CommitMarkerFile {
     private let descriptor: Int32
     private let path: String
@@ -15,7 +15,7 @@ final class CommitMarkerFile {
 
     deinit { ConsensusFile.close(descriptor) }
 
-    /// Overwrites the seal and syncs it.
+    /// Overwrites the file with `seal`, and syncs it to disk.
     func write(_ seal: Seal) throws(ConsensusStoreError) {
         try ConsensusFile.writeAll(descriptor, seal.encoded(), at: 0, path: path)
         try ConsensusFile.sync(descriptor, path: path)

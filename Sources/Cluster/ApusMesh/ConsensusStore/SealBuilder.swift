@@ -65,7 +65,8 @@ struct SealBuilder {
         }
         for (index, record) in write.entries {
             if hashes.isEmpty {
-                // The log may overlap the snapshot, but must not leave a gap after it.
+                // Reject a first entry that would leave a gap after the snapshot. Overlapping the snapshot is
+                // allowed.
                 guard index > 0, index <= snapshotIndex + 1 else { throw .contradiction(at: index) }
                 firstIndex = index
             }

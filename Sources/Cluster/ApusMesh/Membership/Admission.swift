@@ -2,8 +2,8 @@ import ApusBase
 import ApusClusterCore
 import ApusProtocol
 
-/// Admits new nodes and manages join tokens. It requires the cluster authority's key, which every voter holds
-/// from format version 4.
+/// Admits new nodes and manages join tokens. This requires the private key of the cluster's certificate
+/// authority. In format version 4 and later, every voter holds that key.
 struct Admission: Sendable {
     let directory: MemberDirectory
     let control: any ControlPlane

@@ -27,8 +27,8 @@ package final class ClusterAdministrator: ClusterAdministration {
         var lastWaiterID: UInt64 = 0
     }
 
-    /// Creates an administrator. After a bootstrap or join, it delays its response by up to `mapTimeout`
-    /// until the node has a partition map, so that the operator's next command succeeds.
+    /// Creates an administrator. `mapTimeout` limits how long a bootstrap or join request waits for the
+    /// node's first partition map before it responds. The wait lets the operator's next command succeed.
     package init(
         directory: MemberDirectory, profile: NodeProfile, caller: some SeedCaller,
         mapTimeout: Duration = .seconds(5), clock: @escaping @Sendable () -> Timestamp

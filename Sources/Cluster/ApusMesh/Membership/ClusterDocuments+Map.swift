@@ -89,7 +89,7 @@ extension PartitionsDocument {
 }
 
 extension ClusterSettings {
-    /// Returns these settings with the specified values replaced.
+    /// Returns a copy of these settings in which each non-nil field of `request` replaces the current value.
     func applying(_ request: ClusterRequest.Settings) -> ClusterSettings {
         ClusterSettings(
             replicationFactor: request.replicationFactor ?? replicationFactor,

@@ -149,9 +149,9 @@ package struct ClusterRecovery: Sendable {
             replica: (inSync.isEmpty ? others : inSync).max {
                 ($0.end.epoch, $0.end.position) < ($1.end.epoch, $1.end.position)
             })
-        // Use a backup if it is ahead of the chosen replica, comparing times and positions because backups
-        // have no epochs. The result counts as stale, because the cluster may have committed more records
-        // after the backup.
+        // Prefer a backup that is newer than the chosen replica. Backups have no epochs, so compare record
+        // times and positions. A backup always counts as stale, because the cluster may have committed more
+        // records after it was taken.
         for backup in restored {
             if let end = choice.replica?.end,
                 (end.time, end.position) >= (backup.end.time, backup.end.position)

@@ -44,7 +44,7 @@ extension ControlPlane {
     /// Proposes idempotent commands, and retries while their outcome is unknown. The retry period is longer
     /// than a leader election.
     func proposeWithRetries(_ commands: [Command]) async throws(ActorError) -> [Outcome] {
-        // The last attempt must end before a joining node's request times out after ten seconds.
+        // Stop retrying after seven seconds, because a joining node waits only ten seconds for its response.
         let deadline = ContinuousClock.now + .seconds(7)
         while true {
             if let outcomes = try? await propose(commands) { return outcomes }

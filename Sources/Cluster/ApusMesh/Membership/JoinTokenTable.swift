@@ -74,9 +74,11 @@ package struct JoinTokenTable: Hashable, Sendable {
         return entry.memberKey
     }
 
-    /// Records that a disk has used the token. Each disk consumes only one use.
+    /// Records that the node with the disk `store` has used the token. A repeated join from the same disk
+    /// does not count toward the token's use limit.
     ///
     /// - Returns: Whether this is the disk's first use.
+    /// - Throws: A `Rejection` if the token is unknown, has expired or has no uses left.
     package mutating func use(
         _ id: [UInt8], by store: StoreID, at now: Timestamp
     ) throws(Rejection) -> Bool {

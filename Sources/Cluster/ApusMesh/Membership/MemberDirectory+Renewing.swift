@@ -1,7 +1,8 @@
 import ApusBase
 import Synchronization
 
-/// Renewing certificates and sharing the authority. These methods block on disk I/O.
+/// Renews certificates, and copies the certificate authority between members. These methods block on disk
+/// I/O.
 extension MemberDirectory {
     /// Issues a renewed certificate for `node`. First renews the authority's own certificate if it is due.
     /// The caller must have authenticated `node` with its current certificate.
@@ -45,7 +46,7 @@ extension MemberDirectory {
         }
     }
 
-    /// Stores renewed credentials for the next startup.
+    /// Saves renewed credentials to disk, and updates `membership`.
     package func replace(_ credentials: NodeCredentials) throws(CertificateError) {
         try state.withLock { (state) throws(CertificateError) in
             try credentials.save(in: MemberFiles(path).clusterPath)

@@ -105,8 +105,9 @@ package final class MemberDirectory: Sendable {
 
     var tokens: JoinTokenTable { state.withLock { $0.tokens } }
 
-    /// The cluster's certificate authority, or nil if this node lacks its key. Each access checks for a key
-    /// file that an operator has added. This avoids a restart, which could cost the cluster its majority.
+    /// The cluster's certificate authority, or nil if this node lacks its key. While the key is missing, each
+    /// access looks for the key file again, so an operator can add it without a restart. A restart could
+    /// leave the cluster without a majority of voters.
     var authority: ClusterAuthority? {
         state.withLock { state in
             let files = MemberFiles(path)

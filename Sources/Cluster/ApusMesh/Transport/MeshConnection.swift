@@ -109,7 +109,8 @@ final class MeshConnection {
     @discardableResult
     private func sendOutput(of session: TLSSession, plainBytes: Int) -> Bool {
         let output = session.output
-        // If a write is pending, the output stays in the session until that write completes.
+        // While a socket write is pending, leave the ciphertext in the TLS session. Close the connection if
+        // too much accumulates there.
         guard !output.isEmpty, socket?.isWriting == false, state != .closing else {
             if output.count > SharedBuffers.unsentBytesMax { fail("the peer is not reading TLS responses") }
             return output.isEmpty

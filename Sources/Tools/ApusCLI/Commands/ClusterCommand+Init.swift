@@ -56,7 +56,7 @@ extension ClusterCommand {
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
                 for location in seed where location != common.node {
-                    // Do not pass this node's token to the seed. `GET /cluster` reports membership without
+                    // The seed needs no explicit token, because `GET /cluster` reports membership without
                     // authentication.
                     let other = NodeConnection(location, caFile: node.caFile)
                     seeds.append((location, try await Self.fetchCluster(other, within: wait)))

@@ -76,7 +76,8 @@ final class World {
             .description
     }
 
-    /// Performs a read for a check. These reads are frequent, so on a single node they bypass HTTP.
+    /// Sends a read-only request to an actor. On a single node it calls the host directly instead of using
+    /// HTTP, because checks read often.
     private func inspect(
         _ key: String, _ operation: ActorRequest.Operation, route: String
     ) async throws -> Response {

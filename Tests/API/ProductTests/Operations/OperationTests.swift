@@ -6,7 +6,8 @@ import Testing
 
 @Suite("Every operation behaves the same on every path", .timeLimit(.minutes(5)))
 struct OperationTests {
-    /// The expected error codes of operations whose examples need a connection, a parked actor or a blob.
+    /// The error code that each of these operations is expected to return. Their examples fail because the
+    /// test provides no connection, parked actor or blob.
     private static let rejections: [String: String] = [
         "connect": "unsupported", "disconnect": "unsupported", "signal": "unsupported",
         "read-image": "not_restorable", "restore": "not_restorable", "blob-get": "not_found",

@@ -3,7 +3,8 @@ import ApusProtocol
 import NIOCore
 import NIOPosix
 
-/// An actor on which the example input of every operation is valid. The input 0 completes its run.
+/// A test actor that accepts the example input of every operation. Its run completes if the actor is created
+/// with the input 0.
 struct Workpiece: DurableActor {
     typealias Input = Int
     static let log: DurableStream<Int> = DurableStream("log")

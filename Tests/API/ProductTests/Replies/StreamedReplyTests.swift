@@ -135,7 +135,7 @@ private struct Checks {
         let key = ["Idempotency-Key: \(wire.port)"]
         let failed = try await wire.send(route + "countAndFail", headers: key)
         #expect(failed.text.contains("event: error\ndata: {\"group\":\"user\",\"code\":\"static\""))
-        // A retry returns the same stream, because its turn returns the stored result instead of incrementing
+        // A retry with the same idempotency key must stream the same events, without incrementing the counter
         // again.
         #expect(try await wire.send(route + "countAndFail", headers: key).text == failed.text)
     }

@@ -58,7 +58,7 @@ import WorkflowTrials
         var copy = node.store
         try await advance(node, by: .seconds(1), until: "the outboxes are empty") {
             copy = node.store.reopened()
-            // Ignore item 0 of each stream, which stores the watermark rather than a message.
+            // Ignore outbox items with the number 0, which store bookkeeping data rather than a message.
             return (0..<copy.identity.ring.partitionCount).allSatisfy { partition in
                 copy.items(of: .partition, in: PartitionID(partition), space: .outbox)
                     .allSatisfy { item in item.id.suffix(8).allSatisfy { $0 == 0 } }

@@ -96,7 +96,7 @@ extension HarnessNode {
         _ = try await perform(ActorAddress.limitKind, "api", operation)
     }
 
-    /// The number of items that claims and limits occupy in storage.
+    /// The number of stored items in the `.claim` and `.limit` spaces of all partitions.
     var storedLimitItems: Int {
         (0..<store.identity.ring.partitionCount).reduce(0) { count, partition in
             count + store.items(of: .partition, in: PartitionID(partition), space: .claim).count

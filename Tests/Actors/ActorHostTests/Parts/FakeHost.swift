@@ -9,7 +9,8 @@ import WorkflowTrials
 
 @testable import ApusRuntime
 
-/// Hosts the parts of one actor without a shard. The test commits records and advances time.
+/// Runs one actor's components (`ActorParts`) without a shard. The test commits records and advances time
+/// manually.
 final class FakeHost: TurnHost {
     let address: ActorAddress
     let id = ActorID(rawValue: 1)

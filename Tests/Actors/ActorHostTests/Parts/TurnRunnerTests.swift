@@ -33,7 +33,7 @@ struct TurnRunnerTests {
         #expect(next.parts.wakeTime == host.now + .seconds(60))
     }
 
-    /// The outbox is checked last, so this test detects any part that applies its effects too early.
+    /// The outbox is validated last. If it rejects the turn, no other component may have applied its changes.
     @Test("A rejected effect rolls back all parts")
     func aRejectedEffectRollsBackAllParts() {
         host.isOutboxFull = true

@@ -161,8 +161,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     }
 }
 
-/// Requirements of the parts' host protocols. Records are written through `commit`, and messages are
-/// delivered to the run.
+/// Implements the host protocols that `ActorParts` requires, mostly by forwarding to `base`.
 extension FakeRunHost {
     var address: ActorAddress { base.address }
     var id: ActorID { base.id }

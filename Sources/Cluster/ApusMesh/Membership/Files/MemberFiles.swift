@@ -70,7 +70,8 @@ struct MemberFiles {
     /// Whether this node holds the authority's key, which is needed to admit nodes.
     var holdsAuthority: Bool { StoreFile.exists(authorityPath) }
 
-    /// Loads the cluster's authority, which may be a saved copy from the node that bootstrapped the cluster.
+    /// Loads the cluster's certificate authority from this node's data directory. The files may have been
+    /// copied from the node that bootstrapped the cluster.
     ///
     /// - Throws: `.invalid` if the authority belongs to another cluster.
     func authority(of membership: Membership) throws(MembershipError) -> ClusterAuthority {
@@ -112,8 +113,8 @@ struct MemberFiles {
                 throw .inUse(directory: dataPath, what: what)
             }
         }
-        // Reject a directory with actor records, because an interrupted attempt never writes any. Records
-        // from a staged backup may be deleted, because they can be restored again.
+        // Reject a directory that contains actor records, because an interrupted bootstrap or join creates
+        // none. Skip this check if a backup is staged, because its records can be restored again.
         let holdsRecords = try mappingStoreError { () throws(StoreError) in
             guard try StagedBackup(directory: dataPath).origin() == nil else { return false }
             return try PartitionStore.containsRecords(in: dataPath)

@@ -44,10 +44,11 @@ package struct ClusterAuthority: Sendable {
         certificate = try draft.sign(with: key)
     }
 
-    /// Issues a certificate that binds the request's key to `node`. The request proves possession of the key.
+    /// Issues a certificate for `node` with the public key in `request`. Throws if the request's signature is
+    /// invalid.
     ///
-    /// If `validFor` is nil, the certificate expires with the authority. The default is long because only the
-    /// holder of the authority's key can renew certificates, and expired certificates disable the cluster.
+    /// If `validFor` is nil, the certificate expires when the authority's certificate does. This default is
+    /// long because renewal requires the authority's key, and nodes with expired certificates cannot connect.
     package func issue(
         to node: NodeID, for request: CertificateRequest, at now: Timestamp, validFor: Duration? = nil
     ) throws(CertificateError) -> Certificate {

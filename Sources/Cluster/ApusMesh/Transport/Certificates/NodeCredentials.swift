@@ -24,10 +24,10 @@ package struct NodeCredentials: Sendable {
     /// The time at which the certificate is due for renewal.
     package var renewAt: Timestamp { certificate.renewAt }
 
-    /// Validates a renewal response and returns the new credentials.
+    /// Validates a renewed node certificate and its authority's certificate, and returns the new credentials.
     ///
-    /// - Throws: An error unless a trusted authority's key has signed both certificates and the identity is
-    ///   unchanged.
+    /// - Throws: An error if either certificate is invalid at `now` or was not signed with a trusted
+    ///   authority's key, or if the node's identity has changed.
     package func renewed(
         key: PrivateKey, certificate: Certificate, authority: Certificate, at now: Timestamp
     ) throws(CertificateError) -> NodeCredentials {

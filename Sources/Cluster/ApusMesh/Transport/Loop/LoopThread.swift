@@ -38,7 +38,8 @@ package final class LoopThread: @unchecked Sendable {
     private weak var owner: EventLoop?
     private var work: [Work] = []
     private var endOfRoundWork: [Work] = []
-    /// An empty array that replaces a work list while the list runs, to avoid an allocation in each round.
+    /// A spare empty array. It is swapped with a work list before that list's jobs run, so that no new array
+    /// needs to be allocated.
     private var reusableBuffer: [Work] = []
     /// The maximum number of job rounds between polls, so that jobs that enqueue more jobs cannot starve I/O.
     private static let roundsMax = 16
@@ -171,8 +172,8 @@ package final class LoopThread: @unchecked Sendable {
         }
     }
 
-    /// Runs the pending jobs, and then the end-of-round work, such as socket writes, that they queued. Called
-    /// before and after each poll.
+    /// Runs the pending jobs, and then the work that they deferred with `atEndOfRound` (such as socket
+    /// writes). Called before and after each libuv poll.
     private func drain() {
         guard !work.isEmpty || !endOfRoundWork.isEmpty, let owner else { return }
         let executor = owner.asUnownedSerialExecutor()

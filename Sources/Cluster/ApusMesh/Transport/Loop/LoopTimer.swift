@@ -20,7 +20,7 @@ package final class LoopTimer {
     deinit { handle.deallocate() }
 
     /// Starts the timer. Periodic timers fire at multiples of their period, so that timers with the same
-    /// period share one thread wake-up, which costs more than most callbacks.
+    /// period share one thread wake-up. A wake-up costs more CPU time than most callbacks.
     package func start(after delay: Duration, every period: Duration? = nil) {
         self.period = period.map { max(1, Self.millis($0)) }
         arm(after: Self.millis(delay))
