@@ -160,7 +160,8 @@ final class ClusterLab: Sendable {
         return member
     }
 
-    /// Whether `nodes` nodes are up, each holds a replica, and all partitions match their target placement.
+    /// Returns whether rebalancing has finished: exactly `nodes` nodes are up and store replicas, the voter
+    /// set is complete, and every partition matches its target placement.
     static func isSettled(_ map: ClusterMap, nodes: Int) -> Bool {
         map.nodes.count(where: \.isUp) == nodes
             // Wait for the third voter: the intermediate two-voter configuration tolerates no failure.

@@ -57,8 +57,8 @@ struct PeerExchangeTests {
         let exchange: PeerExchange
         let host: Broadcaster
 
-        /// Creates one endpoint. If `isOld` is true, it simulates an older node that parses the position
-        /// prefix as part of the event name.
+        /// Creates one endpoint. If `isOld` is true, it simulates an older release, which mistakes a
+        /// subscription's start position for part of the event name.
         init(_ number: UInt64, isOld: Bool = false) throws {
             let ring = try #require(HashRing(partitionCount: 1, seed: (1, 2)))
             let identity = NodeIdentity(

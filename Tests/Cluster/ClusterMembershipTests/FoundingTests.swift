@@ -156,7 +156,7 @@ import Testing
         expectError("a single node, which cannot join a cluster") {
             _ = try MemberDirectory.open(scratch.subpath("n1"))
         }
-        // The directory is rejected even if an interrupted bootstrap left a draft file.
+        // A single node's directory is rejected even if it has the `draft` file of an interrupted bootstrap.
         try Data("apus-draft 1\n".utf8).write(to: URL(filePath: scratch.subpath("n1/cluster/draft")))
         expectError("a single node, which cannot join a cluster") {
             _ = try MemberDirectory.open(scratch.subpath("n1"))

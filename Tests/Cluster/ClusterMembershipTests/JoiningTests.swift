@@ -59,7 +59,7 @@ import Testing
         testCluster.network.set(.reliable)
         let membership = try await joiningNode.join("10.0.0.1:7420", with: token)
         #expect(membership.record.node == NodeID(rawValue: 2) && testCluster.control.map?.nodes.count == 2)
-        // The token's only use is bound to the first store, so another store is rejected.
+        // The retries of node 2 count as the token's single use, so a different node is rejected.
         let third = try testCluster.joiningNode(3)
         await expectError("has no uses left") {
             _ = try await third.join("10.0.0.1:7420", with: token)

@@ -96,7 +96,7 @@ import Testing
                 == "node 1 is declared down: other nodes will take over its partitions")
         let map = try #require(testCluster.control.map)
         #expect(map[NodeID(rawValue: 1)]?.liveness == .down)
-        // Only an owner shrinks the in-sync set (R19), so it is unchanged until the next grant.
+        // The in-sync set is unchanged, because only an owner can shrink it (R19) and no partition has one.
         #expect(map.partitions.allSatisfy { $0.owner == nil && $0.inSync.map(\.node.rawValue) == [1, 2] })
         #expect(
             try await run(testCluster, .down, ClusterRequest.Down(node: 2))

@@ -342,8 +342,8 @@ struct LogScriptTests {
             """)
     }
 
-    /// The leader crashes before persisting an entry that a follower has. It restarts as a follower, so the
-    /// entry is kept or replaced in a later term (D17, canonical/raft 320).
+    /// The leader crashes before persisting an entry that it sent to a follower. It restarts as a follower,
+    /// so only a later term can replace the entry (D17; see bug 320 of the canonical/raft library).
     @Test("An entry that the leader sent but did not persist is not replaced within the same term")
     func anUnwrittenEntryIsNotReplacedInItsTerm() {
         expect(

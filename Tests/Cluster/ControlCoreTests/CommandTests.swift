@@ -227,7 +227,8 @@ import Testing
         #expect(voterGroup.takeReplies().map(\.reply.body) == [.map([])])
     }
 
-    /// Without the rejection, a client that watches a leaderless voter would wait forever.
+    /// A voter without a leader must reject requests to watch the partition map. Otherwise, its clients would
+    /// wait forever for updates.
     @Test("An isolated voter rejects its watchers")
     func isolatedVoterRejectsItsWatchers() throws {
         var voterGroup = try InMemoryVoterGroup()

@@ -66,7 +66,7 @@ import Testing
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.reporters == [])
         clients[other].unreachableNodes[0].incarnation = incarnation
         run(ticks: 10, silent: [victim])
-        // Stop the reporting node's heartbeats too, so that its complaint expires.
+        // Stop the other node's heartbeats too, so that its report about `victim` expires.
         run(ticks: 60, silent: [victim, other])
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.reporters == [])
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.silentTicks.count == 1)
@@ -137,7 +137,7 @@ import Testing
         #expect(complaints(ticks: 1, suspects: nil) == [lost])
         #expect(complaints(ticks: 1, suspects: Incarnation(rawValue: present.rawValue + 1)) == [lost])
         #expect(Set(complaints(ticks: 1, suspects: present)) == [lost, suspect])
-        // Reconnecting resets the timer.
+        // Reconnecting clears the unreachable nodes, and restarts the delay before they are reported again.
         client.observe(silences: [], isLinked: { _ in true }, seemsDown: { _, _ in false })
         #expect(client.unreachableNodes.isEmpty)
         #expect(complaints(ticks: 10, suspects: nil) == [])

@@ -141,8 +141,8 @@ import Testing
         #expect(effect == .refused(.staleIncarnation(instance)))
     }
 
-    /// A voter adopts the map that it has applied locally without waiting for a map response (R15). With an
-    /// outdated map, a leader could count a voter whose disk was rolled back.
+    /// A voter uses the partition map from its own state machine instead of waiting to receive one (R15).
+    /// With an outdated map, a leader could count a voter whose disk was rolled back toward its quorum.
     @Test("A voter adopts the map that it has applied locally")
     func voterFollowsItsAppliedState() throws {
         var voterGroup = try InMemoryVoterGroup()

@@ -74,7 +74,8 @@ struct GossipUpdateTests {
         #expect(sent.first?.rumours.first?.status.state == .suspect)
         harness.tick(for: .seconds(2))
         #expect(harness.state(2) == .unreachable)
-        // The suspect is also probed when late confirmations would expire the suspicion immediately.
+        // Late confirmations can shorten the timeout to a time that has already passed. The suspect must
+        // still be probed before it is declared unreachable.
         harness = SwimHarness(10)
         harness.swim.nextProbe = harness.now + .seconds(60)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
@@ -173,8 +174,8 @@ struct GossipUpdateTests {
                 .init(SwimHarness.node(3), Incarnation(rawValue: 1), isUp: true),
             ]))
         #expect(harness.state(2) == .alive)
-        // If gossip mentions a newer incarnation of the local node, the detector reports it but keeps its
-        // own. Only the control plane assigns incarnations.
+        // If gossip mentions a newer incarnation of the local node, the detector reports `.succeeded` but
+        // does not adopt that number. Only the control plane assigns incarnations.
         let effects = harness.receive(
             2, .gossip, [SwimHarness.update(1, .left, incarnation: 4)], incarnation: 3)
         #expect(effects.contains(.succeeded(by: Incarnation(rawValue: 4))))

@@ -36,7 +36,8 @@ struct ProbingTests {
         harness.receive(3, .nack(number))
         let suspectedAfter = try harness.awaitState(.suspect, of: 2, limit: .seconds(1))
         #expect(suspectedAfter == .milliseconds(700))
-        // The suspicion lasts four periods, because the cluster is too small for confirmations.
+        // The suspicion expires after the minimum of four probe periods, because the cluster has too few
+        // other nodes to confirm it.
         let suspected = harness.now
         while harness.state(2) == .suspect, harness.now - suspected < .seconds(60) {
             harness.tick(for: .milliseconds(100), answering: [3])

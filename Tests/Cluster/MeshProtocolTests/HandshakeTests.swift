@@ -159,7 +159,8 @@ struct HandshakeTests {
         #expect(Set(rings.map { MapConstants($0) }).count == 3)
     }
 
-    /// To see the consequence, run `simulate --without R16`: one counter actor then has two instances.
+    /// R16 requires peers to agree on how actors are hashed to partitions. Without it, an actor can have two
+    /// instances, as `simulate --without R16` shows.
     @Test("Without R16, nodes connect although they hash actors to different partitions")
     func otherConstantsUnnoticed() throws {
         let rings = try [UInt64(2), 3].map { try #require(HashRing(partitionCount: 256, seed: (1, $0))) }

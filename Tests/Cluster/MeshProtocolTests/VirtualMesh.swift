@@ -20,7 +20,7 @@ struct VirtualMesh {
     }
 
     static let kind = FrameKind(rawValue: 20)
-    // Cannot throw: the kind is unique and not reserved.
+    // `try!` is safe because the catalog's only frame kind is not reserved.
     static let catalog = try! FrameCatalog([
         FrameCatalog.Entry(kind, "test", on: Set(MeshLane.allCases))
     ])

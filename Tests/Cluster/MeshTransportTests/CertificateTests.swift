@@ -197,7 +197,7 @@ import Darwin
         let issued = try authority.issue(to: Self.node, for: request.request, at: TestMesh.time)
         let answer = JoinResponse(
             issued, from: authority.certificate, to: request, details: [4, 5, 6], memberKey: token.memberKey)
-        // Corrupt the proof, the details that precede it, and every fifth byte elsewhere.
+        // Corrupt every fifth byte, and each of the last 39 bytes, which contain the details and the proof.
         let count = answer.encoded.count
         for index in (0..<count).filter({ $0 % 5 == 0 || $0 > count - 40 }) {
             var bytes = answer.encoded

@@ -95,7 +95,8 @@ struct RejectedNodeTests {
         await #expect(throws: MeshTransportError.self) {
             _ = try await lab.node(1, credentials: lab.credentials(3))
         }
-        // Use a raw TLS client, which does not check its own certificate. The peer must detect the mismatch.
+        // Claim to be node 1 with node 3's certificate. A raw TLS client skips the local check, so the peer
+        // must detect the mismatch.
         let other = try await lab.node(2)
         let socket = try TLSClient(try lab.credentials(3), port: other.address.port)
         try await runBlocking { try socket.performHandshake(as: TestMesh.identity(1)) }

@@ -111,7 +111,7 @@ struct LoopbackNode: Sendable {
 /// Creates test nodes on loopback that share a certificate authority and an event loop.
 struct TestMesh {
     static let kind = FrameKind(rawValue: 20)
-    // Cannot throw: a single kind has no conflicts.
+    // `try!` is safe because a catalog with one frame kind has no duplicates.
     static let catalog = try! FrameCatalog([FrameCatalog.Entry(kind, "test", on: Set(MeshLane.allCases))])
     static let cluster = ClusterID(high: 0xA, low: 0xB)
 

@@ -178,8 +178,8 @@ struct ControllerTests {
         #expect(cluster.grantCount == 0)
         cluster.tick(isLost: true)
         #expect(cluster.grantCount == 2)
-        // Commit the grant of partition 0, then restart its owner. Only that partition is proposed again,
-        // because the other proposal has not timed out.
+        // Give partition 0 an owner, and then restart that owner. The controller must propose an owner only
+        // for partition 0, because its proposal for the other partition has not timed out.
         cluster.plane.promote(0, to: 1)
         cluster.plane.join(store: 1, last: 1)
         cluster.tick(isLost: true)

@@ -124,7 +124,7 @@ struct FailureTests {
         var (down, spared) = cluster.decide(evidence)
         #expect(down.count == 2)
         #expect(spared.count == 5)
-        // The same evidence causes no new decisions within the window.
+        // No further node is declared down until the rate limit's window has passed.
         (down, spared) = cluster.decide(evidence, ticks: 500)
         #expect(down.isEmpty && spared.isEmpty)
         (down, spared) = cluster.decide(evidence, ticks: 200)

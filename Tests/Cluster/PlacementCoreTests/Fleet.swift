@@ -166,8 +166,8 @@ struct Fleet {
             }
         }
         #expect(Set(touched).count == touched.count, "two changes of one partition in one plan")
-        // Check only new transfers, because a node that returns with many replicas can exceed the limit by
-        // itself.
+        // Check the transfer limits only if the plan adds a learner. A node that returns with many replicas
+        // can exceed them without any planned move.
         for move in plan.moves {
             guard case .addLearner(let replica) = move.kind else { continue }
             #expect(copiesTo[replica.node, default: 0] <= limits.transfersPerNodeMax)

@@ -134,7 +134,8 @@ struct InSyncTests {
         #expect(leaving() == [2])
         plane.declareDown(3)
         #expect(leaving() == [3])
-        // A node that has registered again is no longer marked as leaving, even before it confirms.
+        // A replica stops counting as leaving as soon as its node registers again, even before the new
+        // incarnation is confirmed.
         plane.register(store: 3, last: 1)
         #expect(leaving() == [])
         let former = plane.instance(3).replica

@@ -68,8 +68,8 @@ struct RegistrationTests {
         #expect(plane.instance(of: plane.register(store: 2)).incarnation.rawValue == 1)
         #expect(plane.instance(of: plane.register(store: 2)).incarnation.rawValue == 2)
         #expect(plane.instance(of: plane.register(store: 2, last: 1)).incarnation.rawValue == 3)
-        // Registering without a last incarnation is now a rollback, because this disk has already reported
-        // incarnation 1.
+        // This disk has already reported incarnation 1. If it now reports none, it must be rejected as a
+        // rolled-back copy.
         #expect(
             plane.register(store: 2) == .refused(.rolledBack(held: Incarnation(rawValue: 1))))
         #expect(plane.map.nodes.count == 2)
@@ -150,7 +150,7 @@ struct RegistrationTests {
         #expect(plane.promote(1, to: 1) == .refused(.notInSync))
         #expect(plane.addLearner(1, 2) == .refused(.alreadyReplica))
 
-        // The old disk returns, and the replacement is forgotten.
+        // Node 2 returns with its original disk. The replacement disk can then no longer register.
         let returned = plane.join(node: 2, store: 2, last: 1)
         #expect(returned.incarnation.rawValue == 3)
         #expect(plane.promote(1, to: 2) == .accepted)

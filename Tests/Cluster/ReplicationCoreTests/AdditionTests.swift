@@ -78,7 +78,8 @@ import Testing
         }
     }
 
-    /// The first incarnation's addition is rejected while the second incarnation's addition is in flight.
+    /// The owner has asked to add two incarnations of a learner to the in-sync set. The first request is
+    /// rejected while the second is in flight, so commits must still wait for the learner.
     @Test("Rejecting an old incarnation does not end the wait for a new one")
     func rejectingEarlierIncarnationKeepsWaitingForLaterOne() throws {
         var pair = Pair()
@@ -109,7 +110,7 @@ import Testing
         pair.handle(.changeRefused(request))
         pair.append()
         #expect(pair.owner.commitPosition == pair.end.position)
-        // The addition is requested again only after the next incarnation acknowledges.
+        // The owner asks to add the learner again only after its next incarnation acknowledges the log.
         #expect(pair.requests(after: 20_000).isEmpty)
         pair.acknowledge(as: Pair.instance(2, 2), pair.end.position)
         let again = try #require(pair.requests(after: 20_000).first)
@@ -187,8 +188,8 @@ import Testing
         #expect(pair.effects.contains(.readConfirmed(9)))
     }
 
-    /// A pending read must trigger the drop. Otherwise, a partition without writes would be unreadable while
-    /// its follower is down.
+    /// A follower that does not confirm a read must be dropped from the in-sync set. Otherwise, a partition
+    /// without writes would be unreadable while its follower is down.
     @Test("A member that confirms no read is dropped, like a member that acknowledges no write")
     func memberThatConfirmsNoReadIsDropped() throws {
         var pair = Pair()
@@ -205,7 +206,8 @@ import Testing
         #expect(!pair.effects.contains(.readConfirmed(9)), "R2: it counts until its removal is confirmed")
     }
 
-    /// The rejection itself must complete the pending read, because the learner may never respond again.
+    /// A read that is waiting for a learner must complete as soon as the request to add that learner is
+    /// rejected, because the learner may never respond again.
     @Test("A read does not wait for an addition that was rejected")
     func readDoesNotWaitForAdditionThatWasRejected() throws {
         var pair = Pair()

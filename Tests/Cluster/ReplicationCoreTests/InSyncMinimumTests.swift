@@ -36,7 +36,7 @@ import Testing
     func newOwnerAddsReplicaBeforeServing() throws {
         var pair = Pair(inSyncMin: 2)
         #expect(pair.owner.commitPosition == .zero)
-        // The learner must have every record through the epoch's first record (R9).
+        // The learner cannot join the in-sync set until it has the new epoch's first record (R9).
         pair.acknowledge(as: Pair.instance(2, 1), .zero)
         #expect(pair.requests(after: 2_000).isEmpty)
         pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)

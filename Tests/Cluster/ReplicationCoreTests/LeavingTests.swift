@@ -15,7 +15,8 @@ import Testing
             inSync: inSync.map { instance($0).replica }, leaving: leaving.map { instance($0).replica })
     }
 
-    /// Returns a node that follows the partitions in epoch 1 and has all committed records (R20).
+    /// Returns node 2 as an up-to-date follower of each partition in epoch 1, so that it can become the owner
+    /// without first checking the other replicas' logs (R20).
     private static func follower(partitions: Int) -> NodeReplication {
         var node = NodeReplication(me: instance(2))
         for number in 0..<partitions {
