@@ -67,12 +67,14 @@ package final class FaultyDisk {
         apus_disk_crash(handle, seed)
     }
 
-    /// Injects the fault into the next applicable operation, after skipping `count` of them.
+    /// Arms a fault. Of the operations that the fault applies to, the next `count` succeed and the following
+    /// one fails.
     package func fail(_ fault: Fault, after count: Int = 0) {
         apus_disk_fail(handle, fault.number, UInt64(count))
     }
 
-    /// Fails every operation after the next `count`, as if the process had been killed at that point.
+    /// Allows `count` more operations and fails all later ones, as if the process had been killed at that
+    /// point.
     package func failAll(after count: Int = 0) { apus_disk_die(handle, UInt64(count)) }
 
     /// Clears all faults.

@@ -40,8 +40,8 @@ private struct LinearizationSearch<Model: SequentialModel> {
     private var visits: Set<Visit> = []
     /// The number of completed operations that are not linearized yet.
     private var remainingCount: Int
-    /// The timeline index of the latest return that blocked the search. `furthestOrder` is the longest order
-    /// that reached that return.
+    /// The timeline index of the latest return event at which the search had to backtrack. `furthestOrder` is
+    /// the longest valid order of operations that reached this event.
     private var furthestReturn = Timeline.head
     private var furthestOrder: [Int] = []
 
@@ -105,8 +105,8 @@ private struct LinearizationSearch<Model: SequentialModel> {
         return number
     }
 
-    /// Records the furthest return that blocked the search. The history stops being linearizable there, so
-    /// the explanation ignores later events.
+    /// Records the return event at which the search must backtrack, if it is the latest so far. A violation
+    /// report ignores the events after it.
     private mutating func recordBlockingReturn(at place: Int) {
         guard place > furthestReturn || place == furthestReturn && order.count > furthestOrder.count else {
             return

@@ -15,17 +15,17 @@ package enum Verdict: Sendable {
     }
 }
 
-/// The first linearizability violation in an actor's history. All operations that returned before
-/// `blockedOperation` can be ordered, but not together with `blockedOperation`.
+/// Describes the first linearizability violation in an actor's history. The operations that returned before
+/// `blockedOperation` have a valid order, but no valid order also includes `blockedOperation`.
 package struct Explanation: Sendable {
     package let actor: String
     /// The longest valid order found, with each operation's output.
     package let prefix: [String]
-    /// The state of the object after that order.
+    /// The model's state after the operations in `prefix`.
     package let state: String
     /// The operation that could not be linearized before its return.
     package let blockedOperation: String
-    /// The operations that could come next, with the model's output for each.
+    /// The operations that could follow `prefix`, each with the output that the model would produce.
     package let candidates: [String]
 }
 

@@ -11,7 +11,8 @@ struct ControlPlane {
     var revision: UInt8 = 1
     var stores = PerNode()
     var incarnations = PerNode()
-    /// The in-flight request to add a member. Removals are modeled as taking effect on arrival.
+    /// The pending request to add a node to the in-sync set. Removals need no such state, because the model
+    /// applies them in one step.
     var addition = Addition()
     mutating func change(isr: NodeSet) {
         self.isr = isr

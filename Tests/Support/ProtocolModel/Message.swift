@@ -3,15 +3,15 @@ struct Message: Equatable {
     enum Kind: UInt8 { case none, append, acknowledge }
 
     var kind = Kind.none
-    /// The receiver in the low four bits, the sender in the high ones.
+    /// Packs the receiver's node index into the low four bits and the sender's into the high four bits.
     private var route: UInt8 = 0
     var epoch: UInt8 = 0
     var index: UInt8 = 0
     /// For an append, the epoch of the preceding entry, which must match.
     var previousEpoch: UInt8 = 0
-    /// For an append, the entry.
+    /// The log entry that an append message carries.
     var entry = Entry(bits: 0)
-    /// For an acknowledgement, the sender's store.
+    /// The ID of the sender's disk. Only acknowledgements use it.
     var store: UInt8 = 0
     /// For an append, the owner's commit index. It is set only if the rule `truncateByMatch` (R7) is
     /// disabled.

@@ -51,8 +51,8 @@ extension Model {
         guard replica.role == .owner, replica.epoch == message.epoch else { return }
         var (store, acknowledged) = replica.progress[message.sender]
         if message.store != store, rules.contains(.identitiesInChanges) {
-            // R12: the sender has a new disk. Ignore the message if its old disk is a current or pending ISR
-            // member. Otherwise it is a learner, so reset its progress.
+            // The sender's disk was replaced (R12). If the sender is in the in-sync set or is being added to
+            // it, ignore the acknowledgement. Otherwise, reset the sender's progress.
             let counts = replica.isr.union(replica.pendingAdditions).contains(message.sender)
             if counts, rules.contains(.membersNameStore) { return }
             (store, acknowledged) = (message.store, 0)

@@ -1,6 +1,6 @@
 /// Owner transitions.
 extension Model {
-    /// Activates the ownership that the control plane granted.
+    /// Makes the node start acting as the owner, with the control plane's current epoch and in-sync set.
     func becomeOwner(_ node: NodeIndex, in world: inout World) {
         if needsLogCheck(node, in: world) { requestLogEnds(of: node, in: &world) }
         var replica = world[node]
@@ -12,8 +12,8 @@ extension Model {
         replica.revision = world.control.revision
         replica.epochStart = replica.log.count
         for peer in nodes {
-            // Give a member whose disk was replaced the invalid store ID 0, so that none of its
-            // acknowledgements count (R12).
+            // If a member's disk was replaced, record the invalid store ID 0, so that the owner ignores that
+            // member's acknowledgements (R12).
             let isGone = world.control.replacedMembers.contains(peer) && rules.contains(.membersNameStore)
             replica.progress[peer] = (isGone ? 0 : world.control.stores[peer], 0)
         }

@@ -21,8 +21,9 @@ extension Model {
         one.store == other.store && one.incarnation == other.incarnation
     }
 
-    /// Returns whether the node must check the other members' logs before it becomes the owner, which is
-    /// required after a restart. A real process eventually trusts its log again, but the model always checks.
+    /// Returns whether the node has restarted, and must therefore compare its log with the other members'
+    /// logs before it becomes the owner (R20). A real process eventually trusts its log again, but a modeled
+    /// node never does.
     func needsLogCheck(_ node: NodeIndex, in world: World) -> Bool {
         rules.contains(.checkLogsBeforeEpoch) && world[node].isRecoveredFromDisk
     }

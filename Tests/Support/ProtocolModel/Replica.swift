@@ -19,7 +19,8 @@ struct Replica {
     var disk = Disk()
     /// The log, including unflushed entries.
     var log = Log()
-    /// Each node's store and the index that it has acknowledged. Only an owner uses this.
+    /// The owner's record of each node's store ID and highest acknowledged log index. Followers do not use
+    /// it.
     var progress = Progress()
     var role = Role.down
     var epoch: UInt8 = 0

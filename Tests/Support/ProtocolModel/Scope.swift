@@ -17,7 +17,7 @@ package struct Scope: Hashable, Sendable {
     /// forever.
     package var additionsMax: UInt8 = 1
 
-    // The maximum number of each fault, over all nodes.
+    // The following limits count faults across all nodes, not per node.
     package var crashesMax: UInt8 = 1
     package var wipesMax: UInt8 = 0
     /// The number of disk images that may be taken and restored.

@@ -10,7 +10,8 @@ struct World {
     var conflictIndex: UInt8 = 0
     /// The nodes that lost their log tail and have not restarted since.
     var damagedNodes = NodeSet()
-    /// The node whose disk was rolled back within one incarnation. Set until its log reaches `lostEnd` again.
+    /// The node whose disk was rolled back to an image from the same incarnation, or `ControlPlane.noNode`.
+    /// It is cleared when the node's log reaches `lostEnd` again or its disk is replaced.
     var rolledBackNode: NodeIndex = ControlPlane.noNode
     var lostEnd = LogEnd()
     var usage = ScopeUsage()
@@ -59,7 +60,7 @@ struct World {
         control.isr.contains(node) && !control.replacedMembers.contains(node) && hasRegisteredStore(node)
     }
 
-    /// Called when the rolled-back disk has caught up or was replaced.
+    /// Stops tracking a disk rollback. Call it when the rolled-back disk has caught up or was replaced.
     mutating func clearRollback() { (rolledBackNode, lostEnd) = (ControlPlane.noNode, LogEnd()) }
 
     /// A 64-bit hash of the state. With ten million states, about one search in 400,000 has a collision.

@@ -1,7 +1,8 @@
 import ProtocolModel
 import Testing
 
-/// A rule, and a scope that is just large enough to show what happens without it.
+/// A replication rule, and search bounds that are just large enough to find a violation when the rule is
+/// disabled.
 struct RuleCase: CustomTestStringConvertible, Sendable {
     let rule: Rules
     let scope: Scope

@@ -71,8 +71,8 @@ struct Comparison {
     }
 
     private func checkCounts() throws {
-        // Checks a count against `once`, its range for an uninterrupted run. Cancellation lowers the minimum
-        // to 0, and each rewind can repeat everything.
+        // Checks that `count` is in the expected range. `once` is the range for an uninterrupted run.
+        // Cancellation lowers the minimum to 0, and each rewind may repeat all operations.
         func check(_ count: Int, _ once: Expectation.Count, more: Int = 0, _ what: String) throws {
             let most = once.upperBound * (1 + rewinds.count) + (once.upperBound > 0 ? more : 0)
             let right = (cancel == nil ? once.lowerBound : 0)...most

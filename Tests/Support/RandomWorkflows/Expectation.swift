@@ -7,7 +7,7 @@ package struct Expectation {
 
     /// The workflow's return value, or nil if the workflow fails.
     package private(set) var result: Int?
-    /// The number of successful effects, by operation path.
+    /// The expected number of times that each step's side effect succeeds, keyed by the step's path.
     package private(set) var effects: [String: Count] = [:]
     package private(set) var compensations: [String: Count] = [:]
     /// The compensation order. Valid only for a program without branches.

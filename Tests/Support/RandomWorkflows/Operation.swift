@@ -76,7 +76,7 @@ package indirect enum Operation: Hashable, Sendable {
     }
 }
 
-/// Returns the result of the operation at a path.
+/// Returns a hash of an operation's path, which serves as the operation's deterministic result.
 func value(at place: String) -> Int { place.utf8.reduce(7) { combine($0, Int($1)) } }
 
 /// Folds an operation's result into the running hash of its scope.

@@ -1,5 +1,5 @@
 extension ProgramRun {
-    /// Shrinks a failing scenario, and returns the smallest one that still fails, with its error.
+    /// Shrinks a failing scenario. Returns the smallest failing scenario found and the error that it throws.
     package func shrunk(_ problem: any Error) -> (run: ProgramRun, problem: any Error) {
         var (smallest, problem) = (self, problem)
         var isSmaller = true

@@ -28,7 +28,7 @@ struct RandomNode {
         var kind: String
         var status: String
 
-        /// The path in the format of `Expectation`.
+        /// The entry's path as `Expectation` writes it: with a leading `/` and without `#` characters.
         var operationPath: String { "/" + path.filter { $0 != "#" } }
     }
 
@@ -165,7 +165,7 @@ struct RandomNode {
         }
     }
 
-    /// Returns the stored run, or nil if it has ended.
+    /// Returns the run as a serialized `SavedRun`, or nil if the run has ended or cannot be read.
     mutating func storedRun() -> String? {
         sendRequest("scripted", "a", .read(ReadSavedRun()))
         runUntilIdle()

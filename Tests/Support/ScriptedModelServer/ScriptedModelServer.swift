@@ -29,7 +29,7 @@ package final class ScriptedModelServer: Sendable {
         package var body: String
         /// The validation error, or nil if the request was valid.
         package var rejection: String?
-        /// The usage that a complete response reports.
+        /// The token usage that the server reports for this request if the response completes.
         package var usage = TokenUsage()
     }
 

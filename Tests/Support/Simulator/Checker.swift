@@ -105,7 +105,8 @@ struct Checker {
     }
 }
 
-/// The requested removals from one partition's in-sync set, for the newest revision.
+/// Tracks the replicas that an owner has asked to remove from one partition's in-sync set. Only requests for
+/// the newest revision are kept.
 struct Removals {
     private var revision: UInt64 = 0
     private var replicas: [ReplicaID] = []

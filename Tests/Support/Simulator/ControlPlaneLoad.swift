@@ -11,7 +11,7 @@ package struct ControlPlaneLoad {
     }
 
     package let voters: Int
-    /// The range of the number of partitions owned per node.
+    /// The minimum and maximum number of partitions that a node owns.
     package let owned: ClosedRange<Int>
     /// The size of the partition map, as stored in a Raft snapshot.
     package let mapBytes: Int

@@ -26,7 +26,8 @@ struct SimulatedCounter: Hashable {
         lastReplies[change.client] = (change.sequence, change.result)
     }
 
-    /// Decodes a record's change. Returns nil for the first record of an epoch.
+    /// Decodes the counter increment in a record. Returns nil if the record is not a valid turn record, such
+    /// as the first record of an epoch.
     static func change(of record: LogRecord) -> Change? {
         var outer = ByteReader(record.bytes)
         guard let (journal, _) = try? JournalRecord.decode(&outer, from: record.bytes), journal.kind == .turn

@@ -30,7 +30,7 @@ final class SimulatedProcess {
     /// The member list last passed to the failure detector.
     var listedNodes: [Swim.ListedNode] = []
     var nextGossip = Duration.zero
-    /// The deadline of a graceful shutdown in progress.
+    /// The deadline of the process's graceful shutdown, or nil if it is not shutting down.
     var leavesAt: UInt64?
     /// The time at which the current pause ends.
     var pausedUntil: UInt64 = 0
@@ -56,11 +56,12 @@ final class SimulatedMachine {
     var files: MachineFiles?
     /// The multiplier for sync latency.
     var latencyFactor: UInt64 = 1
-    /// An earlier image of the disk, for the `rollback` fault.
+    /// A saved copy of the disk, which the `rollback` fault restores.
     var image: SimulatedDisk?
-    /// An image from the current incarnation, for the `setBack` fault.
+    /// A saved copy of the disk, which the `setBack` fault restores if the incarnation has not changed since.
     var liveImage: SimulatedDisk?
-    /// Each partition's log end before a `setBack` fault, kept until the log has caught up.
+    /// The end of each partition's log just before a `setBack` fault rolled the disk back. It shows when the
+    /// log has caught up again.
     var lostEnds: [PartitionID: LogMark] = [:]
     /// The reason that the control plane rejected this machine.
     var rejectionReason: String?
@@ -123,7 +124,8 @@ struct SimulatedClient {
     var attempt: UInt64 = 0
     var call: SimulatedCall?
     var calledAt: UInt64 = 0
-    /// The largest result returned to any client before the call began.
+    /// The highest counter value that any client had received when the current call began. A lower result
+    /// would be stale.
     var lowerBound: UInt64 = 0
     var increments: [PartitionID: UInt64] = [:]
 }

@@ -63,9 +63,9 @@ extension Simulation {
         process.replication?.receive(frame, from: sender, now: now)
     }
 
-    /// Returns whether machine `other` rejects machine `index` because its disk predates its last confirmed
-    /// incarnation, as the mesh handshake does. Control requests skip this check, so that the peer learns the
-    /// reason.
+    /// Simulates the mesh handshake's check for rolled-back disks. Returns true if the disk of machine
+    /// `index` has an older incarnation than machine `other` has in its map. Control requests skip this
+    /// check, so that the rejected machine can learn why it was rejected.
     private func isRejectedAsStale(_ index: Int, by other: Int) -> Bool {
         guard settings.disabledRule?.placement.contains(.rejectRolledBackDisks) != true,
             let node = machines[other].process?.client.map?[node(index, seenBy: other)]

@@ -67,8 +67,9 @@ extension Simulation {
         return true
     }
 
-    /// Rolls the disk back to an image from the same incarnation, which looks like an ordinary crash (R20).
-    /// If no such image exists, it takes one instead.
+    /// Rolls the disk back to a copy from the same incarnation, so that the data loss looks like an ordinary
+    /// crash (R20). If there is no such copy, saves one instead. Returns false if the fault cannot be
+    /// injected.
     ///
     /// The disk counts as lost until it catches up, so `canLoseDisk` must hold. The owner's log check timeout
     /// outlasts the fault phase, so the other replicas always respond in time.

@@ -258,8 +258,9 @@ extension Simulation {
             store: disk.store, constants: MapConstants(ring), process: UInt64(process.number))
     }
 
-    /// Returns the peer records that the handshake checks. They are empty except in bootstrap scenarios,
-    /// because `isRejectedAsStale` checks for rolled-back disks.
+    /// Returns the store and incarnation that the handshake expects of each peer. The directory is empty
+    /// unless a script bootstraps the cluster. Other simulations rely on `isRejectedAsStale` to detect
+    /// rolled-back disks.
     private func directory(_ process: SimulatedProcess) -> PeerDirectory {
         var directory = PeerDirectory()
         guard !settings.isBootstrapped else { return directory }

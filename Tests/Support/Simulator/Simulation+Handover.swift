@@ -4,7 +4,7 @@ import ApusRuntime
 
 /// Partition handovers, as `ControlDriver` and `MeshEventRouter` perform them.
 extension Simulation {
-    /// Passes a handover stage to the process's host.
+    /// Notifies the process's host that a partition handover has reached `stage`.
     func handOver(
         _ partition: PartitionID, _ epoch: Epoch, _ stage: HandoverStage, _ index: Int,
         _ process: SimulatedProcess

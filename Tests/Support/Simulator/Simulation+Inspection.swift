@@ -24,7 +24,8 @@ extension Simulation {
                 continue
             }
             for peer in owner.peers { checkProgress(peer, of: number, at: index) }
-            // I18: committed records in memory stay within the tail limit.
+            // Check that an owner whose in-memory log exceeds `tailBytesMax` has evicted all records that are
+            // committed and durable (I18).
             let safe = min(replica.commitPosition, replica.durablePosition)
             if owner.isServing, replica.log.base.position < safe,
                 replica.log.byteCount > settings.extremes.tailBytesMax
@@ -41,11 +42,11 @@ extension Simulation {
     private static let readsMax = 64
 
     private func checkProgress(_ peer: Progress, of partition: Int, at index: Int) {
-        // I11: acknowledgements count only for the store that sent them.
+        // Check that the owner credits acknowledgements only to the replica that sent them (I11).
         if let process = peer.process, process.replica != peer.replica {
             checker.fail("I11: m\(index) counts what \(process) says of p\(partition) for \(peer.replica)")
         }
-        // I18: at most one window plus one append is in flight.
+        // Check that the bytes in flight to the peer exceed `windowBytesMax` by at most one append (I18).
         let record = settings.whole == nil ? Self.recordBytesMax : Self.actorRecordBytesMax
         let limit = settings.extremes.windowBytesMax + max(settings.extremes.appendBytesMax, record)
         if peer.inFlightBytes > limit {

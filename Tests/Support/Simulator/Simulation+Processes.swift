@@ -83,7 +83,7 @@ extension Simulation {
         machines[index].process = nil
         closeClientConnections(index)
         endHost(index, process)
-        // A sync in progress may have reached the disk, either completely or not at all.
+        // Decide at random which of the writes that were being synced reached the disk.
         if machines[index].files != nil {
             closeFiles(index, process)
         } else if process.isJournalSyncing, randomBool(50) {

@@ -243,8 +243,8 @@ package final class Simulation {
 
     var time: Timestamp { Timestamp(rawValue: SimulatedClock.start + now) }
 
-    /// Returns the event's process if it is running. If the process is paused, postpones the event until the
-    /// pause ends.
+    /// Returns the process that must handle `event`, or nil if that process has exited or is paused. If it is
+    /// paused, reschedules the event for the end of the pause.
     func processOrDefer(_ machine: Int, _ number: Int, _ event: EventQueue.Event) -> SimulatedProcess? {
         guard let process = machines[machine].process, process.number == number else { return nil }
         guard process.pausedUntil <= now else {

@@ -95,7 +95,7 @@ struct Mailer: DurableActor {
     }
 }
 
-/// Holds the only slot of a limit for a day, so that a second export waits for it.
+/// A workflow that holds the only slot of a concurrency limit for a day, so that a second export must wait.
 struct Export: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.step("write", limit: .concurrency("exports", 1), timeout: nil) {

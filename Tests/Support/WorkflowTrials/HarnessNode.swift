@@ -144,7 +144,7 @@ package final class HarnessNode<R: Registry>: Sendable {
         return writer.bytes
     }
 
-    /// Checks that no step was executed after a restart that recovered its result (W2).
+    /// Checks that no step ran again if its result was already stored when the node restarted (W2).
     func checkEffects() throws {
         for entry in effects.entries {
             if recoveredSteps.withLock({ $0[entry.incarnation]?.contains(entry.idempotencyKey) }) ?? false {

@@ -59,7 +59,8 @@ package struct WorkflowHarness<R: Registry>: Sendable {
         return (expected, effects)
     }
 
-    /// Runs one mode and compares its result. Returns whether the scheduled crash occurred.
+    /// Runs the script in one mode and checks that it produces the expected result. Returns whether the
+    /// scheduled crash occurred.
     @discardableResult
     private func compare<Observation: Equatable & Sendable>(
         _ way: Mode, _ expected: Observation, _ script: @Sendable (HarnessNode<R>) async throws -> Observation

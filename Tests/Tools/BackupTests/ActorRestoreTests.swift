@@ -293,7 +293,7 @@ final class ActorRestoreTests {
         try await addLedgerEntry()
         var image = try await backUp()
         try await performRequest(.send(queue: "unread", body: Payload("1")))
-        // Simulate a backup from a diverged log, which reached the current position without the message.
+        // Simulate a backup from a diverged log: it has the current log position, but lacks the message.
         image.head?.position = try #require(try await backUp().head?.position)
         let failure = await #expect(throws: OperatorFailure.self) {
             try await self.restore.apply(

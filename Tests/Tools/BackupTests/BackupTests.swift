@@ -61,8 +61,8 @@ struct BackupTests {
         return balances
     }
 
-    /// Waits until no money is in transit, so that the sum is at least the initial total, and returns the
-    /// balances.
+    /// Polls the balances until they add up to at least the initial total, and returns them. The sum is lower
+    /// while transfers are in transit.
     private static func settledBalances(_ client: Client<Bank>) async throws -> [Int] {
         while true {
             let found = try await balances(client)

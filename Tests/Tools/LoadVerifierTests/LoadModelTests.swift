@@ -36,7 +36,8 @@ struct LoadModelTests {
     func lostIncrementIsReported() {
         #expect(finalFindings(model([(0, 3, 3), (0, 5, 8)]), [0: 3]).lostCount == 1)
         #expect(finalFindings(model([(0, 3, 3)]), [:]).lostCount == 1)
-        // The +5 was lost before the +2, and applied again afterwards.
+        // The increment of 5 was acknowledged, lost, and applied again after the increment of 2. The final
+        // total of 10 is correct, but the verifier must still report both errors.
         let hidden = finalFindings(model([(0, 3, 3), (0, 5, 8), (0, 2, 5)]), [0: 10])
         #expect(hidden.lostCount == 1)
         #expect(hidden.duplicateCount == 1)
@@ -70,8 +71,8 @@ struct LoadModelTests {
         }
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4]), [0: 11]).duplicateCount == 1)
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4]), [0: 2]).lostCount == 1)
-        // The total of 9 exceeds the acknowledged 3 by 6, which no combination of the unknown 4 and 8
-        // explains.
+        // The acknowledged total is 3, and increments of 4 and 8 have unknown outcomes. The final total can
+        // therefore be 3, 7, 11 or 15, but not 9.
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4, 8]), [0: 9]).duplicateCount == 1)
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4, 8]), [0: 11]) == LoadFindings())
     }

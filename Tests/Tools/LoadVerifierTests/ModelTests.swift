@@ -14,7 +14,8 @@ struct TransferModelTests {
         return model
     }
 
-    /// Returns the findings for transfer 0. `ledgers` contains the amounts of each account's entries.
+    /// Verifies one transfer with the given outcome, and returns the violations found. `ledgers` lists the
+    /// amounts of each account's ledger entries.
     private func finalFindings(
         _ outcome: TransferModel.Outcome, _ ledgers: [[Int]], balances: [Int]? = nil
     ) -> LoadFindings {
@@ -58,7 +59,8 @@ struct TransferModelTests {
         #expect(finalFindings(.overdrawn, [[-30], [30]]).duplicateCount == 1)
         #expect(finalFindings(.refused, [[-30], [30]]).duplicateCount == 1)
         #expect(finalFindings(.unknown, [[], [30]]).duplicateCount == 1)
-        // The amount does not match the transfer.
+        // A ledger entry for an overdrawn transfer is reported even if its amount differs from the
+        // transfer's.
         #expect(finalFindings(.overdrawn, [[-20], []]).duplicateCount == 1)
     }
 

@@ -100,7 +100,8 @@ struct OutsideWorldServerTests {
     @Test("An injected delay neither fails its call nor blocks other calls")
     func delaysWithoutFailingAndWithoutHoldingUpOthers() async throws {
         try await withServer { server, client async throws in
-            // The delay outlasts the other call. Stopping the server cancels it.
+            // Delay `/slow` for ten minutes, so that it is still pending during `/fast`. Stopping the server
+            // cancels the delay.
             server.fail(Fault(path: "/slow", times: 1, status: 200, delayMs: 600_000))
             let slow = Task { try await client.send("GET", "/slow") }
             while server.calls.isEmpty { await Task.yield() }

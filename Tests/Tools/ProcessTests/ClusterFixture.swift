@@ -319,7 +319,8 @@ final class ClusterFixture: LoadTarget {
         try await sendRetrying(client, method, path, body, key: key, at: Array(allMembers.indices))
     }
 
-    /// Retries a request on `nodes` in turn until it gets a final response. `attempt` is the timeout per try.
+    /// Sends a request to the running `nodes` in rotation. Retries connection errors and the statuses 421,
+    /// 429, 503 and 504 for up to 90 seconds. `attempt` is the timeout of each try.
     func sendRetrying(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String, key: String?,
         at nodes: [Int], attempt: TimeAmount = .seconds(10)

@@ -29,8 +29,8 @@ extension ProcessTests {
                 #expect(founded.refusals.count == 3)
                 for refusal in founded.refusals { #expect(refusal.contains("already"), "\(refusal)") }
                 try await expectClustersCannotMerge(fixture, founded.clusters)
-                // Discard the extra cluster. Its node restarts with an empty directory, and joins
-                // concurrently with the third node.
+                // Discard the second cluster by erasing node 1. Nodes 1 and 2 then join the first cluster
+                // concurrently.
                 try await fixture.kill(1)
                 try FileManager.default.removeItem(atPath: fixture.allMembers[1].dataDirectory)
                 try await fixture.start(1)

@@ -46,7 +46,7 @@ extension ProcessTests {
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { try await load.run() }
                 group.addTask {
-                    // The load runs until `finish`, so call that on every exit path.
+                    // Stop the load on every exit path, because it otherwise runs forever.
                     defer { load.finish() }
                     let client = HTTPClient()
                     var random = SplitMix64(seed: seed)
@@ -58,13 +58,13 @@ extension ProcessTests {
                         case 0:
                             try await fixture.kill(victim)
                             try await fixture.declareDown(client, victim)
-                        // The cluster detects the failure itself.
+                        // Kill the node and wait for the cluster to detect the failure.
                         case 1:
                             try await fixture.kill(victim)
                             try await fixture.waitUntilDown(client, victim)
-                        // The node restarts before the failure is detected.
+                        // Kill the node and restart it without waiting for the failure to be detected.
                         case 2: try await fixture.kill(victim)
-                        // A graceful stop hands over the partitions first.
+                        // Stop the node gracefully, so that it hands over its partitions first.
                         default: try await fixture.stop(victim)
                         }
                         try await Task.sleep(for: .milliseconds(Int.random(in: 0...400, using: &random)))

@@ -274,7 +274,8 @@ extension ProcessTests {
 
 /// A size-limited tmpfs for full-disk tests. It requires permission to mount file systems.
 enum SmallDisk {
-    /// Runs `body` with the mounted directory. If mounting is not permitted, prints a notice and skips it.
+    /// Mounts a tmpfs at `path`, runs `body`, and unmounts it. If mounting fails, prints a notice and does
+    /// not run `body`.
     static func with(_ path: String, options: String, _ body: (String) async throws -> Void) async throws {
         try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
         guard let mount = program("mount"), let umount = program("umount") else {
@@ -312,7 +313,7 @@ enum SmallDisk {
         defer { close(descriptor) }
         var block = [UInt8](repeating: 1, count: 64 << 10)
         while !block.isEmpty {
-            // Halve the block size until no byte fits.
+            // Halve the block after each incomplete write. The loop ends when even one byte does not fit.
             if write(descriptor, &block, block.count) < block.count {
                 block.removeLast((block.count + 1) / 2)
             }

@@ -8,8 +8,8 @@ import Testing
 protocol LoadTarget: Sendable {
     var servicesPort: Int { get }
 
-    /// Retries a request with the same key until it gets a final response. Overload, shutdown and
-    /// unavailability errors are retried.
+    /// Sends a request, and retries it with the same idempotency key after overload, shutdown and
+    /// unavailability errors.
     func sendRetrying(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String, key: String?
     ) async throws -> TestResponse

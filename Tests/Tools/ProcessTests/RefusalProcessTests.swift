@@ -28,7 +28,7 @@ extension ProcessTests {
             }
         }
 
-        /// Expects the node to exit with a message that contains `words`.
+        /// Expects the process to exit with status 1, and its output to contain every string in `words`.
         private static func expectExit(
             _ process: ChildProcess, _ words: [String], at location: SourceLocation = #_sourceLocation
         ) async throws {
@@ -117,8 +117,8 @@ extension ProcessTests {
                 ["the cluster knows a later incarnation of this node", "start this node with an empty data"])
         }
 
-        /// A copy of a running member's directory has the same incarnation. The cluster rejects it because
-        /// the original is still connected and responsive (D30).
+        /// Checks that a node started on a copy of a running member's data directory is rejected, because the
+        /// original member is still responsive (D30).
         /// - Returns: The copy's path, and the number of increments of each counter.
         private static func checkCopiedDirectory(_ fixture: ClusterFixture) async throws -> (String, Int) {
             try await fixture.restart(lastIndex)

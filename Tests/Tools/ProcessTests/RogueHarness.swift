@@ -103,7 +103,8 @@ final class RogueHarness: Sendable {
             for _ in 0..<20 where failuresLeft > 0 {
                 let answer = try await sendRequest(client, method, path, body)
                 #expect(answer.status >= 500, "\(cell): \(answer.text)")
-                // On a busy machine, an action can time out before its recursion overflows the stack.
+                // Count a timeout only if the bug blocks its thread. On a busy machine, a recursive action
+                // can time out before it overflows the stack.
                 if cell.bug.deed.isHold || !answer.text.contains("timed out") { failuresLeft -= 1 }
             }
         } else if cell.bug.place == .onWake {
@@ -126,7 +127,8 @@ final class RogueHarness: Sendable {
         }
     }
 
-    /// Returns the actor's description when its run has a wanted status, or after a timeout.
+    /// Polls the actor until its run has a status in `wanted`, or until 40 seconds have passed. Returns the
+    /// last actor description in either case.
     private func pollForStatus(
         _ cell: RogueCell, _ client: HTTPClient, _ wanted: Set<String>
     ) async throws -> [String: Any] {

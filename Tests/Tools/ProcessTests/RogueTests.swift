@@ -77,8 +77,9 @@ extension ProcessTests {
             }
         }
 
-        /// The count excludes exits that the node could not attribute durably (I21), because the actor was
-        /// moving or its partition could not commit for five seconds.
+        /// The limit of three excludes exits for which the node could not durably record the faulting actor
+        /// (I21). That happens if the actor was moving, or if its partition could not commit for five
+        /// seconds.
         @Test("Memory corruption ends at most three processes, and each names the faulting actor")
         func memoryCorruptionIsContained() async throws {
             let cell = RogueCell(.body, .wild)
@@ -114,7 +115,8 @@ extension ProcessTests {
                     environment: environment.merging(["ROGUE_TURN_MILLIS": "60000"]) { $1 })
                 let port = try await fixture.port()
                 let harness = RogueHarness(marks: fixture.directory) { _ in port }
-                // The `onSleep` actor soon becomes idle, so start it before the others block the threads.
+                // Trigger the `onSleep` bug first, so that its actor can hibernate before the other bugs
+                // block the threads.
                 let (first, others) = (
                     cells.filter { $0.bug.place == .onSleep }, cells.filter { $0.bug.place != .onSleep }
                 )

@@ -100,7 +100,7 @@ extension ProcessTests {
             let (port, named) = (try await start(identity), try await start(other))
             for (url, caFile, cause) in [
                 ("https://127.0.0.1:\(port)", other.file, "authority is not trusted"),
-                // The certificate lists the address to which this name resolves, but not the name.
+                // The certificate is valid for 127.0.0.1, but not for the name `localhost`.
                 ("https://localhost:\(port)", identity.file, "not valid for this host"),
                 ("https://127.0.0.1:\(named)", other.file, "not valid for this host"),
             ] {

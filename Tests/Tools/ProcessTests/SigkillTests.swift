@@ -67,7 +67,7 @@ extension ProcessTests {
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { try await load.run() }
                 group.addTask {
-                    // The load runs until `finish`, so call that on every exit path.
+                    // Stop the load on every exit path, because it otherwise runs forever.
                     defer { load.finish() }
                     var random = SplitMix64(seed: seed)
                     for number in 1...max(1, kills) {

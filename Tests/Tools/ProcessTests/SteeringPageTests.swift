@@ -112,7 +112,8 @@ private struct Transcript {
     }
 }
 
-/// A shell in an empty folder that replaces ports 7420 and 7500 with free ports.
+/// Runs the page's shell commands in a temporary folder. Ports 7420 and 7500 in the commands are replaced
+/// with free ports.
 private final class Terminal {
     private let folder = NSTemporaryDirectory() + "apus-terminal-\(UUID().uuidString.prefix(8))"
     private let ports: (node: Int, services: Int)

@@ -28,7 +28,8 @@ struct Verdict: Sendable {
     /// The number of runs that failed because a step ran out of attempts. Interrupted attempts count too
     /// (W13).
     private(set) var exhaustedRunCount = 0
-    /// The number of effects that were called at least once. `repeatCount` counts the additional calls.
+    /// The number of distinct side effects that called the mock services. `repeatCount` counts their repeated
+    /// calls.
     private(set) var distinctEffectCount = 0
     private(set) var repeatCount = 0
 

@@ -42,7 +42,8 @@ package struct GossipReport: Hashable, Sendable {
         }
     }
 
-    /// Returns a nearest-rank quantile.
+    /// Returns the quantile `share` (0 to 1) of `values` by the nearest-rank method, or nil if `values` is
+    /// empty.
     package static func quantile(_ share: Double, of values: [Double]) -> Double? {
         guard !values.isEmpty else { return nil }
         let rank = Int((share * Double(values.count)).rounded(.up))

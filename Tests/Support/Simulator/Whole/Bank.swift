@@ -199,7 +199,8 @@ struct Scratch: DurableActor {
     let migrations = CountedTurns.migrations
 }
 
-/// A table with a row for each change of a counter.
+/// The schema of a SQL table that gets one row for each counter increment. Comparing the row count with the
+/// counter reveals lost or duplicated writes.
 enum CountedTurns {
     static let migrations: [SQL] = ["CREATE TABLE turns (id INTEGER PRIMARY KEY, text TEXT NOT NULL)"]
 }

@@ -37,7 +37,7 @@ struct CommittedState {
 
     let identity: StoreIdentity
     private(set) var partitions: [Partition]
-    /// The record that contains the reply to each session request.
+    /// Maps each session request's deduplication ID to the first committed record that stored its reply.
     private(set) var replies: [[UInt8]: (partition: PartitionID, position: LogPosition, hash: UInt64)] = [:]
     private(set) var steps: [String: CommittedStep] = [:]
     private(set) var failure: String?
@@ -126,7 +126,8 @@ struct CommittedState {
     /// the message's current delivery.
     private mutating func checkArrival(_ number: UInt64, _ turn: DecodedTurn, _ index: Int) {
         let actor = turn.subject
-        // Allow a write to a message that is still queued, because the host may update its requester.
+        // A write to a message that is still queued is not a duplicate, because the host may update the
+        // message's `requester` field.
         let waiting = partitions[index].rows.items(of: actor, .message)
         guard waiting[TurnOperation.itemID(number)] == nil else { return }
         if number > partitions[index].lastMessageNumbers[actor] ?? 0 {
@@ -211,7 +212,8 @@ struct CommittedState {
         }
     }
 
-    /// Returns the operation without its messages' requesters, which may be set later.
+    /// Returns the operation with `requester` cleared in each received message. Comparisons ignore that
+    /// field, because the host may set it later.
     private static func removingRequesters(_ operation: HistoryOperation) -> HistoryOperation {
         guard case .next(let deadline, let taken?) = operation else { return operation }
         let messages = taken.map { message in

@@ -14,9 +14,9 @@ struct FaultingActor {
     /// limit.
     private(set) var earlyExitCount = 0
 
-    /// Returns a violation message if another actor trapped, or if this actor ran after it should have been
-    /// quarantined. `strikes` counts the earlier committed strikes. The limit applies only to the current
-    /// owner, because a deposed owner may not know them.
+    /// Returns a violation message if another actor trapped, or if this actor trapped after it should have
+    /// been quarantined. `strikes` is the number of earlier traps whose records are committed. The quarantine
+    /// check applies only if `isOwner` is true, because a former owner may not know of those traps.
     func checkTrap(_ place: String, strikes: Int, isOwner: Bool) -> String? {
         guard place.hasSuffix(" of \(address)") else { return "I21: \(place) has trapped" }
         guard isOwner, strikes >= Self.strikesMax else { return nil }

@@ -69,7 +69,8 @@ extension Simulation {
         route(at: index) { $0.attemptEnded(attempt, outcome, now: routerTime, &$1) }
     }
 
-    /// Fails the calls to and from a machine that has disconnected or is no longer up in the map.
+    /// Fails the requests forwarded between machines `index` and `other`. Call it when `other` disconnects or
+    /// is marked down.
     func failPeerCalls(_ other: Int, at index: Int, isConnected: Bool) {
         guard let node = machines[index].process?.node else { return }
         let loss = node.peers.dropPeer(Self.node(other))

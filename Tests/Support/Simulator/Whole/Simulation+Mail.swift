@@ -55,7 +55,8 @@ extension Simulation {
         node.host.deliver(batch) { replies.add(.mail(id, $0, to: sender)) }
     }
 
-    /// Applies a new map, and immediately retries the messages for partitions with a new owner.
+    /// Applies a new partition map. Fails the messages and calls in flight to nodes that are down, and
+    /// retries the messages for partitions that have a new remote owner.
     func updateOwners(_ map: ClusterMap, _ index: Int, _ process: SimulatedProcess) {
         guard let node = process.node else { return }
         for member in map.nodes where !member.isUp {

@@ -40,7 +40,8 @@ extension Simulation {
 
     // MARK: Processes
 
-    /// Processes the traps of a round. Returns whether the process keeps running.
+    /// Checks and counts the traps that occurred in actor code during a host round. Returns whether the
+    /// process keeps running.
     func survivesTraps(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) -> Bool {
         guard node.traps.hasPendingEvents, let wholeRun else { return true }
         let partition = wholeRun.ring.partition(of: wholeRun.faultingActor.address)
@@ -58,8 +59,8 @@ extension Simulation {
             }
             guard trap.isFatal else { continue }
             node.strikesBefore = strikes
-            // Sometimes exit early, because memory corruption can crash a process before it records the
-            // strike.
+            // In 30% of cases, exit early, because memory corruption can crash a process before it records
+            // the trap.
             guard randomBool(30) else { continue }
             events.schedule(
                 .exitAfterTrap(machine: index, process: process.number), at: now + draw(0...5_000))

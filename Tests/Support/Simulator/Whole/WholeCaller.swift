@@ -20,7 +20,8 @@ struct WholeCaller {
         var calledAt: UInt64
         /// The call's deadline, or nil to wait indefinitely.
         var deadline: UInt64?
-        /// The largest count returned to any client before the call began.
+        /// The highest counter value that any client had received when this call began. A lower result would
+        /// be stale.
         var lowerBound: UInt64
         /// The number of consecutive redirects.
         var hops = 0

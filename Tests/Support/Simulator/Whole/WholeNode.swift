@@ -13,8 +13,8 @@ final class WholeNode {
     let carrier: SimulatedCarrier
     let port: MockServicePort
     let traps: TrapPort
-    /// The number of committed strikes when the fatal trap occurred. It shows at exit whether the new strike
-    /// was committed.
+    /// The actor's number of committed trap records (strikes) when a fatal trap occurred. A higher count at
+    /// process exit means that the fatal trap was committed too.
     var strikesBefore = 0
     let replies = ReplyBox()
     /// Whether an immediate round is scheduled.
@@ -25,7 +25,7 @@ final class WholeNode {
     var isApplyScheduled = false
     /// The events to deliver to the host after the round.
     var events: [PartitionEvent] = []
-    /// The callbacks of pending read confirmations.
+    /// The callbacks of reads that are waiting for the replica to confirm its ownership, keyed by read ID.
     var reads: [UInt64: @Sendable (Bool) -> Void] = [:]
     /// The latest epoch in which the host owned each partition.
     var epochs: [PartitionID: Epoch] = [:]
@@ -62,9 +62,11 @@ final class ReplyBox: @unchecked Sendable {
     enum Response {
         /// The response to a request from this node's router.
         case own(CallAttempt, ActorRequest, Result<ActorReply, ActorError>)
-        /// The response to a request that machine `for` forwarded, with that request's ID.
+        /// The response to a forwarded request. The `UInt64` is the request's ID, and `for` is the machine
+        /// that forwarded it.
         case served(UInt64, for: Int, ActorRequest, Result<ActorReply, ActorError>)
-        /// The response to a message batch from machine `to`, with that batch's ID.
+        /// The response to a message batch. The `UInt64` is the batch's ID, and `to` is the machine that sent
+        /// the batch.
         case mail(UInt64, BatchResult, to: Int)
         /// The host is ready to hand over the partition.
         case handedOver(PartitionID, Epoch)

@@ -40,7 +40,7 @@ struct WholeRun {
 
     static func address(_ kind: String, _ number: Int) -> ActorAddress {
         guard let kind = try? ActorKind(kind), let key = try? ActorKey(["\(number)"]) else {
-            // All callers pass valid constants.
+            // Unreachable, because callers pass only valid kind names and every number is a valid key.
             preconditionFailure("\(kind) is a name, and a number is a key")
         }
         return ActorAddress(kind: kind, key: key)
@@ -60,7 +60,8 @@ struct WholeRun {
         }.sorted { $0.0 < $1.0 }
     }
 
-    /// Describes any unfinished work. I14 and I15: no deadline is overdue, and no message remains queued.
+    /// Describes the first unfinished work found, such as a pending call, an overdue deadline (I14) or a
+    /// queued message (I15). Returns nil if all work is done.
     func convergenceBlocker(at time: UInt64) -> String? {
         for caller in callers {
             if let call = caller.call { return "client \(caller.index) waits for \(call.target)" }
@@ -120,7 +121,8 @@ struct WholeRun {
     /// The maximum lateness of a deadline in a healed cluster.
     private static let lateMicros: UInt64 = 5_000_000
 
-    /// I12, I21: traps leave the actor's state unchanged, and three strikes quarantine it.
+    /// Checks that traps did not change the `Poison` actor's count (I12), and that the actor is quarantined
+    /// after three recorded traps (I21). Returns the violation, or nil if there is none.
     private func trapViolation() -> String? {
         let sips = callers.reduce(0) { $0 + $1.poisonIncrements }
         let counted = states("poison", Poison.State.self).reduce(0) { $0 + $1.1.count }
