@@ -30,8 +30,7 @@ extension Workflow {
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
-    /// Performs a step whose effect receives the current ``StepAttempt``. If `rollbackOnFailure` is true, the
-    /// step is compensated even if it fails.
+    /// Performs a step that supports `rollbackOnFailure`. Its effect receives the current ``StepAttempt``.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
@@ -65,8 +64,7 @@ extension Workflow {
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
-    /// Performs a step with a `commit` turn, and passes the current ``StepAttempt`` to its effect. If
-    /// `rollbackOnFailure` is true, the step is compensated even if it fails.
+    /// Performs a step with `commit` and `rollbackOnFailure`. Its effect receives the ``StepAttempt``.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,

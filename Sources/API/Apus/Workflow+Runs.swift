@@ -78,8 +78,7 @@ extension Workflow {
         do { output = try await driver.call(name, in: scope, call, within: timeout) } catch let error
             as ActorError
         {
-            // The target also enforces the timeout. If this run was paused, the target's error can arrive
-            // before the local timer fires.
+            // The target also enforces the timeout. Its error can arrive first if this run was paused.
             if timeout != nil, error == .deadlineExceeded { return nil }
             try await driver.releaseChild(target)
             throw error

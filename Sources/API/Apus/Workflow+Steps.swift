@@ -87,9 +87,8 @@ extension Workflow {
                 rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
     }
 
-    /// Waits in advance until `limit` has capacity for the step `name`. Call it before the operation
-    /// `earlier`, so that the actor does not hibernate between that operation and the step. Records nothing
-    /// in the history.
+    /// Reserves capacity in `limit` for the step `name`, without a history record. Call it before the
+    /// operation `earlier`, so that the actor does not hibernate between that operation and the step.
     package func reserve(_ limit: StepLimit?, forStep name: String, after earlier: String) async throws {
         try await driver.reserve(limit, forStep: name, after: earlier, in: scope)
     }

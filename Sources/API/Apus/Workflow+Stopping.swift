@@ -47,8 +47,7 @@ extension Workflow {
         let working = Ending("work") { branch in
             do {
                 let end = WorkEnd<Value, Stop>.finished(try await work(&branch))
-                // Encode the result now, so that an encoding error is caught below. Otherwise this branch
-                // would fail, and the race would keep waiting for a stop message.
+                // Catch encoding errors now: if this branch failed, the race would still await a stop.
                 _ = try RecordedValue(encoding: end)
                 return end
             } catch {

@@ -81,9 +81,8 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         return Double.random(in: 0..<1, using: &generator)
     }
 
-    /// Runs `body` with idempotency keys and random numbers that also depend on `result`. If a run computes a
-    /// different `result` after a backup is restored, `body` therefore gets new keys. Operations after `body`
-    /// are unaffected, unless `body` takes a message or throws.
+    /// Runs `body` with idempotency keys and random numbers that depend on `result`, which can differ after a
+    /// backup is restored. Later operations are unaffected, unless `body` takes a message or throws.
     package mutating func withDerivedKeys<Value>(
         from result: String, _ body: (inout Workflow) async throws -> Value
     ) async throws -> Value {

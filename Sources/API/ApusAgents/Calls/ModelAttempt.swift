@@ -150,8 +150,7 @@ extension Workflow {
         observer: ModelAttempt.Observer? = nil, accept: @escaping @Sendable (ModelResponse) throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void
     ) async throws -> AttemptOutcome<Value>.Result {
-        // Retries of this step only report that it timed out; they never resend the request. Resending uses a
-        // new step.
+        // A retry of this step only reports a timeout. Resending the request takes a new step.
         let retry = RetryPolicy(retries: 3, initial: .zero, retryOnTimeout: true)
         let outcome: AttemptOutcome<Value> = try await step(
             Self.modelStepName, limit: options.limit, retry: retry, timeout: options.silence

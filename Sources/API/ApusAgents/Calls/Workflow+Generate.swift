@@ -43,8 +43,7 @@ extension Workflow {
         let schema = TypedSchema(output)
         try await checkSchema(schema.problem, unlessRecorded: "\(name)-budget")
         let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
-            // Pass `.stop` so that the finish reason cannot make decoding fail during a replay. `ToolLoop`
-            // checks the actual finish reason.
+            // Pass `.stop` so that a replay cannot fail here. `ToolLoop` checks the actual finish reason.
             try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
         }
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)

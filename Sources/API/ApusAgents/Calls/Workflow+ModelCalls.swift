@@ -32,8 +32,7 @@ extension Workflow {
         }
     }
 
-    /// Throws `InvalidTools` if `problem` is not nil. Skips the check if the operation `name` is already in
-    /// the history, so that existing runs can still replay.
+    /// Throws `problem`, if any, as `InvalidTools`, unless the operation `name` is already in the history.
     func checkSchema(_ problem: String?, unlessRecorded name: String) async throws {
         guard let problem, try await remainingOperations()[name] == nil else { return }
         throw InvalidTools(description: problem)
