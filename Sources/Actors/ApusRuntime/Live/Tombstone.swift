@@ -32,7 +32,8 @@ struct Tombstone {
             try deduplication.restore(id: item.id, value: item.body)
         }
         deduplication.markPendingKeysDestroyed()
-        // Drop the keys of schedule firings: they are never retried, and a new actor reuses their numbers.
+        // Drop the idempotency keys of scheduled actions. They are never retried, and a new actor at this
+        // address would generate the same keys.
         _ = deduplication.removeKeys { identity, _ in
             if case .key(let key) = identity {
                 key.hasPrefix(RequestIdentityID.firingKeyPrefix)
@@ -86,8 +87,9 @@ struct Tombstone {
         return deduplication.check(.message(queue: queue, key: key, isAwaited: false)) != .new
     }
 
-    /// Converts an outcome for use after destruction. Pending messages and creations become `destroyed`,
-    /// because a message can no longer complete and a creation's reply describes the actor.
+    /// Returns the outcome that a retried request receives after the actor is destroyed. Stored replies are
+    /// kept. The outcome of a pending message or of the actor's creation becomes `destroyed`, because neither
+    /// the message nor the actor exists any longer.
     static func outcomeAfterDestruction(_ outcome: DeduplicationCore.Outcome) -> DeduplicationCore.Outcome {
         guard case .reply(let bytes) = outcome, bytes != ReplyRecord.creationReply else { return .destroyed }
         return outcome

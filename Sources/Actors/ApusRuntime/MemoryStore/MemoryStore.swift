@@ -46,9 +46,10 @@ package final class MemoryStore: HostStore {
     private let mutableState = Mutex(MutableState())
     package let identity: StoreIdentity
 
-    /// - Parameters:
-    ///   - crashAfter: the number of turn records to store before the simulated crash.
-    ///   - partitions: the partition count, which must be a power of two.
+    /// Creates an empty store.
+    /// - Parameter crashAfter: The number of turn records to store before a simulated crash, or nil for no
+    ///   crash.
+    /// - Parameter partitions: The partition count, which must be a power of two.
     package init(crashAfter: Int? = nil, partitions: Int = 4) {
         guard let ring = HashRing(partitionCount: partitions, seed: (1, 2)) else {
             invariantViolated("\(partitions) is a power of two")
@@ -103,9 +104,10 @@ package final class MemoryStore: HostStore {
     package var isCrashed: Bool { mutableState.withLock { $0.isCrashed } }
     /// The number of turn records stored since the store was opened.
     package var recordCount: Int { mutableState.withLock { $0.recordCount } }
-    /// The bytes of all records stored since the store was opened.
+    /// The total size in bytes of the records stored since the store was opened.
     package var recordBytes: Int { mutableState.withLock { $0.recordBytes } }
-    /// Returns the records since the previous call. The first call starts the capture.
+    /// Returns the records stored since the previous call. The first call enables capturing and returns an
+    /// empty array.
     package func captureRecords() -> [[UInt8]] {
         mutableState.withLock { exchange(&$0.capturedRecords, with: []) ?? [] }
     }

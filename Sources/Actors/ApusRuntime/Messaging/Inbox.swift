@@ -20,7 +20,8 @@ final class Inbox {
     private enum DeliveryOutcome {
         /// The message's effect and stream position were recorded.
         case performed
-        /// The target queue or the backlog is full, so the message stays in the sender's outbox.
+        /// The message cannot be accepted yet, for example because its queue is full. It stays in the
+        /// sender's outbox.
         case held
         /// The target actor is being unloaded or is running a turn.
         case busy(LiveActor)
@@ -112,13 +113,13 @@ final class Inbox {
                 ? try receiveResponse(message, place) : try receiveRequest(message, place)
         } catch let error as ActorError {
             if error == .storeUnavailable { return .failed }
-            // If `onCreate` found the outbox full, hold the message, because a one-way call has no caller
-            // that could retry.
+            // If `onCreate` failed because the outbox is full, leave a one-way call with its sender for
+            // redelivery. No caller is waiting that could retry it.
             if message.isOneWay, error.is(.outboxFull), mayBlock(place) { return .held }
             guard !message.isResponse else { return recordResponseWithoutLoading(message, place) }
             if error.awaitedVersion != nil {
-                // Wait for the upgrade: store a call for a later retry, and leave a queue message in its
-                // outbox.
+                // A format upgrade is required. Store a call to retry it later, but leave a queue message in
+                // the sender's outbox.
                 guard case .call = message.content else { return .held }
                 partition.calls.begin(message, place)
                 return .performed
@@ -226,9 +227,9 @@ final class Inbox {
         }
     }
 
-    /// Returns whether a message must wait because it would create an actor while the step backlog is full.
-    /// The message is admitted after `fullQueueTimeout`, because draining the backlog may require the
-    /// messages behind it.
+    /// Returns whether a message must wait because it would create an actor while too many steps are queued.
+    /// The wait ends after `fullQueueTimeout`, because those steps may depend on later messages in the same
+    /// stream.
     private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
         guard shard.liveActors.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
         // Do not block the stream for a call that starts a child run. `DeferredStarts` queues such calls.

@@ -18,8 +18,8 @@ final class Outbox {
     private var core = OutboxCore()
     /// When to force the deletion of acknowledged messages, in microseconds of the monotonic clock.
     private var trimAt: UInt64?
-    /// For each destination partition, the actors that have exceeded its outbox limit, each with the target
-    /// of one excess message.
+    /// The actors that have sent messages despite a full outbox, grouped by destination partition. Each actor
+    /// maps to the recipient of one such message.
     private var overflows: [PartitionID: [ActorID: ActorAddress]] = [:]
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
@@ -50,8 +50,8 @@ final class Outbox {
         }
     }
 
-    /// If the actor has exceeded the outbox limit and the outbox is still full, returns the target of one
-    /// excess message. Otherwise returns nil.
+    /// Returns the recipient of a message that `actor` sent despite a full outbox. Returns nil if there is no
+    /// such message or the outbox has room again.
     func overflowTarget(of actor: ActorID) -> ActorAddress? {
         for (destination, senders) in overflows where !core.hasRoom(for: 1, 0, to: destination) {
             if let target = senders[actor] { return target }

@@ -60,8 +60,9 @@ final class StoredCalls {
         return true
     }
 
-    /// Leaves a call to a parked actor unanswered until `resume`.
-    /// - Returns: false if the request is not a stored call, or if too many calls wait.
+    /// Suspends a call to a parked actor, whose user code is disabled. `resume` retries the call.
+    /// - Returns: `false` if the request is not a stored call, or if `waitersMax` calls are already suspended
+    ///   for the actor.
     func suspend(_ request: ShardRequest) -> Bool {
         let address = request.request.target
         let count = suspendedCalls[address]?.count ?? 0
@@ -129,7 +130,8 @@ final class StoredCalls {
         let (capacity, child) = (shard.liveActors.capacity, message.target)
         if capacity.deferredStarts.contains(child) {
             capacity.deferredStarts.add(message, at: place)
-            // For any other call, such as a cancellation, run the child's deferred calls now, in order.
+            // A call that does not start the run, such as a cancellation, must not wait. Execute all deferred
+            // calls to this child now, in order.
             if !message.startsRun { capacity.deferredStarts.release(child, on: shard) }
         } else if capacity.deferredStarts.count > 0 || capacity.roomForChildren <= 0, message.startsRun,
             !exists(child)
@@ -211,8 +213,9 @@ final class StoredCalls {
         return PendingWork(message)?.problem(in: kind)
     }
 
-    /// If `reason` is not nil, leaves the call or message in storage for the next owner to retry. Returns
-    /// false if there is no reason, or if too many calls are already deferred.
+    /// Leaves a call or message that the deployed code cannot handle in storage, so that the partition's next
+    /// owner retries it. `reason` describes the incompatibility.
+    /// - Returns: `false` if `reason` is nil, or if too many calls are already deferred.
     private func deferIfUndeclared(
         _ message: ActorMessage, _ place: InboxPosition, because reason: String?
     ) -> Bool {
@@ -228,8 +231,8 @@ final class StoredCalls {
 
     private static let childStartedReply = ActorReply.output(Payload("true"))
 
-    /// Returns the operation that starts, restarts or cancels a child run for its parent. Returns nil if the
-    /// call is a duplicate that has already started the child.
+    /// Returns the operation that starts, restarts or cancels a child run for its parent. Returns nil if an
+    /// earlier delivery of the same call has already started the child.
     private func operation(for call: ChildCall, _ message: ActorMessage) throws -> ActorRequest.Operation? {
         let sender = message.sender.description
         guard case .start(let bytes) = call.request else {

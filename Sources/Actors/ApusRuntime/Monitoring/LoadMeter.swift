@@ -27,7 +27,8 @@ struct LoadMeter {
         current.bytes += UInt64(bytes)
     }
 
-    /// The rates per second; nil if nothing was counted in either window.
+    /// Returns the requests, records and bytes per second over the current and previous windows, or nil if
+    /// there was no load.
     func entry(partition: PartitionID, node: NodeID, at now: UInt64) -> LoadDocument.Entry? {
         var meter = self
         meter.advance(to: now)

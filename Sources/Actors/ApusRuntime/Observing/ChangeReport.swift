@@ -24,7 +24,8 @@ struct ActorView {
 struct ChangeReport {
     /// The maximum size of one event, unless a single entry is larger.
     static let bytesMax = 256 << 10
-    /// The space that is available for entries even if the actor's state alone exceeds `bytesMax`.
+    /// The minimum number of bytes per event for history entries. It applies even if the actor's state alone
+    /// exceeds `bytesMax`.
     private static let entryBytesMin = 64 << 10
 
     var view: ActorView
@@ -38,9 +39,8 @@ struct ChangeReport {
     /// The cursor that the observer has after it receives the whole report.
     var endCursor: ChangeCursor
 
-    /// - Parameters:
-    ///   - entries: the entries that the observers have not seen.
-    ///   - newest: the time of the history's last change.
+    /// Creates a report of the history `entries` that observers have not received yet. `newest` is the time
+    /// of the history's last change.
     init(
         _ view: ActorView, _ entries: [HistoryEntry], cancelled: Set<[PathComponent]>,
         retained: RangeSet<UInt64>, newest: UInt64
@@ -74,8 +74,8 @@ struct ChangeReport {
         removeHiddenEntries()
     }
 
-    /// Removes iteration entries, which observers never see, from `retainedSequences`. Such an entry may
-    /// reuse the sequence number of a deleted entry that an observer still has.
+    /// Removes loop iteration entries, which are hidden from observers, from `retainedSequences`. A hidden
+    /// entry can reuse a deleted entry's sequence number, which would make observers keep the deleted entry.
     mutating func removeHiddenEntries() {
         for entry in entries where entry.operation.kind.isHidden {
             retainedSequences.remove(contentsOf: entry.sequence..<entry.sequence + 1)

@@ -20,7 +20,8 @@ final class Observers {
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
-    /// Sends a new observer its initial state. If that exceeds one event, the observer requests the rest.
+    /// Sends a new observer the actor's state and history. If they do not fit in one event, the observer
+    /// receives the first page and must resubscribe for the rest.
     func sendInitialState(_ observer: Subscriber) {
         let address = observer.address
         do {
@@ -57,7 +58,8 @@ final class Observers {
         if view.actorID > 0 { addresses[ActorID(rawValue: view.actorID)] = address }
     }
 
-    /// Caches a history for five seconds, so that it is not read again for each partial delivery.
+    /// Caches an actor's history for five seconds, so that it is not read again for each page that an
+    /// observer requests.
     private func cache(_ history: [HistoryEntry], of id: ActorID) {
         cachedHistory = (id, history)
         cacheVersion += 1
@@ -77,8 +79,9 @@ final class Observers {
     private func send(_ delivery: EventDelivery, to observers: [Subscriber]) {
         let release = Release.callback { isCommitted in
             for observer in observers {
-                // If the epoch ended, notify only recipients of a partial delivery. All other observers are
-                // registered with `Subscriptions`, which notifies them.
+                // If the epoch ended before the commit, `Subscriptions` notifies the registered observers.
+                // Observers that are still paging through the history are not registered, so notify them
+                // here.
                 if isCommitted {
                     observer.deliver(delivery)
                 } else if delivery.isPartial {
@@ -144,7 +147,7 @@ final class Observers {
             return throttle(address, for: .milliseconds(10))
         }
         do {
-            // Keep the phase `due` until this call returns, because building the view can append a record.
+            // Change the phase only after sending, because `sendChanges` can itself append a record.
             let isSent = try sendChanges(of: actor, at: address)
             observedActors[address]?.phase = isSent ? .throttled(hasChanged: false) : .idle
             if isSent { throttle(address, for: shard.settings.observerThrottleInterval) }
@@ -175,7 +178,8 @@ final class Observers {
             actor.document = view.document
         }
         let (delivery, list) = (report.delivery(of: address), partition.subscriptions)
-        // After a partial delivery, unregister the observers. They resubscribe to fetch the rest.
+        // If the changes do not fit in one event, unregister the observers. They resubscribe to fetch the
+        // rest.
         send(delivery, to: delivery.isPartial ? list.takeObservers(of: address) : list.observers(of: address))
         return true
     }

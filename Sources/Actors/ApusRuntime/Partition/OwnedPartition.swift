@@ -16,7 +16,7 @@ import Synchronization
 /// `@unchecked Sendable`: used only on its shard.
 final class OwnedPartition: @unchecked Sendable {
     enum Phase {
-        /// This node owns the epoch, but turns may not run until the `serve` event.
+        /// This node owns the partition, but must not run turns until it receives `PartitionEvent.serve`.
         case leading
         /// Turns may run as soon as the state store has applied `startPosition`.
         case catchingUp
@@ -81,7 +81,8 @@ final class OwnedPartition: @unchecked Sendable {
     /// Starts an epoch, and appends its first record.
     init(id: PartitionID, end: LogEnd, epoch: Epoch, shard: Shard) {
         (self.id, self.epoch, self.shard) = (id, epoch, shard)
-        // Treat the existing log as committed. It will be by the time that `serve` allows turns to run.
+        // Treat the existing log as committed. This is safe because no turn runs until `PartitionEvent.serve`
+        // confirms the commit.
         (startPosition, position, committedPosition, hash) = (
             end.position, end.position, end.position, end.hash
         )
@@ -166,7 +167,8 @@ final class OwnedPartition: @unchecked Sendable {
         splitRecords.append(position.next.rawValue...position.rawValue + UInt64(count))
     }
 
-    /// Removes the next release whose record is committed.
+    /// Removes and returns the next action in the output gate, or returns nil if none is ready because its
+    /// record is uncommitted or the gate is empty.
     func popReleased() -> Release? {
         guard !gatePositions.isEmpty, gatePositions[0] <= committedPosition else { return nil }
         _ = gatePositions.popFirst()
@@ -237,7 +239,8 @@ final class OwnedPartition: @unchecked Sendable {
         let staged: [StoredItem]
         do { staged = try shard.store.items(of: .partition, in: id, space: SplitRecord.space) } catch {
             if error.isTransient { retryRead(of: .partition, after: error) }
-            // Serve despite a permanent error, so that each request reports it.
+            // After a permanent read error, start serving anyway, so that requests report the error instead
+            // of waiting.
             return !error.isTransient
         }
         guard !staged.isEmpty else { return true }

@@ -6,8 +6,8 @@
 package struct SteadyClock: Hashable, Sendable {
     /// The maximum slew rate. At 1%, a correction of 1 s takes 100 s.
     static let driftPercent: UInt64 = 1
-    /// How often the reference reading is renewed. The allowed correction grows with the time since that
-    /// reading, so this interval limits the size of any single correction.
+    /// How often the reference reading, `anchor`, is renewed. The allowed correction is 1% of the time since
+    /// that reading, so an old reading would permit a large jump.
     static let windowMicros: UInt64 = 1_000_000
 
     private var anchor: ClockReading
