@@ -1,9 +1,10 @@
 /// Helpers for JSON that users type or save from an editor.
 package enum UserJSON {
-    /// Converts text to UTF-8 without a byte-order mark, because Windows editors and PowerShell save UTF-16.
+    /// Converts UTF-16 text to UTF-8, and removes any byte-order mark. Windows editors and PowerShell often
+    /// save files as UTF-16.
     ///
-    /// JSON starts with an ASCII character, so the adjacent zero byte reveals the byte order (RFC 4627
-    /// section 3). Unrecognized input is returned unchanged, and fails validation later.
+    /// The byte order can be detected because JSON starts with an ASCII character, whose other UTF-16 byte is
+    /// zero (RFC 4627 section 3). Unrecognized input is returned unchanged, and fails validation later.
     package static func utf8(_ bytes: [UInt8]) -> [UInt8] {
         if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { return Array(bytes.dropFirst(3)) }
         guard bytes.count >= 2, bytes.count.isMultiple(of: 2) else { return bytes }

@@ -14,9 +14,9 @@ package enum HostnameCheck: Hashable, Sendable {
     case unnecessary
     case anyHost
     case host(String)
-    /// Verifies the given host name or IP address when NIOSSL's own hostname verification is disabled. That
-    /// is necessary for names with an underscore, which NIOSSL rejects, and for IP addresses behind a proxy,
-    /// where NIOSSL would check the proxy's address.
+    /// Replaces NIOSSL's hostname verification with a check for the given host name or IP address. NIOSSL
+    /// cannot verify two cases: it rejects names with an underscore, and for an IP address behind a proxy it
+    /// checks the proxy's address instead.
     case replacing(String)
 
     /// The error for a certificate that lists an IP address and could not be matched to the host name.

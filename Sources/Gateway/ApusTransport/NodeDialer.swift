@@ -37,8 +37,8 @@ package final class NodeDialer: Sendable {
         let tls: (any ClientTLS)?
         do { tls = address.isSecure ? try loadTLS() : nil } catch { return loop.makeFailedFuture(error) }
         let deadline = NIODeadline.now() + TimeAmount(limit)
-        // Handlers are added after the connection is established: for a host with several addresses, the
-        // bootstrap would also run its initializer on the attempts that fail.
+        // Add handlers only after connecting. If a host has several addresses, a channel initializer would
+        // also run for each failed connection attempt.
         return ClientBootstrap(group: loop)
             .connectTimeout(TimeAmount(limit))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -53,8 +53,8 @@ package final class NodeDialer: Sendable {
 
     /// Sends one request on a new connection.
     ///
-    /// The timeout covers connecting, sending and receiving. A response that arrives during the upload ends
-    /// the request.
+    /// The timeout covers connecting, sending and receiving. If the server responds before the whole body has
+    /// been sent, the upload stops and that response is returned.
     package func send(
         _ method: HTTPMethod, _ path: String, to address: NodeAddress, token: String? = nil,
         headers: [(String, String)] = [], json: [UInt8] = [], responseBytesMax: Int, timeout: Duration

@@ -36,8 +36,8 @@ package struct BackupManifest: Codable, Sendable {
 
         package func packFile(_ digest: String) -> String { "\(partition)-\(digest).pages" }
 
-        /// Whether both entries describe the same file. The size is compared too, because the file can shrink
-        /// at the same position after data is deleted.
+        /// Returns whether both entries describe the same state store file. Equal log positions are not
+        /// enough, because the file can shrink after a deletion without the log advancing.
         package func hasSameContents(as other: Part) -> Bool {
             (position, hash, bytes) == (other.position, other.hash, other.bytes)
         }

@@ -17,8 +17,8 @@ actor S3CredentialCache {
         _ = try S3CredentialSource.select(file: file, environment: environment)
     }
 
-    /// Returns the cached credentials. Renews them first if they are due for renewal or equal `rejected`, the
-    /// credentials that S3 has just rejected.
+    /// Returns the cached credentials, after renewing them if renewal is due. Pass the credentials that S3
+    /// has just rejected as `rejected`. If they are still cached, they are renewed immediately.
     func current(
         replacing rejected: S3Credentials? = nil, at now: Date = Date()
     ) async throws -> S3Credentials {

@@ -43,7 +43,7 @@ struct S3Store: BackupStore {
     }
 
     func write(_ bytes: [UInt8], to name: String) async throws(OperatorFailure) {
-        // Buckets with Object Lock require this checksum.
+        // Send a checksum, because buckets with Object Lock reject uploads without one.
         let headers = [
             "content-md5": Data(HashFunction.md5.hash(bytes)).base64EncodedString(),
             "content-type": "application/octet-stream",

@@ -3,8 +3,9 @@ import ApusProtocol
 
 /// The pending requests and subscriptions of a client, across all its connections. Performs no I/O.
 ///
-/// Sequence numbers are unique within the session. A number is acknowledged only when all requests up to it
-/// are complete on every node, so no node discards a reply that the client may still request elsewhere.
+/// Nodes store each reply for deduplication until the client acknowledges its sequence number. All
+/// connections share one sequence. The client acknowledges a number only after all requests up to it are
+/// complete, so a retry on any connection can still get the stored reply.
 package struct RequestLedger {
     package typealias Reply = @Sendable (Result<ActorReply, ClientError>) -> Void
     /// Receives a value of a streamed reply, and its position.

@@ -1,8 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// Failover detection based on the routing map. Connection timeouts alone are not enough: they take two probe
-/// intervals, and miss a node that is cut off from the cluster but still responds to the client's pings.
+/// Detects failovers by polling the routing map. A ping timeout takes twice `probeInterval`, and cannot
+/// detect a node that is cut off from the cluster but still responds to the client.
 extension RoutingCore {
     /// Whether the node at the other end of `link` is missing from the routing map's list of running nodes.
     func isDown(_ link: ClientLinkID) -> Bool {

@@ -80,7 +80,7 @@ extension RoutingCore {
             linkOfNode = [:]
         }
         if let other = linkOfNode[map.sourceNode], other != id, links[other]?.phase == .open {
-            // The client is already connected to this node under another address.
+            // Drop a new connection if the client already reaches this node through another address.
             if !link.isTrusted { return drop(id, retryAt: now + settings.backoff.maximum, now, &effects) }
         } else {
             links[id]?.node = map.sourceNode
@@ -93,8 +93,8 @@ extension RoutingCore {
             table?.merge(map)
         }
         let isNewVersion = before != table?.version
-        // Poll again immediately if the map changed, or if this connection was just opened to watch a slow
-        // request. Otherwise wait, to avoid a busy loop.
+        // Poll again immediately if the map changed, or if this is a new connection and a request is slow
+        // (which suggests a failover). Otherwise wait, to avoid a busy loop.
         links[id]?.nextMapRequestAt =
             isNewVersion || hasSlowRequest && !link.isTrusted ? now : now + settings.mapRetryDelay
         trust(id, now, &effects)
@@ -135,8 +135,8 @@ extension RoutingCore {
 
     // MARK: Routing map
 
-    /// Starts long polls for routing map changes as needed. One poll is normally open, and up to
-    /// `mapPollsMax` on different nodes while a request is slow.
+    /// Starts long polls for routing map changes. The client normally polls one node. While a request is
+    /// pending for longer than `slowThreshold`, it polls up to `mapPollsMax` nodes.
     mutating func pollMap(_ now: Duration, _ effects: inout [Effect]) {
         guard table != nil else { return }
         let mapProviders = links.filter { $0.value.providesMap && $0.value.isUsable(at: now) }

@@ -95,8 +95,8 @@ extension RoutingCore {
     /// Selects the connection for a request, preferring the actor's owner. If the owner is not connected,
     /// starts connecting to it and selects another node, which forwards the request.
     ///
-    /// The partition's epoch, which permits a redirect, is returned only for the owner and only if `follows`
-    /// is true.
+    /// If the owner is selected and `follows` is true, the result includes the partition's epoch. Sending the
+    /// epoch allows the node to redirect the client. Returns `nil` if no connection is usable.
     private mutating func selectLink(
         _ actor: ActorAddress, follows: Bool, avoiding avoided: ClientLinkID?, _ now: Duration,
         _ effects: inout [Effect]
@@ -128,7 +128,8 @@ extension RoutingCore {
     mutating func handleReply(
         _ id: UInt64, _ reply: ActorReply, from link: ClientLinkID, _ effects: inout [Effect]
     ) {
-        // Ignore the final reply of an abandoned stream attempt, because that attempt's values were dropped.
+        // Ignore a stream's final reply if it comes from an earlier connection. The client dropped that
+        // connection's last values, so the stream is not complete yet.
         if let request = ledger.pending[id], request.onValue != nil, request.link != link { return }
         guard let request = finish(id) else { return }
         effects.append(.answer(request.reply, .success(reply)))
@@ -153,7 +154,7 @@ extension RoutingCore {
             }
             if next == .elsewhere { return dispatch(id, now, &effects) }
             ledger.pending[id]?.retryCount += 1
-            // After a stale redirect, ask nodes to forward the request instead.
+            // The redirect was stale. Use up the redirect limit, so that the retry is forwarded instead.
             if error.isNotOwner { ledger.pending[id]?.redirectCount = settings.redirectsMax }
             scheduleRetry(id, retryCount: request.retryCount + 1, now)
         } else if let subscription = ledger.subscriptions[id] {
@@ -187,7 +188,8 @@ extension RoutingCore {
             return .follow
         // Retry after a delay. Even if the request was executed, its sequence number prevents a duplicate.
         case "moved", "unavailable": return .later
-        // Avoid this node only if it produced the error itself instead of relaying it from the owner.
+        // If another node owns the actor, the error may be the owner's, so retry later. Otherwise, avoid the
+        // node that sent the error.
         case "starting", "stopping":
             guard let node = links[link]?.node, let owner = table?.owner(of: actor)?.node, owner != node
             else { return avoidLink(link, now) }

@@ -38,8 +38,8 @@ package struct RoutingCore {
         package var mapPollTimeout: Duration = .seconds(25)
         /// The delay after a map request that failed or returned no change.
         package var mapRetryDelay: Duration = .seconds(1)
-        /// The time after which a request counts as slow. Its node may be unresponsive or partitioned, and so
-        /// unable to report a failover. The client then polls the map on `mapPollsMax` nodes.
+        /// The time after which a pending request counts as slow. The client then polls the routing map on
+        /// `mapPollsMax` nodes, because the request's own node may be unable to report a failover.
         package var slowThreshold: Duration = .milliseconds(500)
         package var mapPollsMax = 3
 
@@ -137,7 +137,7 @@ package struct RoutingCore {
         retryTimes = [:]
     }
 
-    /// Publishes the status, which is `connected` while any node can receive requests.
+    /// Recomputes the `ConnectionStatus`, and emits an effect if it has changed.
     mutating func updateStatus(_ now: Duration, _ effects: inout [Effect]) {
         guard isActive else { return }
         let new: ConnectionStatus =
@@ -166,7 +166,7 @@ package struct RoutingCore {
         return all
     }
 
-    /// The start time of the newest connection that is not trusted yet.
+    /// The start time of the newest connection attempt that is not ready for requests yet.
     private var latestAttemptStart: Duration? {
         links.values.lazy.filter { !$0.isTrusted && $0.phase != .leaving }.map(\.startedAt).max()
     }

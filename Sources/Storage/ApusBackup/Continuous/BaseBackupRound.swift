@@ -4,8 +4,8 @@ import ApusStorage
 import ApusTransport
 import Synchronization
 
-/// One round of base backups, which runs concurrently with the shipping of records. It copies each partition
-/// independently, so messages between partitions are never paused.
+/// One round of base backups, which are full copies of partitions. It runs concurrently with the upload of
+/// log records. Each partition is copied independently, so messages between partitions are never paused.
 final class BaseBackupRound: Sendable {
     private let backup: ContinuousBackup
     private let state: Mutex<(finished: [Int: Generation.Entry], succeeded: Bool?)> = Mutex(([:], nil))
@@ -73,8 +73,8 @@ final class BaseBackupRound: Sendable {
         }
         defer { reader.end() }
         let (header, time) = (reader.header, backup.now())
-        // Reject an outdated snapshot. The export reuses the snapshot of any backup or transfer that is
-        // already in progress.
+        // Reject a snapshot that is behind the committed position. This can happen because the store reuses
+        // the snapshot of a backup or transfer that is already in progress.
         guard header.mark.position >= committed else {
             throw OperatorFailure.ended("the state store of partition \(partition.rawValue) is busy")
         }

@@ -10,8 +10,8 @@ extension Catalog {
             throw OperatorFailure.ended(
                 "no backups were deleted, because \(file) is damaged; remove that file")
         }
-        // Limit the horizon to the last restorable time, so that an ongoing gap cannot cause the only usable
-        // backups to expire.
+        // Limit `horizon` to the last restorable time. Otherwise, a long backup outage would cause the only
+        // usable backups to be deleted.
         guard let period = restorablePeriods().last else { return }
         let horizon = min(horizon, period.upperBound)
         var needed = Set(generations.map(\.name).filter { $0.time >= horizon })

@@ -37,7 +37,8 @@ package struct Catalog: Sendable {
         let files = try await names.mapConcurrently(width: 16) { name in
             try await timeline.readUnlessDamaged(timeline.file(name)).map(Generation.decode)
         }
-        // Retention updates the marker before it deletes files, so read the marker afterwards.
+        // Read the marker last. Retention advances `earliest` before it deletes files, so the marker then
+        // accounts for any file that was deleted during the reads above.
         let marker = try await timeline.marker()
         (startedAt, earliestTime) = (marker?.startedAt ?? 0, marker?.earliest ?? 0)
         lastUploads = try await timeline.lastUploads(among: names)
@@ -96,8 +97,8 @@ package struct Catalog: Sendable {
             .manifest
     }
 
-    /// Returns the chain from which to restore a partition to `time`, without base backups that are too new
-    /// or have expired.
+    /// Returns the chain from which to restore a partition to `time`, or nil if there is none. The result
+    /// omits base backups that are newer than `time` or have expired.
     func chain(of partition: Int, at time: UInt64) -> Chain? {
         guard var chain = chains[partition]?.last(where: { $0.bases.contains { $0.base.time <= time } })
         else { return nil }
@@ -118,8 +119,8 @@ package struct Catalog: Sendable {
         }
         let lists = try await Array(starts).mapConcurrently(width: 16) { name, start in
             let all = try await timeline.segments(of: name)
-            // Check for a missing segment just before `time`. A restore would not notice it, because it
-            // detects missing segments from later ones and reads none after `time`.
+            // Check that the segments on either side of `time` are consecutive. A restore stops reading at
+            // `time`, so it would not notice that its last segment is missing.
             let past = all.last { $0.end <= time }
             if let next = all.first(where: { $0.end > time }), past?.end ?? name.time < time,
                 next.sequence != past.map({ $0.sequence + 1 }) ?? 0

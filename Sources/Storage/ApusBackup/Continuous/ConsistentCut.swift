@@ -15,8 +15,8 @@ struct ConsistentCut {
         var hash: UInt64
         /// The time of the last accepted record, or of the base backup if no record has been accepted.
         var time: UInt64
-        /// The time before which the partition may have lost records. The cut ignores older dependencies on
-        /// this partition, because they may never be satisfied.
+        /// The time up to which this partition may have lost records, or 0 if it lost none. Records of other
+        /// partitions from before this time are accepted even if they depend on lost records.
         var forkedAt: UInt64 = 0
         /// The highest position known to exist in the partition's log, used to detect missing records.
         var expectedPosition: UInt64 = 0
@@ -55,8 +55,8 @@ struct ConsistentCut {
         mergeCounts(counts)
     }
 
-    /// The message counts in base backups that depend on records outside the cut. If there are any, the cut
-    /// is inconsistent.
+    /// The keys of the base backups' message counts that depend on records that were not accepted. The
+    /// restore is consistent only if this list is empty.
     var conflicts: [MessageCount.Key] { baseCounts.filter { !isSatisfied($0, at: .max) }.map(\.key) }
 
     mutating func expect(_ position: UInt64, of partition: Int) {

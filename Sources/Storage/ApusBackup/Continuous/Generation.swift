@@ -1,9 +1,9 @@
 import ApusBase
 import Foundation
 
-/// The metadata for a period of one node's continuous backup: the node's partitions and their base backups. A
-/// node starts a new generation when these, the access tokens or the settings change. Each `Segment` belongs
-/// to one generation.
+/// The metadata for a period of one node's continuous backup. A node starts a new generation whenever its
+/// partitions, their base backups, the access tokens or the settings change. Each `Segment` belongs to one
+/// generation.
 ///
 /// All times in a continuous backup are in microseconds since 1970.
 package struct Generation: Codable, Sendable {

@@ -23,8 +23,8 @@ struct Shipper {
     /// The latest timestamp used in a file name. It keeps file names increasing if the clock moves backward.
     private var lastTime: UInt64 = 0
     private var baseRound: BaseBackupRound?
-    /// While base backups are running, the time at which to publish the finished ones. Otherwise, the
-    /// earliest start of the next base backups.
+    /// The earliest time to start the next round of base backups. During a round, it is instead the next time
+    /// to publish the base backups that have finished.
     private var basesDue: ContinuousClock.Instant = .now
     private var baseFailures: Int = 0
     private var bytesSinceBases: Int = 0

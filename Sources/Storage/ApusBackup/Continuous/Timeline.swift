@@ -103,8 +103,8 @@ package struct Timeline: Sendable {
         var depths: [UInt64: Int] = [:]
         for name in names.reversed() {
             depths[name.node, default: 0] += 1
-            // Always read each node's last two generations, because the newest entry can come from a node
-            // that had lost the partition without noticing.
+            // Read each node's last two generations even if all partitions have been found. The newest
+            // generation can come from a former owner that had not noticed the failover.
             guard found.count < partitions.count || depths[name.node, default: 0] <= 2,
                 let bytes = try await readUnlessDamaged(file(name)), let generation = Generation.decode(bytes)
             else { continue }

@@ -35,8 +35,8 @@ struct PackPlan {
             .sorted { (used[$0], $0) > (used[$1], $1) }
         var merged: Set<Int> = []
         if small.count > Self.smallPacksMax {
-            // Merge the smallest packs until the limit is met. Continue only while a pack is no larger than
-            // the data being written, so that each page is rewritten a logarithmic number of times.
+            // Merge the smallest packs until `smallPacksMax` remain. Then also merge each pack that is no
+            // larger than the data being written, so that a page is rewritten only O(log n) times.
             var written = wanted.count - candidates.reduce(0) { $0 + used[$1] }
             while let pack = small.last, small.count > Self.smallPacksMax || used[pack] <= written {
                 merged.insert(small.removeLast())

@@ -95,7 +95,7 @@ package final class ActorDatabase: SQLPerformer {
         return try pages.stage(in: scratchDirectory)
     }
 
-    /// Discards all cached pages. Call it after a `StagedChange` has modified the source.
+    /// Discards all cached pages. Call this after a `StagedChange` has modified the stored pages.
     package func reload() {
         close()
         pages = nil
@@ -167,8 +167,8 @@ package final class ActorDatabase: SQLPerformer {
         return try commitCapturedPages(connection)
     }
 
-    /// Reverts the last commit, for when its change could not be added to a record.
-    /// - Returns: false if there is no commit to revert, or if the source has already applied it.
+    /// Reverts the last commit. Call this if the commit's change could not be added to a log record.
+    /// - Returns: false if there is no commit to revert, or if it was already applied to the `PageSource`.
     @discardableResult
     package func revertCommit() -> Bool {
         close()
@@ -185,7 +185,8 @@ package final class ActorDatabase: SQLPerformer {
         Int(try loadedPages().pageCount) * PageDelta.pageBytes
     }
 
-    /// Releases the in-memory pages of all commits up to `revision`, which the source has now applied.
+    /// Releases the in-memory pages of all commits up to `revision`. Call this after those commits have been
+    /// applied to the `PageSource`.
     package func markApplied(through revision: UInt64) { pages?.markApplied(through: revision) }
 
     /// Whether some commits have not been applied to the page source yet. Until they are, this object must

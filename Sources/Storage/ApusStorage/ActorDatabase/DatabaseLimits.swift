@@ -10,8 +10,8 @@ package struct DatabaseLimits: Hashable, Sendable {
     package var resultBytesMax: Int
     /// The maximum size of a string, blob or table row.
     package var valueBytesMax: Int
-    /// The statement timeout. Nil disables it, as in a simulation, where time is frozen while a statement
-    /// runs.
+    /// The statement timeout, or nil for no timeout. Simulations use nil, because their clock does not
+    /// advance while a statement runs.
     package var statementTimeout: Duration?
     /// The memory that SQLite may allocate in one transaction, including sorts and changed pages.
     package var memoryBytesMax: Int

@@ -13,8 +13,8 @@ struct MessageNumberAligner {
     mutating func readOutbox(of partition: PartitionID, at path: String) throws(StoreError) {
         for item in try Self.items(.outbox, at: path) where item.id.count == 13 {
             let number = Self.bigEndian(item.id[5...])
-            // Items are sorted, so the highest message number is assigned last. Item 0 is not a message: it
-            // stores the number of the last deleted message.
+            // Items are sorted, so the final value is the stream's highest message number. Item 0 is not a
+            // message: it stores the number of the last deleted message.
             lastSentNumbers[partition, default: [:]][Array(item.id[..<5])] =
                 number > 0 ? number : try Self.watermark(item, path)
         }

@@ -29,8 +29,8 @@ package struct RecoveredLog: Hashable, Sendable {
             } else if let start = epochs.last(where: { $0.firstPosition <= position }) {
                 base = LogMark(position: position, epoch: start.epoch, hash: previousHash)
             } else {
-                // The epoch before the first retained record is unknown, so use that record itself as the
-                // tail's base.
+                // The epoch of the preceding record is unknown, so start the `LogTail` at the first record in
+                // the journal instead.
                 base = LogMark(position: first.position, epoch: first.epoch, hash: first.hash)
                 rest = rest.dropFirst()
             }

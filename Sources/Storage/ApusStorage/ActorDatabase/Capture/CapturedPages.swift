@@ -1,7 +1,7 @@
 import ApusBase
 
 /// The pages that SQLite reads and writes, in three layers. A read checks the current transaction's writes,
-/// then the commits that the source has not applied yet, and then the source.
+/// then the commits that exist only in memory, and finally the stored pages in `source`.
 final class CapturedPages {
     private struct Page {
         var bytes: [UInt8]
@@ -34,8 +34,8 @@ final class CapturedPages {
     private(set) var revision: UInt64 = 0
     private var appliedRevision: UInt64 = 0
     private var committedPages: [UInt32: CommittedPage] = [:]
-    /// A small cache of applied pages. Recently committed pages tend to change again, and each commit
-    /// compares a page with its previous version.
+    /// A small cache of pages that are already stored in `source`. It saves reads, because each commit
+    /// compares a page with its previous version and recently changed pages tend to change again.
     private var recentPages: [UInt32: Page] = [:]
     private static let recentPagesMax = 8
     private var truncations: [Truncation] = []
@@ -204,14 +204,14 @@ final class CapturedPages {
         for (page, entry) in undo.entries { committedPages[page] = entry }
         truncations = undo.truncations
         pageCount = undo.pageCount
-        // Release any restored pages that the source has applied since the reverted commit.
+        // The undo state can contain pages that `source` has stored in the meantime. Release them again.
         markApplied(through: appliedRevision)
         self.undo = nil
         discard()
         return true
     }
 
-    /// Releases the committed pages that the source has applied.
+    /// Releases the in-memory pages of all commits up to `revision`, because `source` now stores them.
     func markApplied(through revision: UInt64) {
         appliedRevision = revision
         if revision >= self.revision { undo = nil }

@@ -160,8 +160,8 @@ final class DatabaseConnection {
         return (made.map { PreparedStatement($0) }, end)
     }
 
-    /// Resets the statement and caches it under `sql`. If `sql` is nil, an uncached statement is finalized
-    /// instead.
+    /// Resets a statement after use. If it is not cached yet, caches it under `sql`. Finalizes it instead if
+    /// `sql` is nil or already has a cached statement.
     func releaseStatement(_ statement: PreparedStatement, for sql: String?) {
         statement.reset()
         useCounter += 1

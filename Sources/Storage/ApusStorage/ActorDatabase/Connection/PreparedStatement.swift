@@ -7,7 +7,8 @@ final class PreparedStatement {
     private var columns: [String] = []
     /// SQLite's recompilation count when `columns` was read. A schema change recompiles the statement.
     private var recompileCount: Int32 = -1
-    /// The connection's use counter at the last use, for LRU eviction.
+    /// The value of the connection's `useCounter` when this statement was last used. The cache evicts the
+    /// statement with the lowest value.
     var lastUse: UInt64 = 0
     var isInUse = true
     /// Whether the statement is in the connection's cache.

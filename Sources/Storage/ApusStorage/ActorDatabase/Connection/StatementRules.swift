@@ -3,8 +3,8 @@ import CApusSQLite
 
 /// The restrictions on an actor's SQL. SQLite's authorizer checks each action while it compiles a statement.
 enum StatementRules {
-    /// The pragmas that an actor may call with an argument. Other pragmas would change settings of the
-    /// connection, which can be closed after any transaction.
+    /// The pragmas that an actor may call with an argument. Other pragmas would change connection settings,
+    /// which would be lost whenever the connection is closed between transactions.
     private static let pragmasWithArgument: Set = [
         "table_info", "table_xinfo", "table_list", "index_list", "index_info", "index_xinfo",
         "foreign_key_list", "foreign_key_check", "integrity_check", "quick_check", "application_id",

@@ -9,7 +9,8 @@ import Foundation
 ///
 /// `@unchecked Sendable`: `lock` protects all mutable state.
 final class IsolatedRead: PageSource, @unchecked Sendable {
-    /// The number of reads that may run in the process at once, including abandoned ones.
+    /// The maximum number of concurrent reads in the process, including timed-out reads that are still
+    /// running.
     private static let threadsMax = 4
     private static let threadSlots = DispatchSemaphore(value: threadsMax)
     /// The extra time to wait after the timeout, so that an interruptible statement can report its own

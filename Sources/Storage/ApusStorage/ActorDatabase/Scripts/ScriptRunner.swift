@@ -12,11 +12,11 @@ struct ScriptRunner {
         (self.connection, self.access, self.isMigration) = (connection, access, isMigration)
     }
 
-    /// Runs a script with foreign key enforcement, except while it drops a table or disables enforcement.
+    /// Runs a script. Foreign keys are enforced, except during `DROP TABLE` or if the script disables them.
     ///
-    /// Many tools assume that enforcement is off, which is SQLite's default. If a migration fails, or a
-    /// script both drops a referenced table and causes a cascade, it is retried without enforcement. The
-    /// retry's result is kept only if it violates no foreign key.
+    /// Many tools assume SQLite's default, which is no enforcement. The script is therefore retried without
+    /// enforcement in two cases: a migration fails with a statement or foreign key error, or a script both
+    /// drops a referenced table and causes a cascade. The retry is kept only if it violates no foreign key.
     mutating func run(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
         try connection.perform("SAVEPOINT apus_script")
         var session: ScriptSession

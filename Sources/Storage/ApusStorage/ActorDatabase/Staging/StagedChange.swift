@@ -24,8 +24,8 @@ package final class StagedChange: @unchecked Sendable {
     package func nextRecord(pagesMax: Int) throws(DatabaseError) -> [TurnOperation]? {
         var operations: [TurnOperation] = []
         if nextPage == 0 {
-            // Start with the marker and the old page count. The state store needs a page count before it
-            // stores pages.
+            // The first record writes the `StagingMarker` and the old page count, because the state store
+            // needs a page count before it stores pages.
             operations = stateOperations(pageCount: marker.oldPageCount)
             nextPage = 1
         }

@@ -12,7 +12,7 @@ import ApusBase
 ///
 /// Nothing reads the database while a marker exists, so the change is atomic across crashes and failovers.
 package struct StagingMarker: Hashable, Sendable {
-    /// The marker's item ID. It sorts after all pages and shadows, so a restore in item order writes it last.
+    /// The marker's item ID. It sorts after all stored and staged pages, so a restore writes the marker last.
     package static let id = PageItems.id(of: .max - 1)
     /// The staged replacement for page n, called its shadow, is stored as item `shadowBase + n`.
     static let shadowBase: UInt32 = 1 << 31

@@ -1,6 +1,6 @@
 import Foundation
 
-/// The open file that stores the journal's `Witness`.
+/// The open file that stores the `Witness`: the sequence number and hash of the journal's last row.
 final class WitnessFile {
     private let descriptor: Int32
     private let path: String

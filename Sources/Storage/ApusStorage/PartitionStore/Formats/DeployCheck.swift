@@ -3,7 +3,8 @@ import ApusBase
 /// The document that `apus verify` exchanges with the program under test.
 ///
 /// The command lists a batch of state stores in `files`. The program adds its findings, and writes the
-/// document to a second file. Its size is independent of the number of actors.
+/// document to a second file. Findings are aggregated, so the document does not grow with the number of
+/// actors.
 package struct DeployCheck: Codable, Sendable {
     /// An incompatibility between the program and the stored data of `count` actors of one kind.
     package struct Problem: Codable, Sendable {

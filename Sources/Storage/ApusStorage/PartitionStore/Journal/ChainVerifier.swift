@@ -92,8 +92,8 @@ struct ChainVerifier {
         chains[index].hash = nil
         while let last = chains[index].records.last, last.position > position {
             chains[index].records.removeLast()
-            // If the truncation ends just before the first retained record, `previousHash` is the hash at the
-            // new end.
+            // If the last removed record was the journal's first for this partition and directly follows
+            // `position`, its `previousHash` is the hash at the new end of the log.
             let isFirst = chains[index].records.isEmpty && last.position == position.next
             chains[index].hash = isFirst ? chains[index].previousHash : nil
         }
@@ -118,7 +118,8 @@ struct ChainVerifier {
         return index
     }
 
-    /// Checks that nothing is missing at either end of the journal. Call it after the last row.
+    /// Checks that no rows are missing at either end of the journal, and that each partition's log matches
+    /// its state store. Partitions in `skipped` are not checked. Call this after the last row.
     func finish(witness: Witness, skipping skipped: Set<Int> = []) throws(StoreError) {
         if let lastRow, lastRow.oldestSequence != oldestSequence {
             throw corruptionError("it starts at row \(oldestSequence) instead of \(lastRow.oldestSequence)")

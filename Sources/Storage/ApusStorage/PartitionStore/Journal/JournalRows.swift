@@ -87,7 +87,7 @@ struct JournalRows {
         return isCopied || mustPrepare || mustSync
     }
 
-    /// The delay after which an idle thread should call `performMaintenance()`.
+    /// The delay after which an idle thread should call `performMaintenance()`, or nil if nothing is due.
     var maintenanceInterval: Duration? {
         if witness.isUnsynced { return configuration.witnessInterval }
         return rowCache.isEmpty ? nil : Self.rowCacheIdleTimeout
@@ -99,10 +99,10 @@ struct JournalRows {
     }
 
     /// Selects old rows to delete with the next commit. Returns the sequence number of the last such row, or
-    /// nil.
+    /// nil if there is none.
     ///
-    /// Once the journal exceeds its limit, each commit deletes about twice its own size until the journal is
-    /// at half the limit. This keeps every commit short.
+    /// Trimming starts when the journal exceeds `journalBytesMax`, and stops at half that size. To keep
+    /// commits short, each commit deletes only about twice as many bytes as it writes.
     private mutating func trim() throws(StoreError) -> UInt64? {
         let target = configuration.journalBytesMax / 2
         if retention.bytes > configuration.journalBytesMax { isTrimming = true }
@@ -133,11 +133,11 @@ struct JournalRows {
         return last
     }
 
-    /// Moves uncommitted records from the oldest rows into the next row, so that those rows can be deleted.
+    /// Moves uncommitted records from the oldest rows into the next row, so that the old rows can be deleted.
     ///
-    /// A replica that has left its partition never learns whether its last records were committed. It cannot
-    /// discard them, because its partition map may be out of date. One row truncates the log and appends the
-    /// same records again, so the log is the same before and after the commit.
+    /// A node that no longer replicates a partition never learns whether its last records were committed. It
+    /// must keep them, because its partition map may be out of date. The new row contains a truncation
+    /// followed by the same records, so the partition's log does not change.
     private mutating func rewriteUncommittedRecords() throws(StoreError) {
         // Skip the rewrite if more than a quarter of the journal is unapplied, because it would free little
         // space.
@@ -159,8 +159,8 @@ struct JournalRows {
         }
     }
 
-    /// If the journal has outgrown its allowance for pinned records, revokes the `JournalPins` that prevent
-    /// deleting its oldest rows.
+    /// Revokes the `JournalPin`s that retain the oldest rows if the journal exceeds `journalBytesMax` by more
+    /// than `pinnedJournalBytesMax`.
     private func breakPins() {
         let limit = configuration.journalBytesMax + configuration.pinnedJournalBytesMax
         guard retention.bytes > limit, let oldest = retention.groups.first else { return }

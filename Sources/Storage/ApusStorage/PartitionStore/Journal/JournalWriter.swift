@@ -77,8 +77,8 @@ final class JournalWriter: Sendable {
                 bytes += record.bytes.count
             case .control(let control):
                 guard case .truncate(let position) = control.kind else { continue }
-                // Notify the applier before the truncation is written and before the caller can commit a
-                // later position, so that truncated records are never applied.
+                // Notify the applier of the truncation now. Otherwise, the caller could commit a later
+                // position first, and the applier would apply the records that are being removed.
                 applier.expectTruncation(control.partition, after: position)
             }
         }

@@ -34,7 +34,7 @@ struct LogIndex {
     static let epochsMax = 64
 
     private var slots: [Slot]
-    /// Whether to track spans. Only replication and backups read the log back.
+    /// Whether to index which rows contain which records. Only replication and backups need this.
     private let keepsSpans: Bool
 
     init(partitionCount: Int, keepsSpans: Bool) {
@@ -70,8 +70,8 @@ struct LogIndex {
         }
     }
 
-    /// Sets a partition's log end, and raises its promised epoch to `applied`. Called at the end of recovery,
-    /// because the rows that contained these values may have been deleted.
+    /// Sets the end of a partition's log, and raises its `promisedEpoch` to at least `applied`. Recovery
+    /// calls this last, because the journal rows that recorded these values may have been deleted.
     mutating func finishRecovery(_ partition: Int, end: LogPosition, applied: Epoch) {
         slots[partition].end = end
         if applied > slots[partition].promisedEpoch { slots[partition].promisedEpoch = applied }

@@ -4,8 +4,8 @@ import Foundation
 /// A sync takes about twice as long if the write extended the file or filled a hole, because it must also
 /// commit file system metadata.
 struct WALPreallocator {
-    /// The size of each write of zeros. It is small because Linux caches a large write as one folio, and the
-    /// cost of each later commit into that folio grows with the folio's size.
+    /// The size of each write of zeros. Linux caches a large write as one folio (a block of page cache), and
+    /// later commits are slower in larger folios, so the size is kept small.
     private static let writeBytes: Int = 32 << 10
 
     private let path: String
@@ -41,8 +41,8 @@ struct WALPreallocator {
                     try StoreFile.writeAll(descriptor, zeros, at: offset, path: path)
                 }
             } catch .full {
-                // Ignore a full disk, because preallocation is optional. The first commit that does not fit
-                // reports it.
+                // Ignore a full disk, because preallocation is optional. A commit that runs out of space
+                // reports the error.
                 return end
             }
             try StoreFile.sync(descriptor, path: path)

@@ -57,7 +57,8 @@ struct IndexTerms {
         return terms
     }
 
-    /// Returns the terms of an attribute record. Terms that it shares with `other` may be omitted.
+    /// Returns the index terms for the attributes and the signature of `record`. Omits any attribute or
+    /// signature that is identical in `other`.
     func attributeTerms(_ record: AttributeRecord?, excluding other: AttributeRecord? = nil) -> [[UInt8]] {
         guard let record else { return [] }
         var terms = record.signature == other?.signature ? [] : [term(.signature(record.signature, of: kind))]

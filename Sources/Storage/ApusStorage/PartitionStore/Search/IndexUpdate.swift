@@ -3,7 +3,7 @@ import ApusWorkflowCore
 
 /// The terms that one transaction deletes from and inserts into the search index.
 ///
-/// Updates that affect none of an actor's run, attributes and queues do not access the index.
+/// A change that affects only unindexed data, such as an actor's state, does not access the index.
 struct IndexUpdate {
     private let table: SearchTable
     private var deletedTerms: [[UInt8]] = []

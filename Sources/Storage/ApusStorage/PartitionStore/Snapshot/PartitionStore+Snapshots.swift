@@ -84,9 +84,11 @@ extension PartitionStore {
             queue: snapshots.queue)
     }
 
-    /// Deletes a partition's log and state store atomically, by installing an empty snapshot. Do not append
-    /// to the partition until `reply` is called, on a store thread.
-    /// - Returns: false, without a reply, if a backup or a snapshot transfer is using the partition.
+    /// Deletes a partition's log and state store atomically, by installing an empty snapshot.
+    ///
+    /// `reply` is called on a store thread. Do not append to the partition before that call.
+    /// - Returns: `false` if the partition is unknown, is importing a snapshot, or has a `JournalPin` (for
+    ///   example during a backup). In that case, nothing is deleted and `reply` is not called.
     package func deleteReplica(
         of partition: PartitionID, reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void
     ) -> Bool {
