@@ -6,7 +6,8 @@ import DequeModule
 /// Each round produces one journal batch and normally one frame per peer, so the number of syncs and frames
 /// does not grow with the number of partitions. `ProcessReplicas` owns this value.
 package struct NodeReplication: Sendable {
-    /// The effects of one round of events. Perform the writes, the frames and the actions in that order.
+    /// The effects of one round of events. The driver must start the journal writes, then send the frames,
+    /// and then perform the actions.
     package struct Round: Sendable {
         /// The number of the atomic journal batch for `writes`. Pass it to `didPersist(batch:now:)` after the
         /// sync.

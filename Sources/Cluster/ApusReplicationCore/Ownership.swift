@@ -6,8 +6,8 @@ package struct Ownership: Sendable {
     /// The end of the log when this process became the owner (R9).
     let start: LogPosition
     var hasStartedEpoch = false
-    /// Whether all required replicas have synced the log through the epoch's first record (R9). The record
-    /// stays uncommitted while the in-sync set is smaller than `inSyncMin`.
+    /// Whether `requiredReplicas` have all synced the log up to and including the epoch's first record (R9).
+    /// That record is still not committed if the in-sync set is smaller than `inSyncMin`.
     var isEpochStartReplicated = false
     package internal(set) var isServing = false
     /// The learners that the owner has proposed adding to the in-sync set. Commits wait for them unless the
@@ -23,9 +23,10 @@ package struct Ownership: Sendable {
     package var readCount: Int { reads.count }
     var nextRound: UInt64 = 1
     var nextProposalAt: UInt64 = 0
-    /// When this process was granted the epoch.
+    /// The monotonic time, in microseconds, at which this process became the owner.
     let grantedAt: UInt64
-    /// Each member's response to the log check that precedes the epoch's first record (R20).
+    /// Each in-sync replica's response when this owner asked where its log ends. A new owner runs this check
+    /// before it writes its first record (R20).
     var logCheckResults: [ReplicaID: LogCheckResult] = [:]
     var nextLogCheckAt: UInt64 = 0
 
@@ -72,7 +73,7 @@ package struct Progress: Sendable {
     /// The last position and the size of each unacknowledged append.
     var inFlight: [(end: LogPosition, bytes: Int)] = []
     package internal(set) var inFlightBytes = 0
-    /// The mark of the last record that was sent.
+    /// The mark of the last record that was sent to this replica.
     var sentMark = LogMark.origin
     /// When the owner started waiting for a response, or nil if none is outstanding.
     var waitingSince: UInt64?
@@ -84,8 +85,8 @@ package struct Progress: Sendable {
     var catchUpTarget: LogPosition?
     var targetSetAt: UInt64 = 0
     var caughtUpSince: UInt64?
-    /// Whether commits wait for this learner, so that it can reach the commit position and be proposed for
-    /// the in-sync set (R9).
+    /// Whether commits temporarily wait for this learner. This lets the learner reach the commit position,
+    /// which it must do before it can join the in-sync set (R9).
     var isJoining = false
     var lastSentAt: UInt64 = 0
     var announcedCommit = LogPosition.zero
@@ -97,7 +98,8 @@ package struct Progress: Sendable {
         self.next = next
     }
 
-    /// Starts probing after a timeout. It keeps the in-flight appends, which may only be delayed.
+    /// Returns to the `probe` state after a timeout. The in-flight appends stay tracked, because they may be
+    /// delayed rather than lost.
     mutating func startProbing() {
         guard state == .probe || state == .stream else { return }
         state = .probe
@@ -123,7 +125,8 @@ package struct Progress: Sendable {
     }
 }
 
-/// A read that waits until every replica that could be promoted has confirmed the epoch.
+/// A read that waits until every replica that could become the owner has confirmed that it knows no newer
+/// epoch.
 struct ReadRound: Sendable {
     var id: UInt64
     var round: UInt64

@@ -7,7 +7,8 @@ package struct PartitionConfiguration: Hashable, Sendable {
     package var revision: UInt64
     /// The process that may append in this epoch, or nil if the partition has no owner (R11).
     package var owner: NodeIncarnation?
-    /// The sorted replicas that have synced every committed record, including the owner (R2, R12).
+    /// The replicas that have synced every committed record (R2, R12). The list is sorted and includes the
+    /// owner.
     package var inSync: [ReplicaID]
     /// Replicas that are catching up.
     package var learners: [ReplicaID]

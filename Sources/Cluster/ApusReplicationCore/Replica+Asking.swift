@@ -17,7 +17,7 @@ extension Replica {
     /// check cannot be mistaken for a probe response.
     static let logCheckProbe: UInt64 = 1 << 62
 
-    /// Whether this process owns the epoch but has not completed the log check.
+    /// Whether this process is a new owner that must still verify that no in-sync replica has a newer log.
     var isCheckingLogs: Bool {
         guard let owner, !owner.hasStartedEpoch else { return false }
         return rules.contains(.logCheckBeforeEpoch) && !isLogKnownComplete
@@ -30,8 +30,11 @@ extension Replica {
         return owner.inSync.allSatisfy { owner.logCheckResults[$0]?.isAhead == false }
     }
 
-    /// Returns whether the owner may request a member's removal. During the log check, this requires that the
-    /// member's log is not ahead, its disk was replaced, its replica is damaged, or the check has timed out.
+    /// Returns whether the owner may ask to remove `member` from the in-sync set.
+    ///
+    /// Removal is restricted only while `isCheckingLogs` is true. A member that has reported its log end can
+    /// be removed unless its log is ahead. Any other member can be removed only if its disk was replaced, it
+    /// needs a snapshot, or the check has timed out.
     func mayRemoveMember(_ member: ReplicaID, _ now: UInt64) -> Bool {
         guard isCheckingLogs, let owner, let configuration else { return true }
         if let answer = owner.logCheckResults[member] { return !answer.isAhead }
@@ -56,8 +59,9 @@ extension Replica {
         }
     }
 
-    /// Records a member's durable log end. As in Raft, logs are compared by their last epoch first, because
-    /// an epoch's first record follows all earlier commits.
+    /// Records where an in-sync replica's log ends, and proposes a change of owner if that log is ahead. As
+    /// in Raft, logs are compared by last epoch and then by position, because a log with a newer epoch
+    /// contains all records committed in earlier epochs.
     mutating func receiveLogEnd(
         _ end: LogPosition, _ epochs: [EpochStart], from sender: NodeIncarnation, _ now: UInt64,
         _ effects: inout [ReplicaEffect]

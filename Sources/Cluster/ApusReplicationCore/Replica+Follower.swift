@@ -13,7 +13,8 @@ extension Replica {
             endOwnership(&effects)
             adopt(append.epoch, &effects)
         }
-        // An epoch has only one owner, so an owner never receives a valid append in its own epoch.
+        // Ignore the append if this replica is the epoch's owner, because no other process may append in that
+        // epoch.
         guard owner == nil else { return }
         leader = sender
         guard !isInstalling else { return }
@@ -104,7 +105,7 @@ extension Replica {
     mutating func reportMismatch(
         _ append: Append, _ sender: NodeIncarnation, _ effects: inout [ReplicaEffect]
     ) {
-        // Like an acknowledgement, this response must wait until the epoch is durable (R18).
+        // Defer the response until the adopted epoch is synced to disk (R18).
         guard durableEpoch >= promisedEpoch else {
             deferredMismatch = append
             return
@@ -118,8 +119,8 @@ extension Replica {
                 to: sender.node))
     }
 
-    /// Acknowledges the records that match the owner's log and are synced (R6, R10), once the epoch is
-    /// durable (R18).
+    /// Acknowledges the records that match the owner's log and are synced (R6, R10). Sends nothing until the
+    /// adopted epoch is also synced (R18).
     mutating func acknowledge(_ effects: inout [ReplicaEffect]) {
         let position = min(durablePosition, matchPosition)
         guard let leader, durableEpoch >= promisedEpoch, position > ackedPosition else { return }
@@ -158,8 +159,8 @@ extension Replica {
         acknowledge(&effects)
     }
 
-    /// Returns whether this replica needs a snapshot that ends at `mark`. A replica whose log is intact and
-    /// contains `mark` needs none.
+    /// Returns whether this replica needs a snapshot that ends at `mark`, because its log is damaged or does
+    /// not contain `mark`. Always returns false on the owner, or if `epoch` is not the adopted epoch.
     package func wantsSnapshot(_ mark: LogMark, epoch: Epoch) -> Bool {
         guard epoch == promisedEpoch, owner == nil else { return false }
         return isDamaged || mark.position > log.end.position || !containsRecord(mark)

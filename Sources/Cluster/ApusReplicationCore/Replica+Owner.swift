@@ -151,8 +151,8 @@ extension Replica {
         peer.clearInFlight()
         peer.next = min(agreed.next, LogPosition(rawValue: max(1, peer.next.rawValue - 1)))
         if agreed < peer.match {
-            // The replica has lost records that it had acknowledged, so drop it without the usual delay
-            // (R13).
+            // The replica has lost records that it had acknowledged. Backdate `behindSince`, so that the
+            // replica is removed from the in-sync set without the usual delay (R13).
             peer.match = agreed
             peer.behindSince = 0
         }
@@ -280,7 +280,7 @@ extension Replica {
             }
             return propose(.drop(peer.replica), now, &effects)
         }
-        // Repeat a pending addition until its outcome is known (R3).
+        // Keep proposing each pending addition to the in-sync set until its outcome is known (R3).
         for instance in owner.pendingAdds {
             if let process = owner.peers.first(where: { $0.replica == instance.replica })?.process {
                 return propose(.add(process), now, &effects)
@@ -313,7 +313,7 @@ extension Replica {
         }
     }
 
-    /// Schedules an early retry of a request whose outcome is unknown.
+    /// Schedules an early retry of an in-sync set change whose outcome is unknown.
     mutating func scheduleProposalRetry(_ change: MembershipRequest, _ now: UInt64) {
         guard let owner, change.epoch == owner.epoch, change.revision == configuration?.revision else {
             return
@@ -368,7 +368,7 @@ extension Progress {
         hasResponded = true
         if state == .probe {
             guard !inFlight.isEmpty || next == match.next else {
-                // This acknowledges an older append, not the probed position. Probe again from `match`.
+                // The acknowledgement is for an older append rather than the probe. Probe again from `match`.
                 next = match.next
                 probeNumber += 1
                 return

@@ -27,8 +27,9 @@ extension Replica {
         }
     }
 
-    /// Sends an empty append to check whether the replica's log matches the owner's. Probes at the record
-    /// before the peer's `next` position, or at a record still in memory if that mark is unknown.
+    /// Sends an empty append to check whether the replica's log matches the owner's. The append refers to the
+    /// record before the replica's `next` position. If the owner has no mark for that record, it uses
+    /// `log.base` or `log.end` instead.
     private mutating func sendProbe(_ index: Int, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
         let peer = owner.peers[index]
@@ -116,9 +117,10 @@ extension Replica {
                 committed: commitPosition, records: records), index, now, &effects)
     }
 
-    /// Starts sending a snapshot to a replica that is damaged or too far behind. For an in-sync replica, only
-    /// sets `needsSnapshot` so that it is dropped from the set first: the snapshot may lack records that it
-    /// has acknowledged.
+    /// Starts sending a snapshot to a replica that is damaged or too far behind.
+    ///
+    /// If commits still wait for the replica, this method only sets `needsSnapshot`. The replica must leave
+    /// the in-sync set first, because the snapshot may lack records that the replica has acknowledged.
     private mutating func startSnapshot(_ index: Int, _ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
         let peer = owner.peers[index]

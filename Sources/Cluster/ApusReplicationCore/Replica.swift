@@ -78,9 +78,11 @@ package struct Replica: Sendable {
 
     /// The last position at which this log is known to match the current owner's.
     package internal(set) var matchPosition = LogPosition.zero
-    /// The owner of `promisedEpoch`, once it has sent an append.
+    /// The process that owns the partition in `promisedEpoch`, or nil until an append from that process
+    /// arrives.
     var leader: NodeIncarnation?
-    /// An append whose mismatch response must wait until the epoch is durable.
+    /// An append that did not match the local log. The `mismatch` response is deferred until the adopted
+    /// epoch is synced to disk.
     var deferredMismatch: Append?
     var ackedPosition = LogPosition.zero
 
@@ -232,7 +234,8 @@ package struct Replica: Sendable {
         log.truncate(after: position)
         matchPosition = min(matchPosition, position)
         durablePosition = min(durablePosition, position)
-        // Pending writes must not mark the truncated positions as durable.
+        // Lower the positions of pending writes, so that their completion does not mark truncated positions
+        // as durable.
         for index in pendingWrites.indices {
             pendingWrites[index].position = min(pendingWrites[index].position, position)
         }

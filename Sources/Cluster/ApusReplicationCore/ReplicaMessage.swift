@@ -52,7 +52,7 @@ package enum ReplicaEvent: Sendable {
     /// The outcome of a proposed in-sync set change is unknown. Retrying is safe, because the change applies
     /// only to the revision that it names.
     case changeLost(MembershipRequest)
-    /// The owner's next records, sealed and in order.
+    /// New records from the local actor host, in log order. Their positions and hashes are already assigned.
     case append([LogRecord])
     /// All `persist` effects up to and including this ticket number are synced to disk.
     case persisted(ticket: UInt64)
@@ -85,7 +85,7 @@ package enum ReplicaEvent: Sendable {
     case flush
 }
 
-/// A journal write. Writes become durable in the order of their tickets.
+/// A journal write. Each write has a sequence number (its ticket), and writes become durable in that order.
 package enum LogWrite: Hashable, Sendable {
     case adopt(Epoch)
     case truncate(after: LogPosition)

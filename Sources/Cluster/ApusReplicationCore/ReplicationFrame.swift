@@ -206,7 +206,7 @@ extension EpochStart {
     }
 }
 
-// Epochs and positions get incremented, so reject values that could overflow.
+// Decodes epochs and positions, and rejects values that could overflow when incremented.
 extension ByteReader {
     mutating func epoch() throws(WireError) -> Epoch {
         Epoch(rawValue: try varint().validatedCounter("an epoch"))

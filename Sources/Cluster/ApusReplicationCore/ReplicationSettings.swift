@@ -2,7 +2,7 @@
 package struct ReplicationSettings: Hashable, Sendable {
     /// How long an in-sync replica may lag without progress before the owner requests its removal (R2).
     package var shrinkAfterMicros: UInt64 = 1_500_000
-    /// The delay before a change with an unknown outcome is requested again.
+    /// The delay before the owner retries an in-sync set change whose outcome is unknown.
     package var proposeAgainAfterMicros: UInt64 = 100_000
     /// How long a learner must stay caught up before the owner proposes adding it to the in-sync set.
     package var expandAfterMicros: UInt64 = 1_000_000
@@ -13,7 +13,8 @@ package struct ReplicationSettings: Hashable, Sendable {
     package var resendAfterMicros: UInt64 = 500_000
     /// The idle time after which the owner sends a new commit position in an empty append.
     package var announceAfterMicros: UInt64 = 50_000
-    /// The send window: the unacknowledged bytes per partition and replica at which sending pauses.
+    /// The maximum number of unacknowledged bytes for each partition and replica. The owner pauses sending at
+    /// this limit.
     package var windowBytesMax = 4 << 20
     /// The maximum size of the records in one append. A larger record is sent alone.
     package var appendBytesMax = 1 << 20
@@ -43,8 +44,8 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     package static let acknowledgeSynced = Self(rawValue: 1 << 6)
     /// R7: A log is truncated where it diverges, not at its commit position.
     package static let truncateByMatch = Self(rawValue: 1 << 7)
-    /// R9: No member is added until the owner's first record is replicated, which establishes the commit
-    /// position.
+    /// R9: No replica joins the in-sync set until the epoch's first record is replicated. Before that, the
+    /// new owner's commit position may be too low.
     package static let caughtUpPastStart = Self(rawValue: 1 << 9)
     /// R10: A follower acknowledges duplicate records only if the originals are synced.
     package static let syncBeforeDuplicateAck = Self(rawValue: 1 << 10)

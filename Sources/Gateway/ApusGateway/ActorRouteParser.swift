@@ -93,8 +93,8 @@ struct ActorRouteParser {
         return .actor(address, definition, values)
     }
 
-    /// Returns the operation that matches the request's method and path. If several match, prefers the
-    /// operation whose selector matches a query parameter.
+    /// Returns the operation that matches the request's method and path. Some operations also require a query
+    /// parameter with a specific value (`selector`), and take precedence if it is present.
     private func definition(
         of route: Segments, _ values: [String: String]
     ) throws(HTTPRoute.Rejection) -> OperationDefinition {

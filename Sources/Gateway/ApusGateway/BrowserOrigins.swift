@@ -52,8 +52,8 @@ package struct BrowserOrigins: Hashable, Sendable {
     /// Whether `origin` is allowed for a request with the given `Host` header.
     private func allows(_ origin: String, at host: String?) -> Bool {
         guard !allowsAll, !origins.contains(origin.lowercased()) else { return true }
-        // Allow same-origin requests only for IP addresses and localhost, because anyone can point a domain
-        // name at the node.
+        // Accept an unlisted origin only if it matches `Host`, and the host is an IP address or localhost. A
+        // domain name is not trusted, because anyone can point one at the node (DNS rebinding).
         guard let host = host?.lowercased(), Self.isNumericOrLocal(host) else { return false }
         return ["http://" + host, "https://" + host].contains(origin.lowercased())
     }

@@ -75,7 +75,7 @@ package final class ClientGateway: Sendable {
                 .serverChannelOption(.backlog, value: configuration.backlog)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-                // TCP keep-alive detects a dead client whose request has no timeout.
+                // Enable TCP keep-alive, to detect a dead client even if its request has no timeout.
                 .childChannelOption(.socketOption(.so_keepalive), value: 1)
                 .childChannelOption(.allowRemoteHalfClosure, value: true)
                 .childChannelOption(.writeBufferWaterMark, value: .init(low: 32 << 10, high: 64 << 10))
@@ -88,7 +88,8 @@ package final class ClientGateway: Sendable {
                         try certificate?.secure(channel, within: configuration.deadlines.handshake)
                         try Self.addHandlers(to: channel, context: context, inbox: inbox)
                     }.flatMapError { error in
-                        // Send the 503 only in plain text. A TLS client cannot read it before a handshake.
+                        // Send a 503 only if the connection limit is reached on a port without TLS. A TLS
+                        // client could not read the response before its handshake.
                         guard error is ConnectionLimitReached, certificate == nil else {
                             return channel.eventLoop.makeFailedFuture(error)
                         }

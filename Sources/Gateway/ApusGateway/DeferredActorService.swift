@@ -20,7 +20,7 @@ package final class DeferredActorService: ActorService {
     /// Forwards all further requests to `service`.
     package func setService(_ service: any ActorService) { state.withLock { $0.service = service } }
 
-    /// Sets the error with which requests are rejected.
+    /// Sets the error with which requests are rejected until `setService` is called.
     package func rejectRequests(with healthProblem: ActorError) {
         state.withLock { $0.healthProblem = healthProblem }
     }

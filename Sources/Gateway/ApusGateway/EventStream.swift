@@ -51,7 +51,8 @@ final class EventStream: StreamedBody {
     var acceptsComment: Bool { true }
     var hasKnownLength: Bool { false }
 
-    /// Sends nothing, because the client reconnects when the stream ends and receives the error then.
+    /// Does not send the error to the client. The client reconnects after the stream ends, and that request
+    /// fails if the cause persists.
     func fail(with error: ActorError) -> Bool { true }
 
     /// Cancels the subscription.
@@ -60,8 +61,9 @@ final class EventStream: StreamedBody {
         subscriptions = SubscriptionTable()
     }
 
-    /// Buffers an event for the client, subject to backpressure. Returns the reason to end the stream, or
-    /// `nil` if the stream continues.
+    /// Buffers an event for the client, subject to backpressure. `pauses` is the `pauseCount` with which the
+    /// subscription was made, and is used to discard events from before a pause.
+    /// - Returns: The reason to end the stream, or `nil` if the stream continues.
     func handle(_ event: EventDelivery, id: UInt64, pauses: Int) -> EndReason? {
         guard event.ending == nil else {
             guard let subscription = subscriptions.removeEnded(id: id, pauses: pauses) else { return nil }
@@ -86,7 +88,8 @@ final class EventStream: StreamedBody {
         outputEventCount += 1
     }
 
-    /// Returns and clears the buffered output, or `nil` if there is none.
+    /// Removes and returns the buffered bytes and the number of events that they contain (`units`). Returns
+    /// `nil` if nothing is buffered.
     func takeOutput() -> (bytes: ByteBuffer, units: Int)? {
         guard outputEventCount > 0 else { return nil }
         defer { (output, outputEventCount) = (ByteBuffer(), 0) }

@@ -52,8 +52,8 @@ package struct SnapshotHeader: Hashable, Sendable {
         chunk * chunkBytes..<min(byteCount, (chunk + 1) * chunkBytes)
     }
 
-    /// Returns the epochs up to `mark`. If the start of the mark's own epoch is unknown, the mark's position
-    /// is used.
+    /// Returns the most recent `epochsMax` epoch starts up to `mark`. If `epochs` lacks the mark's own epoch,
+    /// that epoch is recorded as starting at the mark's position.
     private static func epochs(_ epochs: [EpochStart], upTo mark: LogMark) -> [EpochStart] {
         guard mark.position > .zero else { return [] }
         var starts = epochs.filter { $0.firstPosition <= mark.position && $0.epoch <= mark.epoch }

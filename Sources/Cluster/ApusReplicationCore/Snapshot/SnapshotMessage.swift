@@ -80,8 +80,8 @@ package enum SnapshotMessage: Hashable, Sendable {
 /// Layout: `version u8 | kind u8 | partition varint | id u64 | body`.
 package struct SnapshotReply: Hashable, Sendable {
     package enum Body: Hashable, Sendable {
-        /// Accepts an offer and requests the chunks from `next`, which equals the chunk count if none are
-        /// missing.
+        /// Accepts an offer, and requests the chunks starting at index `next`. If the receiver already has
+        /// all chunks, `next` equals the chunk count.
         case accepted(next: Int)
         /// Acknowledges that all chunks before `next` are written.
         case received(next: Int)

@@ -74,7 +74,8 @@ package struct SnapshotReceiver: Hashable, Sendable {
         case .linkDown: return []
         case .tick:
             idleTicks += 1
-            // An installation does not depend on the sender, so it does not time out.
+            // Abandon the transfer if the sender has been silent for too long, unless installation has
+            // already started.
             guard idleTicks >= settings.timeoutTicks, !isInstalling else { return [] }
             return end(.abandoned, replying: nil)
         }

@@ -73,7 +73,8 @@ extension AccessRequest.Operation {
         }
     }
 
-    /// The narrowest scope with which the caller could perform the operation.
+    /// Returns the scope against which this operation is checked: `follow` for a read, `cancel` for a run
+    /// cancellation if the caller has that scope, and `call` otherwise.
     fileprivate func scope(for caller: Caller) -> AccessScopes {
         if self == .cancelRun, caller.scopes.allow(.cancel) { return .cancel }
         return self == .read ? .follow : .call

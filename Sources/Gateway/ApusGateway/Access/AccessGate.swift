@@ -61,7 +61,9 @@ final class AccessGate: Sendable {
         return false
     }
 
-    /// Returns the part of an event that a subscriber may see, or `nil` if authentication now fails.
+    /// Filters an event for a subscriber. A change event is reduced to its `FollowerView` unless the caller
+    /// has the `read` scope. Other events are returned unchanged.
+    /// - Returns: The event to send, or `nil` for a change event if authentication fails.
     func visiblePart(of event: EventDelivery, to credentials: ClientAuth) -> EventDelivery? {
         guard event.event == ClientWire.changesEvent, event.ending == nil else { return event }
         guard let caller = try? authenticate(credentials) else { return nil }
@@ -116,9 +118,10 @@ final class AccessGate: Sendable {
 
     private func rateLimit(of caller: Caller, _ credentials: ClientAuth) -> (key: [UInt8], rate: Int)? {
         guard let rate = caller.rate ?? policy.callerRate, !caller.isOperator else { return nil }
-        // Limit by subject, so that a user does not get a new allowance with each new JWT.
+        // Key the rate limit by the JWT's subject, so that a user cannot reset it by obtaining a new JWT.
         if let claims = caller.claims { return (Array(claims.callerName.utf8), rate) }
-        // Without authentication, a client could invent a token for each request, so use its address.
+        // If authentication is disabled, key the rate limit by client address, because a client could send a
+        // different token with each request.
         return (
             policy.operatorDigest == nil ? credentials.address : credentials.digest ?? credentials.address,
             rate
@@ -213,7 +216,8 @@ extension ClusterOperation {
         switch self {
         // Clients of any scope need the partition map to find actors.
         case .map: []
-        // Orchestrators probe `describe`. Unauthenticated clients learn only whether the node is a member.
+        // `admit` verifies a join token itself. `describe` needs no token so that orchestrators can probe it,
+        // but shows unauthenticated clients only whether the node is a member.
         case .admit, .describe: nil
         default: .cluster
         }

@@ -11,7 +11,8 @@ package struct AccessPolicy: Sendable {
     /// The limit in requests per second for each token or client address, or `nil` for no limit.
     /// Authenticated operators are exempt.
     package var callerRate: Int?
-    /// The limit in requests per second for each actor, across all callers.
+    /// The limit in requests per second for each actor, or `nil` for no limit. All callers share the limit,
+    /// except that authenticated operators are exempt.
     package var actorRate: Int?
     /// The `authorize` functions by kind name. Each calls its completion once, with an error or `nil`.
     package var authorizers:

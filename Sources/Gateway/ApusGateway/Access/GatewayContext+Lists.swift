@@ -3,7 +3,8 @@ import ApusProtocol
 
 /// Applies a management command to the actors that a filter selects.
 extension GatewayContext {
-    /// Returns a page of targets for a bulk command. An authorization failure is audited.
+    /// Returns one page of the actors to which a bulk command applies. If an authenticated caller is denied
+    /// access, records the attempt in the audit log.
     func page(
         _ search: ActorSearch, for steering: Steering, authenticatedBy credentials: ClientAuth,
         from address: String

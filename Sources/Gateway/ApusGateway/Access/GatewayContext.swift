@@ -162,7 +162,8 @@ extension GatewayContext {
 }
 
 extension ActorRequest {
-    /// Records the authenticated caller in the request's context, and keeps its connection ID and trace.
+    /// Records the authenticated caller in the request's context. The context's connection ID and trace are
+    /// preserved.
     fileprivate mutating func setCaller(_ caller: Caller) {
         context = RequestContext(
             name: caller.name, scopes: caller.scopes, connection: context?.connection, trace: context?.trace)
@@ -181,8 +182,8 @@ extension ActorRequest.Operation {
     fileprivate var decision: String? {
         switch self {
         case .send(let queue, let body, _), .request(let queue, let body, _, _):
-            // Look for a Boolean with one of the names for which the inspector shows Approve and Reject
-            // buttons.
+            // Treat the message as a decision if it contains a Boolean with one of these names. The inspector
+            // shows Approve and Reject buttons for the same names.
             let names = ["approve", "approved", "approval", "approvals", "accept", "accepted"]
             let verdicts = (body.members ?? [queue: body]).filter { name, value in
                 value.boolean != nil

@@ -46,8 +46,8 @@ final class JWTCallers: Sendable {
         guard verifier.trusts(key: entry.token.keyID) else {
             throw ActorError(.unauthenticated, "the JWT's signing key has been revoked")
         }
-        // Allow for clock skew: if the issuer's clock is ahead, a token that was issued before the revocation
-        // can have an `iat` after it.
+        // Reject tokens issued up to `clockSkewMax` after the revocation too, because the issuer's clock may
+        // be ahead of this node's clock.
         if let revocation = table[entry.revocationDigest], revocation.isUnexpired(at: now),
             entry.token.grant.createdAt <= revocation.createdAt + VerifiedJWT.clockSkewMax
         {
@@ -80,7 +80,8 @@ final class JWTCallers: Sendable {
             store(entry, for: jwt)
             return entry
         } catch {
-            // Cache only definite rejections, so that a connection can retry after a provider outage.
+            // Cache the failure only if the token is invalid. Other errors, such as an identity provider
+            // outage, may be temporary.
             if error.is(.unauthenticated) { jwt.state.withLock { $0.outcome = .failure(error) } }
             throw error
         }

@@ -74,7 +74,8 @@ struct SearchAccess {
 
     private func fullPage(_ asked: ActorSearch) async throws(ActorError) -> ActorPage {
         let search = try await restricted(asked)
-        // An unfiltered search by key needs no index, because the actor table is sorted by address.
+        // Read the actor list directly if the search has no filters and is ordered by key. The list is
+        // already in that order, so the search index is not needed.
         if search.isLegacyCompatible, !search.filter.leavesOut { return try await scan(search) }
         do { return try await result(of: search).page(for: search) } catch  where error.is(.upgradePending) {
             guard search.isLegacyCompatible else { throw asked.isLegacyCompatible ? forbidden(scope) : error }

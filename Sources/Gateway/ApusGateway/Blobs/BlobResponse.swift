@@ -63,8 +63,8 @@ struct BlobResponse {
             disposition +=
                 "; filename=\"\(String(plain))\"; filename*=UTF-8''\(ActorKey.percentEncoded(name))"
         }
-        // Relax the sandbox for inline content, so that the browser's media player can load it. Scripts stay
-        // disabled.
+        // Relax the Content Security Policy for inline content, so that the browser's media player can load
+        // it. Scripts stay disabled.
         let exceptions = isInline ? " allow-same-origin; media-src 'self'; style-src 'unsafe-inline'" : ""
         return [
             RawHeader("content-type", type), RawHeader("content-disposition", disposition),
