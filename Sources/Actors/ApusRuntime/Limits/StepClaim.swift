@@ -29,7 +29,8 @@ final class StepClaim {
     /// The step's group within its limits. A loaded claim has the default group until replay reaches its
     /// step.
     var group: LimitDemand.Group = LimitDemand.Group()
-    /// Whether other steps of the run wait for this claim to leave the backlog.
+    /// Whether other steps of the same run with the same limits have been deferred until this step stops
+    /// waiting.
     var hasFollowers: Bool = false
 
     init(_ record: ClaimRecord, sequence: UInt64, in partition: OwnedPartition) {

@@ -72,9 +72,9 @@ final class PartitionTable {
         }
     }
 
-    /// Notifies partitions that the state store has applied their records. This can unload thousands of
-    /// actors, so the work may span several rounds. Marks can therefore be processed out of order, which is
-    /// safe.
+    /// Notifies each partition in `marks` of the log position that the state store has applied. This can
+    /// unload thousands of actors, so the work may span several event loop rounds. A partition may then
+    /// receive positions out of order, which is safe.
     func didApply(_ marks: ArraySlice<DurableMark>, on shard: Shard) {
         var (marks, limit) = (marks, shard.counters.hibernations + Self.unloadsPerRound)
         while shard.counters.hibernations < limit, let mark = marks.popFirst() {

@@ -4,7 +4,7 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 
-/// The interface of the actor that `ActionPart` uses.
+/// The actor operations that `ActionPart` needs to start asynchronous actions.
 protocol ActionHost: TurnHost {
     /// Starts the code of an asynchronous action. The code calls `ActionPart.runTurn` and `finish`.
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask
@@ -112,8 +112,8 @@ final class ActionPart: ActorPart, ActionOwner {
             request.reply(.failure(host.turns.publicError(error, of: action.subject)))
             return false
         }
-        // The key must be bound before the action has any effect: its turns and its calls to other services
-        // are identified by the key, even if the action fails or the node crashes.
+        // Reserve the idempotency key for this request before the action starts. The key identifies the
+        // action's turns and external calls, even after a failure or a crash.
         let binding = deduplication.bindKey(of: request.request, host)
         if !binding.isEmpty { host.record(deleteExpiredTurnResults(of: action.identity, host) + binding) {} }
         return true
@@ -254,8 +254,9 @@ final class ActionPart: ActorPart, ActionOwner {
         return [.deleteRange(.actionTurn, from: range.from, through: range.through)]
     }
 
-    /// Deletes expired turn results before their idempotency key is reused. Unexpired results are kept,
-    /// because they belong to an earlier attempt of this request from before format version 3.
+    /// Returns the operations that delete a request's expired turn results, so that its idempotency key can
+    /// be reused. Unexpired results are kept. They come from an earlier attempt of the same request that ran
+    /// before format version 3, when running actions did not reserve keys.
     private func deleteExpiredTurnResults(
         of identity: RequestIdentityID?, _ host: any PartHost
     ) -> [TurnOperation] {
@@ -273,8 +274,9 @@ private struct TurnNameReused: Error, CustomStringConvertible {
 }
 
 extension ActorError {
-    /// A copy of this error in which a `node` error is marked as thrown by the action. Without the mark,
-    /// `StoredCalls` would mistake the failure of a nested call for a local rejection, and retry the action.
+    /// This error, with `thrownBy: action` added to its metadata if it is in the `node` error group.
+    /// Otherwise `StoredCalls` would mistake the failure of a nested call for a rejection by this node, and
+    /// retry the action.
     fileprivate var markedAsThrownByAction: ActorError {
         guard group == "node" else { return self }
         var error = self

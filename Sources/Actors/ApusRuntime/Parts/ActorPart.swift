@@ -10,9 +10,9 @@ protocol ActorPart: AnyObject {
     /// Loads the part's state when the actor is activated. Not called for a new actor.
     func restore(_ host: any PartHost) throws
 
-    // A turn calls these three methods only if `TurnEffects.concernsParts` is true.
+    // A turn calls `byteCount`, `check` and `apply` only if `TurnEffects.concernsParts` is true.
 
-    /// An upper bound of the bytes that `apply` adds to the turn's record.
+    /// Returns an upper bound on the number of bytes that `apply` adds to the turn's record.
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int
     /// Throws if the part cannot apply the effects of a turn. Must not change any state.
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError)

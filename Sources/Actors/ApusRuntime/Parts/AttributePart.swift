@@ -30,8 +30,8 @@ final class AttributePart: ActorPart {
     @discardableResult
     func refresh(_ host: any TurnHost, hasNewState: Bool = false) -> Bool {
         let schema = host.kind.attributeSchema
-        // Do not retry a derivation that has trapped on this state, so that the actor can still load and be
-        // repaired.
+        // Do not recompute the attributes if that code has already trapped on this state, so that the actor
+        // can still be loaded and repaired.
         if record?.signature == schema.trapSignature, !hasNewState { return false }
         guard host.admission.version >= .v3,
             hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature)

@@ -124,7 +124,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     // MARK: Ending
 
     private func end(_ ids: [ConnectionID], _ reason: DisconnectReason, _ host: any ConnectionHost) {
-        // Scope the draft to this function, so that it is freed before the table changes and causes no copy.
+        // Use a nested function to release the draft before `table` is mutated, which avoids copy-on-write.
         func changes() -> [ConnectionChange] {
             var draft = ConnectionDraft(table)
             for id in ids { draft.end(id, reason) }

@@ -43,7 +43,8 @@ final class DatabasePart: ActorPart {
 
     func epochEnded() { connection.cancelBulk() }
 
-    /// Runs a turn that contains only SQL. SQL has its own time limits, so the turn never parks the actor.
+    /// Runs a turn that executes only SQL. The kind's turn timeout does not apply, because SQL statements
+    /// have their own time limits.
     private func performTurn<Value>(
         _ name: String, _ host: any TurnHost, _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
@@ -70,11 +71,13 @@ final class DatabasePart: ActorPart {
         }
     }
 
-    /// Brings the database of an existing actor up to date with its code.
+    /// Applies the pending SQL migrations of an existing actor.
     /// - Parameters:
-    ///   - isInterrupted: whether the stored database has a `StagingMarker`.
-    ///   - isRetry: whether the actor is in memory, so that the state store may lag behind its database.
-    ///   - done: called at once, or later if the change spans many records.
+    ///   - isInterrupted: Whether an interrupted multi-record change must be recovered first.
+    ///   - isRetry: Whether the actor was already in memory. If so, the stored migration count may be stale
+    ///     and is not used to skip the migrations.
+    ///   - done: Receives the error, or nil on success. It is called synchronously unless a change spans
+    ///     several records.
     func migrate(
         isInterrupted: Bool, isRetry: Bool = false, _ host: any DatabaseHost,
         done: @escaping (_ failure: (any Error)?) -> Void

@@ -64,7 +64,8 @@ final class DeduplicationPart: ActorPart {
         }
     }
 
-    /// Takes over the entries of a destroyed actor with the same address, and returns their operations.
+    /// Inherits the deduplication entries of a destroyed actor with the same address, and returns the
+    /// operations that store them.
     func inherit(from tombstone: Tombstone) -> [TurnOperation] {
         let inherited = tombstone.deduplication.inheritedEntries(
             bytesMax: Tombstone.inheritedBytesMax, Tombstone.outcomeAfterDestruction)
@@ -126,7 +127,9 @@ final class DeduplicationPart: ActorPart {
         return IdempotencyKeyCheck(request, against: core, at: host.now)
     }
 
-    /// Looks up a request, and replies if it has a stored response or misuses its key.
+    /// Checks whether a request is a duplicate, and replies with its stored response if there is one. Replies
+    /// with an error if a different request used its idempotency key, its session entry has expired, or the
+    /// lookup fails.
     func replyIfDuplicate(
         _ request: ShardRequest, running: ActorRequest?, _ host: any PartHost
     ) -> DuplicateCheck {

@@ -66,7 +66,7 @@ final class OutboxPart: ActorPart {
         do { cachedUndelivered = try UndeliveredMessages(host.storage.items(in: .undelivered)) } catch {
             host.logger.error("cannot read the undelivered messages of \(host.address): \(error)")
             if ActorError.hostFailure(error) == .storeUnavailable { throw .storeUnavailable }
-            // Ignore corrupt items, so that they do not block the incoming response stream.
+            // Treat a corrupt list as empty. Throwing would block later responses from the same partition.
             cachedUndelivered = UndeliveredMessages()
         }
     }
@@ -104,8 +104,8 @@ extension TurnHost {
     func message(_ post: OutgoingPost) -> ActorMessage {
         if post.isCall {
             var call = message(.call(action: post.queue, input: post.body), to: post.target, in: post.trace)
-            // Include the time in the call's idempotency keys, because message numbers are reused after a
-            // restore.
+            // Set `workHash` to the current time to keep the call's idempotency keys unique. Message numbers
+            // alone can repeat after a backup is restored.
             (call.isOneWay, call.workHash) = (true, now.rawValue)
             return call
         }

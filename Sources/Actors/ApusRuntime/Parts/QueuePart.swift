@@ -38,7 +38,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// How many messages from other actors a parked actor's queue accepts beyond its capacity. A full queue
     /// would block all later messages from the sender's partition.
     static let parkedMessagesMax = 10_000
-    /// The approximate size of the webhook events that a queue accepts beyond its capacity.
+    /// The approximate total size, in bytes, of the webhook events that a full queue still accepts.
     static let webhookBytesMax: Int = 256 << 20
 
     private(set) var mailbox = MailboxCore()
@@ -208,8 +208,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
                 outgoing, requester: waits ? identity?.encoded : nil, identity: identity, host)
         else {
             let full = ActorError.queueFull(queue, capacity: rules.capacity)
-            // Store the rejection for a session, whose delayed duplicates must get the same response (A13). A
-            // retry with an idempotency key may succeed once the queue has room.
+            // Store the error for a session request, because a delayed duplicate must fail too (A13). Do not
+            // store it for an idempotency key, so that a retry can succeed once the queue has room.
             guard case .session = identity else { return request.reply(.failure(full)) }
             return deduplication.respond(to: request, with: .failure(full), host)
         }
@@ -292,7 +292,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     // MARK: Taking, completion and redelivery
 
-    // These methods change only memory. The caller must record the removal.
+    // Taking or removing a message changes only memory. The caller must record the removal.
 
     func take(from queues: [String], upTo limit: Int, at time: UInt64) -> [QueuedMessage] {
         mailbox.take(from: queues, upTo: limit, at: time)
@@ -306,7 +306,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     func removeRedelivered() -> [QueuedMessage] { mailbox.removeRedelivered() }
 
-    /// Sets the identity under which a message's reply is stored. Returns nil if the message is not queued.
+    /// Sets the request that awaits a queued message's reply. Returns the operation that stores the updated
+    /// message, or nil if the message is not queued.
     func setRequester(_ identity: RequestIdentityID, of number: UInt64) -> TurnOperation? {
         mailbox.setRequester(identity.encoded, of: number).map { .put($0) }
     }

@@ -26,14 +26,15 @@ final class RetentionPart: ActorPart {
         lastUse = now
         guard storedUse.map({ $0 < now }) ?? true else { return }
         host.record([store(use: now + min(period / 16, .hours(1)))]) {}
-        // Schedule the expiry now, because an actor that is read constantly never hibernates.
+        // Schedule the expiry now instead of at hibernation, because an actor that is read constantly never
+        // hibernates.
         if host.kind.retention.start == .endOfRun, let actor = host as? LiveActor, actor.hasRunEnded {
             actor.partition.sweeper.scheduleExpiry(actor)
         }
     }
 
-    /// Adds the exact time of the last use to the pending operations.
-    /// - Parameter lastActivity: may be later than the last request, such as the end of a streamed reply.
+    /// Adds the actor's exact last-use time to its next record. That time is the later of the last request
+    /// and `lastActivity`, which also covers activity such as streaming a reply.
     func storeLastUse(lastActivity: Timestamp, _ host: any PartHost) {
         guard let exact = lastUse.map({ max($0, lastActivity) }), exact != storedUse else { return }
         host.addToCommit([store(use: exact)])

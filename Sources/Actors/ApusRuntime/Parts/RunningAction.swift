@@ -53,8 +53,8 @@ final class RunningAction: @unchecked Sendable {
         deadline = host.now + host.kind.options.actionTimeout
         caller = request.request.context
         httpRequest = if case .http(let raw) = request.request.operation { raw } else { nil }
-        // Disable deduplication for a resumed stream. It skips turns, so the stored turn results would not
-        // match.
+        // Disable deduplication when a client resumes a streamed reply. The handler then skips earlier turns,
+        // so its turns would not match the stored results.
         identity = stream?.position == nil ? request.request.identity?.identityInActor : nil
         scheduledAt = request.scheduledAt
         requests = [request]

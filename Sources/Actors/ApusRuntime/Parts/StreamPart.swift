@@ -99,7 +99,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
             try? registry.apply(effects.streams, at: now)
         }
         turn.changesStreams = true
-        // For a new actor, use the turn's operations: pending operations would precede the actor's creation.
+        // For a new actor, add the operations to the turn. `addToCommit` would place them before the
+        // operation that creates the actor.
         if host.id == .partition { turn.operations += operations } else { host.addToCommit(operations) }
     }
 
@@ -166,7 +167,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     func stop(with error: ActorError, _ host: any PartHost) {
         guard error.is(.actorDestroyed), !isDestroyed, let host = host as? any StreamHost else { return }
         (isDestroyed, wakeTime) = (true, nil)
-        // The record that destroys the actor deletes its streams, so these last events exist only in memory.
+        // Send the final events to readers without storing them, because destroying the actor deletes its
+        // streams.
         var registry = sharedState.withLock { $0.registry }
         registry.endAll(.destroyed, at: host.now.rawValue)
         registry.commitAll()

@@ -116,7 +116,8 @@ final class StreamingPart: ActorPart, ActionOwner {
         while let next = stream.blockedParts.first, stream.credit > 0 || next.part.cost == 0 {
             stream.blockedParts.removeFirst()
             stream.credit -= next.part.cost
-            // Hold the part at the output gate (R17), but let the handler continue while it has credit.
+            // Send the part only after earlier records are committed (R17). The handler resumes without
+            // waiting for that commit.
             host.whenCommitted { [request = stream.action.requests[0]] in request.yield(next.part) }
             next.resume(.success(()))
         }
@@ -178,8 +179,8 @@ final class StreamingPart: ActorPart, ActionOwner {
     func isBusy(at time: Timestamp) -> Bool { !streams.isEmpty }
 
     func stop(with error: ActorError, _ host: any PartHost) {
-        // Report `moved` so that readers resume at the next owner. `stopping` implies that the request never
-        // ran.
+        // Replace `nodeStopping` with `moved`, so that readers resume at the next owner. `nodeStopping` would
+        // wrongly imply that the request never ran.
         for action in runningActions { fail(action, error.is(.nodeStopping) ? .moved : error, host) }
     }
 

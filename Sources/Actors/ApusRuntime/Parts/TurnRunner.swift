@@ -55,12 +55,14 @@ struct TurnRunner {
 
     /// Runs a turn and applies its effects in memory. The caller must record the returned turn.
     ///
-    /// If the code throws or a part rejects an effect, the state and the database are rolled back.
+    /// If the code throws or an `ActorPart` rejects an effect, the state and the database are rolled back.
     /// - Parameters:
-    ///   - trace: the trace of the operation that causes the turn.
-    ///   - others: the bytes that the caller adds to the record, besides the returned value.
-    ///   - mayExceedOutboxLimit: true if no caller could repeat the turn after `outbox.full`.
-    ///   - body: returns no effects if it only read.
+    ///   - trace: The trace context of the operation that started the turn.
+    ///   - others: The number of bytes that the caller adds to the record, excluding the returned value.
+    ///   - mayExceedOutboxLimit: Whether to accept the turn's messages even if the outbox is full. Pass true
+    ///     if the turn cannot be retried.
+    ///   - body: Runs the user code, and returns its result and effects. The effects are nil for a read-only
+    ///     turn.
     func perform<Value>(
         _ place: TurnSite, in trace: TraceContext? = nil, others: Int = 0,
         mayExceedOutboxLimit: Bool = false,
@@ -102,8 +104,10 @@ struct TurnRunner {
         }
     }
 
-    /// Runs a lifecycle hook. No caller receives its error, so the error is logged and passed to `failed`.
-    /// - Parameter isRepeatable: whether the caller runs the hook again after `outbox.full`.
+    /// Runs a lifecycle hook as a turn. If the hook fails, logs the error, passes it to `failed` and returns
+    /// nil.
+    /// - Parameter isRepeatable: Whether the caller retries the hook after `outbox.full`, which is then not
+    ///   logged. If false, the hook may exceed the outbox limit.
     func performHook(
         _ name: String, in trace: TraceContext? = nil, isRepeatable: Bool = false,
         failed: (any Error) -> Void = { _ in },

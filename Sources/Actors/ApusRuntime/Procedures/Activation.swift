@@ -74,7 +74,8 @@ struct Activation: ActorProcedure {
         at time: Timestamp, replacing tombstone: Tombstone?, wake: WakeTime, _ content: () -> [TurnOperation]
     ) throws(ActorError) {
         let inherited = tombstone.map { parts.deduplication.inherit(from: $0) } ?? []
-        // Inherited entries are unbounded, so any that do not fit are written in later records.
+        // A tombstone can have any number of deduplication entries. Write those that do not fit in later
+        // records.
         var bytes = 0
         let fitting = inherited.prefix {
             bytes += $0.byteCount
@@ -164,7 +165,8 @@ struct Activation: ActorProcedure {
         }
     }
 
-    /// Runs the migrations. If they fail, the actor runs no code until it is released or activated again.
+    /// Runs the SQL migrations. If they fail, user code is disabled until an operator releases the actor or
+    /// it is activated again.
     func migrate(isInterrupted: Bool, isRetry: Bool = false, done: @escaping (ActorError?) -> Void) {
         parts.database.migrate(isInterrupted: isInterrupted, isRetry: isRetry, actor) { error in
             guard let error else {

@@ -12,7 +12,8 @@ enum PendingWork {
     case message(queue: String, body: [UInt8])
     case creation(input: [UInt8])
 
-    /// Returns nil for responses, and for built-in calls other than creations.
+    /// Extracts the action call, queue message or actor creation that `message` requests. Returns nil for
+    /// responses and other built-in calls.
     init?(_ message: ActorMessage) {
         switch message.content {
         case .send(let queue, let body, _): self = .message(queue: queue, body: body)
@@ -89,8 +90,8 @@ struct CodeCompatibility: ActorProcedure {
         let stored = isNewActor ? nil : try actor.storage.item([], in: .migration)
         var (problems, updated) = checksums.compare(with: stored, applied: .max)
         if !problems.isEmpty {
-            // Compare again with only the applied migrations, because a restored database may predate the
-            // edited one.
+            // Ignore edits to migrations that this database has not applied. A restored database can be older
+            // than the stored checksums.
             let applied = ActorDatabase.migrationCount(try parts.database.pages.page(1))
             (problems, updated) = checksums.compare(with: stored, applied: applied)
         }

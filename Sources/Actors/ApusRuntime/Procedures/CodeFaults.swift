@@ -12,8 +12,9 @@ struct CodeFaults: ActorProcedure {
 
     let actor: LiveActor
 
-    /// Handles a trap or a hang in a turn or in the run's code. After a trap, the actor gets a strike and is
-    /// reloaded from its last record, because its memory may be half updated. A hang quarantines it at once.
+    /// Handles a trap or a hang in a turn or in workflow code. A trap counts toward the quarantine limit, and
+    /// the actor is reloaded from storage because its memory may be inconsistent. A hang quarantines the
+    /// actor immediately.
     func handleThreadLoss(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(actor.describe(isTurn: isTurn)) \(loss.description)"
         shard.logger.critical("\(reason)")
@@ -65,9 +66,10 @@ struct CodeFaults: ActorProcedure {
         actor.whenOutsideTurn { addStrike(reason, isLast: true) }
     }
 
-    /// Records a strike for a lost thread, and quarantines the actor at the limit.
-    /// - Parameter isLast: whether to quarantine the actor regardless of the count.
-    /// - Returns: whether the actor is being unloaded or is already unloaded.
+    /// Records a trap or a hang (a strike), and quarantines the actor once it has `RunCore.strikesMax`
+    /// strikes.
+    /// - Parameter isLast: Whether to quarantine the actor regardless of the count.
+    /// - Returns: Whether the actor is being unloaded or is already unloaded.
     @discardableResult
     func addStrike(_ reason: String, isLast: Bool = false) -> Bool {
         guard actor.lifecycle.isInMemory else {
@@ -85,7 +87,8 @@ struct CodeFaults: ActorProcedure {
         return true
     }
 
-    /// Adds a strike, and returns whether the actor has reached the limit.
+    /// Counts a trap or a hang, and returns whether the actor must now be quarantined. The count is kept in
+    /// memory if the format version cannot store it.
     private func countStrike(_ reason: String) -> Bool {
         guard !actor.admission.allows(.runs) else { return run.addStrike(reason) }
         shard.upgradeWaitlist.add(actor.timerKey, address, until: .v2) { $0.crashCount += 1 }

@@ -44,7 +44,8 @@ struct Deactivation: ActorProcedure {
         beginUnload()
     }
 
-    /// Records the run's current waits, so that a restart does not wake the run early or treat it as crashed.
+    /// Interrupts running steps, and stores the run's status and wake time. A restart then neither wakes the
+    /// run early nor treats it as crashed.
     func recordWaits() {
         parts.retention.storeLastUse(lastActivity: Timestamp(rawValue: actor.lastActivity), actor)
         guard !actor.isParked else { return actor.record([]) {} }
@@ -74,7 +75,7 @@ struct Deactivation: ActorProcedure {
     func abandonTasks() {
         guard case .leaving = actor.lifecycle else { return }
         run.tasks.forEach(actor.cancel)
-        // Unload only after the commit, because responses that wait for it still use the actor's slot.
+        // Unload only after the commit, because pending responses use the actor's `ActorSlot` until then.
         shard.whenCommitted(partition, .call { partition.actors.unload(actor) })
     }
 
@@ -262,7 +263,7 @@ struct Deactivation: ActorProcedure {
             var response = error
             switch request.request.operation {
             case .steer: isCommand = true
-            // Report an unknown outcome, because an earlier record may have stored the message.
+            // Reply with `moved` (outcome unknown), because an earlier record may have stored the message.
             case .send, .request: response = .moved
             default: break
             }

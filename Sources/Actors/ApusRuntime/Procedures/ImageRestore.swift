@@ -81,8 +81,9 @@ struct ImageRestore: ActorProcedure {
         unloadWhenCommitted()
     }
 
-    /// Applies the head of an image, and deletes the items that the image replaces. Messages that arrived
-    /// after the backup are kept if they are queued, or if the run is still processing them.
+    /// Restores the state, input and run record from a backup image's header, and deletes the items that the
+    /// image replaces. Messages that arrived after the backup are kept if they are queued, or if the run is
+    /// still processing them.
     private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
         var restored = try head.runRecord(at: actor.createdAt)
         let origin = restored.lineage.origin ?? head.id.rawValue
@@ -98,12 +99,13 @@ struct ImageRestore: ActorProcedure {
         let moved = mailbox.movedMessages.filter { $0.origin <= last }.map(\.number).sorted()
         run.replaceRecord(by: restored)
         parts.streams.runReplaced(actor)
-        // Keep the retention items, so that a restore never removes an exemption.
+        // Keep the retention items, so that an actor that is exempt from its retention policy stays exempt.
         let deletions = ActorImage.spaces.filter { $0 != .retention }.map { space -> TurnOperation in
             let end = space == .message ? TurnOperation.itemID(last) : [UInt8](repeating: 0xFF, count: 32)
             return .deleteRange(space, from: [], through: end)
         }
-        // Delete the search attributes. They are derived again from the restored state after the release.
+        // Delete the search attributes. They are recomputed from the restored state once the actor is
+        // unparked.
         let attributes = actor.admission.version >= .v3 ? [AttributePart.operation(nil)] : []
         return returned + moved.map(TurnOperation.deleteMessage) + deletions + attributes
             + [.set(.state, head.state), .set(.input, head.input)]

@@ -16,7 +16,8 @@ struct ManagementCommand {
         (self.actor, self.steering, self.request) = (actor, steering, request)
     }
 
-    /// The actor's parking state. It is nil if the actor was loaded without its code just for this command.
+    /// The stored reason why the actor is parked. It is nil if the actor is not parked, or was loaded without
+    /// its user code just for this command.
     private var parking: Parking? { actor.lifecycle.isCommandOnly ? nil : actor.run.record.parking }
 
     /// The error to report if the deployed code cannot read the actor's state or database.
@@ -50,8 +51,8 @@ struct ManagementCommand {
         }
     }
 
-    /// Executes the command. Returns the response text if nothing changed, or nil if the reply is sent
-    /// elsewhere.
+    /// Executes the command. If nothing changed, returns the text for the caller to reply with. Returns nil
+    /// if the command's handler is responsible for the reply.
     private func dispatch() throws -> String? {
         let status = parking?.statusName ?? actor.run.record.status.name
         guard
@@ -79,7 +80,7 @@ struct ManagementCommand {
             if let parent = request.parent, parent.actorHash != actor.run.record.parent?.actorHash {
                 return "the run was not started by \(steering.by)"
             }
-            // An ended run may still need cancelling if a suspended call is about to restart it.
+            // Treat an ended run as cancellable while calls to it are suspended, because one may restart it.
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
             if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback) }
         case .park: return park()
@@ -100,8 +101,10 @@ struct ManagementCommand {
         return nil
     }
 
-    /// Suspends a command from another run until the actor is released, because that run cannot retry it.
-    /// Returns whether the command was handled this way.
+    /// If the actor is parked and another run sent the command, suspends the command until an operator
+    /// releases the actor, because that run cannot retry it. The command is rejected if too many calls are
+    /// already suspended.
+    /// - Returns: Whether the command was suspended or rejected.
     private func deferIfParked() -> Bool {
         guard request.isStoredCall, let parking else { return false }
         actor.rejectParked(request, .parked(actor.address, parking))
@@ -195,7 +198,8 @@ struct ManagementCommand {
         return nil
     }
 
-    /// Releases the actor if its migrations succeed now.
+    /// Retries the failed SQL migrations. Unparks the actor if they succeed, and replies with the error
+    /// otherwise.
     private func retryMigration() throws {
         let isInterrupted = try actor.parts.database.pages.stagingMarker() != nil
         if actor.lifecycle.isCommandOnly {

@@ -8,8 +8,8 @@ import Logging
 struct RunEventHandler {
     let actor: LiveActor
 
-    /// Whether the stored run is still marked as running and due after a command such as `resume`. This
-    /// happens because a replay that ends at a wait writes no record.
+    /// Whether storage still has the `running` status and immediate wake time that a command such as `resume`
+    /// wrote. They can be stale, because no record is written when a replay reaches an existing wait.
     private var isStoredAsResumed: Bool {
         actor.commit.wake == .atOnce && actor.commit.run.status == .running
             && !actor.commit.run.recentCommands.isEmpty
@@ -40,8 +40,8 @@ struct RunEventHandler {
             actor.touch()
             actor.run.markWaiting(at: actor.lastActivity)
             actor.armTimer()
-            // The run has reached a wait after a crash or a command. Record that, so that the next restart
-            // neither counts a crash nor wakes the run.
+            // If the run was resumed after a crash or by a command, record that it is now waiting. Otherwise
+            // the next restart would wake it or count another crash.
             if actor.run.record.crashWakeCount > 0 || isStoredAsResumed, actor.run.isWaiting, actor.isAwake {
                 actor.deactivation.recordWaits()
             }

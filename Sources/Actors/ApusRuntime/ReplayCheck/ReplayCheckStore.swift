@@ -21,7 +21,8 @@ final class ReplayCheckStore: HostStore {
             incarnation: Incarnation(rawValue: 1), ring: ring)
     }
 
-    /// Starts a new epoch, which discards the previous actor and wakes this actor.
+    /// Replaces the store's actor with `actor` and starts `epoch`. The host then drops the previous actor and
+    /// wakes the new actor.
     func serve(_ actor: StoredActor, _ items: @escaping ItemReader, in epoch: Epoch) {
         current.withLock { $0 = (actor, items) }
         let partition = PartitionID(0)

@@ -92,7 +92,7 @@ package struct SavedRun: Codable, Sendable {
                 return StoredItem(
                     id: TurnOperation.itemID(try HistoryEntry.decode(body).sequence), body: body)
             }
-            // A placeholder ID is enough, because messages and schedules are identified by their bodies.
+            // Use a placeholder item ID, because an encoded message or schedule contains its own identifier.
             let item = { (body: Data) in StoredItem(id: [0], body: Array(body)) }
             return [
                 .history: entries, .message: messages?.map(item) ?? [], .schedule: schedules?.map(item) ?? [],

@@ -14,11 +14,11 @@ struct ExpiryRule {
 
     private var policy: RetentionPolicy { kind.retention }
 
-    /// Returns when the actor expires, in microseconds since 1970; nil if it cannot expire in its current
+    /// Returns when the actor expires, in microseconds since 1970, or nil if it cannot expire in its current
     /// state.
-    /// - Parameter horizon: a result after this time is only a lower bound, which avoids reading the actor's
-    ///   items.
-    /// - Parameter keptForEvents: called if only unread webhook events prevent the expiry.
+    /// - Parameter horizon: The time up to which the result must be exact. A later result may be only a lower
+    ///   bound, which saves storage reads.
+    /// - Parameter keptForEvents: Called if only unread webhook events prevent the expiry.
     func expiry(
         of actor: StoredActor, exactUntil horizon: UInt64 = .max, keptForEvents: () -> Void
     ) throws -> UInt64? {
@@ -66,7 +66,7 @@ struct ExpiryRule {
         guard run.status.hasEnded else {
             return try store.history(of: actor.id, in: partition, run.lineage).contains(where: \.awaitsResult)
         }
-        // Check the schedules, because the wake time may be only a stream's expiry, which is not pending
+        // A wake time can come from a schedule or from an expiring stream. Only a schedule counts as pending
         // work.
         guard actor.wakeAt != nil else { return false }
         return try store.schedules(of: actor.id, in: partition).wakeTime != nil

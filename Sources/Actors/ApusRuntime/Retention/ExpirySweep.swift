@@ -64,8 +64,8 @@ final class ExpirySweep {
         for item in try shard.store.items(of: .partition, in: partition.id, space: .retention) {
             starts[String(decoding: item.id, as: UTF8.self)] = try RetentionItem.decode(item.body)
         }
-        // Delete the start time of kinds that no longer have a policy. Their use is not tracked, so a future
-        // policy must start counting again.
+        // Delete the tracking start time of each kind that no longer has a retention policy. Its actors' use
+        // is no longer tracked, so a policy that is added later needs a new start time.
         var changes = starts.keys.sorted().filter { !kinds.contains($0) }.map {
             TurnOperation.delete(.retention, id: Array($0.utf8))
         }
@@ -99,8 +99,7 @@ final class ExpirySweep {
             return nil
         }
         let time = try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon) {
-            // Warn only during a sweep, which passes a horizon, and not when an actor is merely being
-            // described.
+            // Warn only during a sweep. A request that describes the actor leaves `horizon` at `.max`.
             guard horizon != .max else { return }
             eventWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in
                 shard.logger.warning(

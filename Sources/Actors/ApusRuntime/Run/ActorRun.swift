@@ -51,9 +51,9 @@ struct ActorRun {
     func start() { if run.execution.tasks.isEmpty { run.execution.start() } }
 
     /// Continues a run that was loaded from storage.
-    /// - Parameters:
-    ///   - hasStalledHere: the run has stalled in this process, so the same code would stall it again (W7).
-    ///   - wakeHook: runs before the run's code.
+    /// - Parameter hasStalledHere: Whether the run has already stalled in this process. If so, replaying it
+    ///   with the same code would stall it again (W7).
+    /// - Parameter wakeHook: Called before the workflow code starts.
     func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
         run.execution.wake(hasStalledHere: hasStalledHere, wakeHook)
     }
@@ -118,8 +118,9 @@ struct ActorRun {
     var progressDeadline: UInt64 { run.state.waits.progressDeadline }
     func markWaiting(at wallTime: UInt64) { run.state.waits.markWaiting(at: wallTime) }
     func timeOutSteps(at time: Timestamp) { run.steps.timeOut(at: time) }
-    /// Ends the waits that are due.
-    /// - Returns: the time up to which schedules may fire; nil while the code is catching up.
+    /// Resumes the workflow's waits whose deadlines have passed.
+    /// - Returns: The time up to which schedules may fire, or nil while the workflow is still catching up on
+    ///   overdue events.
     func endDueWaits(at time: Timestamp) -> Timestamp? { run.waits.endDue(at: time) }
 
     func offerMessages() { run.messages.offer() }
@@ -135,7 +136,8 @@ struct ActorRun {
         HeldMessages(in: run.state.core.history).all.map(run.messages.reinsert)
     }
 
-    /// Sets the request identity under which the reply to a taken message is stored.
+    /// Sets the request that awaits the reply to a message that the run has already received. Returns the
+    /// operation that stores the updated history entry.
     func setRequester(_ requester: [UInt8], of index: Int, at node: WorkflowCore.Node) -> TurnOperation {
         TurnOperation(run.state.core.history.setRequester(requester, of: index, at: node))
     }

@@ -14,7 +14,8 @@ struct AttemptRecorder {
 
     let run: RunContext
 
-    /// When `record` is next due, in microseconds since 1970.
+    /// The next time at which to record running step attempts, in microseconds since 1970, or `.max` if none
+    /// need recording.
     var deadline: UInt64 { run.state.core.steps.isEmpty ? .max : run.state.attempts.deadline }
 
     /// Sets the recording deadline when a step's body suspends. The caller must arm the actor's timer.
