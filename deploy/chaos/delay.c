@@ -24,7 +24,8 @@ static int64_t now_nanos(void) {
     return (int64_t)time.tv_sec * nanos_per_second + time.tv_nsec;
 }
 
-static int hold(struct nfq_q_handle *queue, struct nfgenmsg *message, struct nfq_data *packet, void *context) {
+static int hold(
+    struct nfq_q_handle *queue, struct nfgenmsg *message, struct nfq_data *packet, void *context) {
     (void)queue, (void)message, (void)context;
     ring[received % packets_max].id = ntohl(nfq_get_msg_packet_hdr(packet)->packet_id);
     ring[received++ % packets_max].due_nanos = now_nanos() + delay_nanos;

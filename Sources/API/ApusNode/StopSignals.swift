@@ -11,7 +11,8 @@ import Darwin
 /// Delivers SIGTERM and SIGINT to an async caller. A repeated signal exits the process immediately. The
 /// process also exits if the graceful stop misses its deadline, for example because a thread is blocked.
 ///
-/// `@unchecked Sendable`: the dispatch sources are only retained after initialization, never accessed.
+/// `@unchecked Sendable`: `sources` only keeps the dispatch sources alive, and is never accessed after
+/// initialization.
 final class StopSignals: @unchecked Sendable {
     private let stream: AsyncStream<String>
     private let sources: [any DispatchSourceSignal]

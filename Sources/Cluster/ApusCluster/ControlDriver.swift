@@ -102,7 +102,7 @@ package actor ControlDriver: ControlPlane {
             seed: setup.seed)
         let back = LoopCallback()
         writer = ConsensusWriter(
-            store, onPersisted: { number in back.call { $0.writePersisted(number) } },
+            store, onPersisted: { number in back.call { $0.didPersistWrite(number) } },
             onFailure: { failure in back.call { $0.fail(failure) } })
         back.driver = self
     }
@@ -273,13 +273,13 @@ package actor ControlDriver: ControlPlane {
         deliverLocalMessages()
     }
 
-    private func writePersisted(_ number: UInt64) {
+    private func didPersistWrite(_ number: UInt64) {
         guard !hasEnded else { return }
         perform(server.handle(.persisted(number), time: time))
         deliverLocalMessages()
     }
 
-    private func incarnationPersisted(_ instance: NodeIncarnation) {
+    private func didPersistIncarnation(_ instance: NodeIncarnation) {
         guard !hasEnded else { return }
         transport.assumeIsolated { $0.adoptIncarnation(instance.incarnation) }
         perform(client.handle(.incarnationPersisted))
@@ -367,7 +367,7 @@ package actor ControlDriver: ControlPlane {
         writer.perform { [setup] in
             do {
                 try setup.persistIncarnation(instance)
-                back.call { $0.incarnationPersisted(instance) }
+                back.call { $0.didPersistIncarnation(instance) }
             } catch {
                 back.call { $0.fail(.identity("\(error)")) }
             }

@@ -95,7 +95,7 @@ struct PromotionTests {
         #expect(order([report(3, 1, 1)]) == [3, 1, 2])
         #expect(order([report(2, 1, 6, acknowledged: 8), report(3, 1, 7, acknowledged: 7)]) == [3, 1])
         #expect(order([report(2, 1, 9), report(4, 1, 99)], excluding: [NodeID(rawValue: 2)]) == [1, 3])
-        // A report from an earlier incarnation is ignored.
+        // A report is ignored if its incarnation differs from the node's current incarnation.
         var old = report(2, 9, 9)
         old.instance.incarnation = Incarnation(rawValue: 7)
         #expect(order([old, report(1, 1, 1)]) == [1, 2, 3])

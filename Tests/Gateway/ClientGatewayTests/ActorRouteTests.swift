@@ -25,7 +25,7 @@ struct ActorRouteTests {
     }
 
     @Test("Names may be route words")
-    func namesMayBeRouteWords() throws {
+    func actionNamesMayMatchRouteKeywords() throws {
         #expect(
             try route("a/events/history") == .events(address("a"), "history", after: nil, unlessActor: nil))
         #expect(try route("a/actions/await", "POST") == .actor(address("a"), .action, ["name": "await"]))

@@ -243,7 +243,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A slow response does not time out, but a stalled write does")
-    func onlyStalledResponseTimesOut() {
+    func onlyStalledWriteTimesOut() {
         var deadlines = deadlines()
         deadlines.record(.answering, now: .zero)
         expect(deadlines.check(now: .seconds(100_000)) == .wait)

@@ -43,8 +43,8 @@ struct ElementMatching {
         }
     }
 
-    /// Pairs the old and new elements that share the most property values. Only values that occur once in
-    /// each array count, such as a unique name.
+    /// Pairs the old and new elements that share the most property values. Considers only property values
+    /// that occur exactly once in each array, such as a unique name.
     private mutating func pairBySimilarity(_ before: [JSONContainer?], _ after: [JSONContainer?]) {
         func owners(_ elements: [JSONContainer?]) -> [[UInt8]: [Int]] {
             var owners: [[UInt8]: [Int]] = [:]

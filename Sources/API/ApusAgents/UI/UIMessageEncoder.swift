@@ -4,7 +4,7 @@ import ApusModels
 struct UIMessageEncoder {
     private var openPart: (type: String, id: String)?
     private var partCount = 0
-    private var isInStep = false
+    private var isStepOpen = false
     /// The calls whose complete input the client has received.
     private var sentCallIDs: Set<String>
 
@@ -15,7 +15,7 @@ struct UIMessageEncoder {
         switch event {
         case .start(let id): return [["type": "start", "messageId": .string(UIMessage.answerID(for: id))]]
         case .stepStart:
-            defer { isInStep = true }
+            defer { isStepOpen = true }
             return closeStep() + [["type": "start-step"]]
         case .stepReset:
             // The client discards its open parts on a reset, so no end chunk may be sent for them.
@@ -104,7 +104,7 @@ struct UIMessageEncoder {
     }
 
     private mutating func closeStep() -> [RawJSON] {
-        defer { isInStep = false }
-        return closePart() + (isInStep ? [["type": "finish-step"]] : [])
+        defer { isStepOpen = false }
+        return closePart() + (isStepOpen ? [["type": "finish-step"]] : [])
     }
 }

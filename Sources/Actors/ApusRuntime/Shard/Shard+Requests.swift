@@ -205,7 +205,7 @@ extension Shard {
         if let run, run.status.hasEnded { return replyToRead(request, with: run.outcome(of: address)) }
         partition.actors.slot(at: address)?.queue.expire(at: reading.monotonic)
         let queue = partition.actors.makeSlot(at: address).queue
-        // Exempt calls from other runs from the waiter limit, because they were already accepted.
+        // The waiter limit does not apply to another run's call, which was already accepted.
         guard request.isStoredCall || queue.runWaiters.count < settings.waitersMax else {
             throw ActorError.overloaded
         }

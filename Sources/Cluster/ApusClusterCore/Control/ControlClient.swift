@@ -197,7 +197,7 @@ package struct ControlClient: Sendable {
         }
     }
 
-    /// Whether the next tick sends a heartbeat. If so, call `observe` first.
+    /// Whether the next tick sends a heartbeat. If so, call `collectObservations` first.
     package var isHeartbeatDue: Bool {
         guard case .up = phase, let map = follower.map, !isStalled else { return false }
         let isLarge = map.nodes.count > Self.largeClusterThreshold

@@ -10,7 +10,7 @@ package struct StuckRuns {
     /// The number of seconds after which a run counts as stuck if there are no other runs to compare it with.
     /// It also caps the threshold for steps.
     private static let defaultThreshold = 3_600.0
-    /// The minimum number of seconds before a run can count as stuck. `waitThresholdMin` applies to waits for
+    /// Lower bounds, in seconds, on the age threshold for stuck runs. `waitThresholdMin` applies to waits for
     /// external input, and `thresholdMin` to other operations.
     private static let (thresholdMin, waitThresholdMin) = (60.0, 3_600.0)
 

@@ -10,8 +10,8 @@ struct StepLimits: Feature {
     enum Operation: Codable {
         /// Enqueues a job with the given ID. Its three branches share a concurrency limit of 2.
         case job(Int)
-        /// Enqueues a job with the given ID that fans out over two pages of items. Each step needs slots of
-        /// two limits.
+        /// Enqueues a job with the given ID. The job fans out over two pages of items, and each step must
+        /// acquire a slot from each of two concurrency limits.
         case pagedJob(Int)
         case service(MockServices.Mode)
         case override(concurrency: Int)

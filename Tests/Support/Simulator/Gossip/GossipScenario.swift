@@ -44,9 +44,9 @@ package struct GossipScenario: Hashable, Sendable {
         case .loss(0): "nothing happens"
         case .loss(let percent): "\(percent) % of messages lost"
         case .pauses(let nodes): "\(nodes) paused for 1 to 20 s"
-        case .slow(let nodes): "\(nodes) slow: 3 s still, 64 ms not"
-        case .mute: "one hears, and is not heard"
-        case .deaf: "one is heard, and does not hear"
+        case .slow(let nodes): "\(nodes) slow: paused 3 s, running 64 ms"
+        case .mute: "one node cannot send"
+        case .deaf: "one node cannot receive"
         }
     }
 

@@ -48,7 +48,7 @@ final class SnapshotQueue: Sendable {
         while step() {}
     }
 
-    /// Discards all queued work.
+    /// In stepped mode, discards all queued jobs and any that are submitted later.
     func abandon() {
         isAbandoned.store(true, ordering: .relaxed)
         let forgotten = pendingJobs.withLock { waiting in
