@@ -17,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
 
 SETTINGS: list[str] = [
     "frontend.enableServerVersionCheck=false",
-    # The default rate limits a run to ten activities per second, even on an idle server.
+    # Keeps the rate limit of the server's task polling from throttling sequential activities.
     "history.transferProcessorMaxPollRPS=10000",
 ]
 
