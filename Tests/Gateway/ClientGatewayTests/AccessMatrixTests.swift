@@ -170,8 +170,8 @@ struct AccessMatrixTests {
         let file = #filePath.replacing(
             /Tests\/Gateway\/.*/, with: "Sources/Gateway/ApusGateway/HTTPRoute.swift")
         let declarations = try String(contentsOfFile: file, encoding: .utf8).split(
-            separator: "struct Refusal")[0]
-        let cases = declarations.matches(of: /\n +case (\w+)/).map(\.1)
+            separator: "struct Rejection")[0]
+        let cases = declarations.matches(of: /\n +(?:indirect )?case (\w+)/).map(\.1)
         let covered = try Self.routes.flatMap {
             "\(try HTTPRoute(method: $0.method, uri: $0.path))".split { !$0.isLetter }
         }
