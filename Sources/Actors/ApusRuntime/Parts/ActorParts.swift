@@ -2,7 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 
-/// The parts of one actor. To add a part, declare it here and list it in `forEach`. If it has a wake time or
+/// The parts of one actor. To add a part, declare it here and list it in `visit`. If it has a wake time or
 /// a deadline, also list it in `refreshTimes`.
 final class ActorParts {
     let deduplication = DeduplicationPart()
@@ -38,30 +38,30 @@ final class ActorParts {
     }
 
     /// Visits the parts in the order in which their operations appear in a record.
-    func forEach(_ visit: (any ActorPart) throws -> Void) rethrows {
-        try visit(queues)
-        try visit(deduplication)
-        try visit(events)
-        try visit(schedules)
-        try visit(outbox)
-        try visit(actions)
-        try visit(streaming)
-        try visit(database)
-        try visit(streams)
-        try visit(blobs)
-        try visit(attributes)
-        if let connections { try visit(connections) }
-        try visit(traces)
-        try visit(retention)
+    func visit(_ body: (any ActorPart) throws -> Void) rethrows {
+        try body(queues)
+        try body(deduplication)
+        try body(events)
+        try body(schedules)
+        try body(outbox)
+        try body(actions)
+        try body(streaming)
+        try body(database)
+        try body(streams)
+        try body(blobs)
+        try body(attributes)
+        if let connections { try body(connections) }
+        try body(traces)
+        try body(retention)
     }
 
     func restore(_ host: any PartHost) throws {
-        try forEach { try $0.restore(host) }
+        try visit { try $0.restore(host) }
         refreshTimes()
     }
 
     /// Recomputes `wakeTime` and `deadline`. Every turn calls this, so it avoids the dynamic dispatch of
-    /// `forEach`.
+    /// `visit`.
     func refreshTimes() {
         (wakeTime, deadline) = (nil, .max)
         includeTimes(of: schedules)
@@ -80,15 +80,15 @@ final class ActorParts {
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         refreshTimes()
         guard deadline <= time.rawValue else { return }
-        forEach { $0.timerFired(at: time, host) }
+        visit { $0.timerFired(at: time, host) }
         refreshTimes()
     }
 
-    func stop(with error: ActorError, _ host: any PartHost) { forEach { $0.stop(with: error, host) } }
+    func stop(with error: ActorError, _ host: any PartHost) { visit { $0.stop(with: error, host) } }
 
     func isBusy(at time: Timestamp) -> Bool {
         var isBusy = false
-        forEach { isBusy = isBusy || $0.isBusy(at: time) }
+        visit { isBusy = isBusy || $0.isBusy(at: time) }
         return isBusy
     }
 }

@@ -171,7 +171,7 @@ struct Deactivation: ActorProcedure {
     /// Cleans up after the epoch has ended. The next owner continues from the last committed record.
     func handleEpochEnd() {
         run.close()
-        parts.forEach { $0.epochEnded() }
+        parts.visit { $0.epochEnded() }
         actor.commit.removeAll()
         for call in actor.calls.all { call.failAtEpochEnd() }
         for work in exchange(&actor.slot.queue.afterTurn, with: []) { shard.post(work) }
