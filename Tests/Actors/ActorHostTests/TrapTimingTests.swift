@@ -129,6 +129,25 @@ struct TrapTimingTests {
         node.host.abandon()
     }
 
+    @Test("A12: a read does not see an actor whose creation later fails")
+    func readWaitsForCreation() async throws {
+        FaultInjectingActor.set(holds: ["onCreate"])
+        let node = try node()
+        await node.acquirePartition()
+        try node.submit("first", .add(), kind: "troubled")
+        try await waitUntil("the creation", every: .milliseconds(1)) {
+            FaultInjectingActor.reachedPoints.withLock { $0.contains("onCreate") }
+        }
+        try node.submit("read", .describe, kind: "troubled")
+        // The shard handles the read before this later job.
+        _ = await node.host.activity()
+        FaultInjectingActor.set(traps: ["onCreate"])
+        try await waitUntil("both answers", every: .milliseconds(1)) { node.replies.all.count == 2 }
+        #expect(node.replies.all.contains("read: actor.not_found"), "\(node.replies.all)")
+        FaultInjectingActor.set()
+        node.host.abandon()
+    }
+
     @Test("A turn in progress when the run traps is kept after the actor reloads")
     func turnSurvivesTrapInRun() async throws {
         FaultInjectingActor.set(traps: ["run"], holds: ["addSlowly"])
