@@ -63,7 +63,8 @@ struct CancellationTests {
         let registry = Callers(
             Caller(url: "http://127.0.0.1:\(world.port)/slow", isGroup: isGroup, ends: ends))
         var logger = Logger(label: "calls")
-        logger.logLevel = .critical
+        // Show a quarantine, which would keep steps from finishing.
+        logger.logLevel = .error
         let host = ActorHost(
             kinds: try RegistryReader.kinds(of: registry), store: MemoryStore(), logger: logger
         ) { _ in }

@@ -146,7 +146,8 @@ extension ShardExecutor {
                     if !trap.isFatal { apus_guest_release_stack(detached.thread) }
                     lost.append((detached, .trapped(trap)))
                 } else if detached.wasAbandoned {
-                    continue
+                    // Code that was only preempted at its timeout may hold a lock, so let it finish first.
+                    if held > Self.normalPriorityMicrosMax { detachedThreads[number]?.lowerPriority() }
                 } else if let limit = detached.userCode.blockingTimeLimit(isTurn: detached.isTurn),
                     held > UInt64(clamping: limit.wholeMicroseconds)
                 {
@@ -233,7 +234,6 @@ extension ShardExecutor {
             for (number, detached) in detachedThreads where detached.userCode === userCode && !detached.isTurn
             {
                 detachedThreads[number]?.wasAbandoned = true
-                detachedThreads[number]?.lowerPriority()
             }
             let overdue = detachedThreads.values.filter {
                 $0.wasAbandoned && $0.userCode.blamedActor === userCode.blamedActor
