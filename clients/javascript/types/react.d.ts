@@ -134,7 +134,7 @@ export interface Hooks<Registry = any> {
   useActor<Name extends KindName<Registry>>(
     actor: ActorOptions<Registry, Name>,
   ): ActorUse<KindOf<Registry, Name>>
-  /** Follows an actor's state, also across reloads and lost connections. Needs the `read` scope. */
+  /** Follows an actor's state across reloads and lost connections. Needs the `follow` or `read` scope. */
   useActorState<Name extends KindName<Registry>>(
     actor: WorkflowOptions<Registry, Name>,
   ): ActorStateUse<KindOf<Registry, Name>>
