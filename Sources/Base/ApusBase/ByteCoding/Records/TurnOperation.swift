@@ -116,6 +116,19 @@ extension TurnOperation {
 
 /// Builds the body of a `.turn` record: the actor, then its operations.
 package struct TurnBody: Sendable {
+    /// The first byte of an encoded operation. The values are part of the storage format.
+    private enum Tag: UInt8 {
+        case create = 1
+        case set = 2
+        case wake = 3
+        case put = 4
+        case delete = 5
+        case deleteRange = 6
+        case destroy = 7
+        case ofPartition = 8
+        case changeDatabase = 9
+    }
+
     /// The maximum number of operations that a node writes into one record. Readers do not enforce the limit.
     package static let operationsMax = 1 << 20
     private var writer: ByteWriter
@@ -152,38 +165,38 @@ package struct TurnBody: Sendable {
         operationCount += 1
         switch operation {
         case .create(let address, let time):
-            writer.byte(1)
+            writer.byte(Tag.create.rawValue)
             writer.address(address)
             writer.varint(time)
         case .set(let field, let value):
-            writer.byte(2)
+            writer.byte(Tag.set.rawValue)
             writer.byte(field.rawValue)
             writer.blob(value)
         case .wake(let time):
-            writer.byte(3)
+            writer.byte(Tag.wake.rawValue)
             writer.optional(time) { $0.varint($1) }
         case .put(let space, let id, let value):
-            writer.byte(4)
+            writer.byte(Tag.put.rawValue)
             writer.byte(space.rawValue)
             writer.blob(id)
             writer.blob(value)
         case .delete(let space, let id):
-            writer.byte(5)
+            writer.byte(Tag.delete.rawValue)
             writer.byte(space.rawValue)
             writer.blob(id)
         case .deleteRange(let space, let from, let through):
-            writer.byte(6)
+            writer.byte(Tag.deleteRange.rawValue)
             writer.byte(space.rawValue)
             writer.blob(from)
             writer.blob(through)
         case .destroy:
-            writer.byte(7)
+            writer.byte(Tag.destroy.rawValue)
         case .ofPartition(let own):
-            writer.byte(8)
+            writer.byte(Tag.ofPartition.rawValue)
             append(own)
             operationCount -= 1
         case .changeDatabase(let change):
-            writer.byte(9)
+            writer.byte(Tag.changeDatabase.rawValue)
             writer.blob(change)
         }
     }
@@ -191,7 +204,7 @@ package struct TurnBody: Sendable {
     /// Appends a `.put` for `TurnOperation.itemID(number)` without allocating the ID.
     package mutating func appendPut(_ space: ItemSpace, number: UInt64, _ value: [UInt8]) {
         operationCount += 1
-        writer.byte(4)
+        writer.byte(Tag.put.rawValue)
         writer.byte(space.rawValue)
         writer.varint(8)
         writer.fixed(number.byteSwapped)
@@ -232,7 +245,7 @@ package struct TurnBody: Sendable {
         package mutating func nextPut() throws(WireError) -> (
             space: ItemSpace, id: ArraySlice<UInt8>, value: ArraySlice<UInt8>
         )? {
-            guard reader.peek() == 4 else { return nil }
+            guard reader.peek() == Tag.put.rawValue else { return nil }
             _ = try reader.byte()
             let space = try decodeSpace(&reader)
             let (id, value) = (try reader.blobRange(), try reader.blobRange())
@@ -246,40 +259,42 @@ package struct TurnBody: Sendable {
     }
 
     private static func decodeOperation(_ reader: inout ByteReader) throws(WireError) -> TurnOperation {
-        switch try reader.byte() {
-        case 1:
+        let tag = try reader.byte()
+        switch Tag(rawValue: tag) {
+        case .create:
             let address = try reader.address()
             return .create(address, time: try reader.varint())
-        case 2:
+        case .set:
             let raw = try reader.byte()
             guard let field = ActorField(rawValue: raw) else {
                 throw .unknown(what: "actor field", value: UInt64(raw))
             }
             return .set(field, try reader.blob())
-        case 3:
+        case .wake:
             return .wake(at: try reader.optional { reader throws(WireError) in try reader.varint() })
-        case 4:
+        case .put:
             let space = try decodeSpace(&reader)
             let id = try reader.blob()
             return .put(space, id: id, try reader.blob())
-        case 5:
+        case .delete:
             let space = try decodeSpace(&reader)
             return .delete(space, id: try reader.blob())
-        case 6:
+        case .deleteRange:
             let space = try decodeSpace(&reader)
             let from = try reader.blob()
             return .deleteRange(space, from: from, through: try reader.blob())
-        case 7:
+        case .destroy:
             return .destroy
-        case 8:
+        case .ofPartition:
             // Allow only one level of nesting, so that a corrupt record cannot cause deep recursion.
-            guard let tag = reader.peek(), 4...6 ~= tag else {
+            let nested = reader.peek().flatMap { Tag(rawValue: $0) }
+            guard nested == .put || nested == .delete || nested == .deleteRange else {
                 throw .invalid("a partition record can contain only items")
             }
             return .ofPartition(try decodeOperation(&reader))
-        case 9:
+        case .changeDatabase:
             return .changeDatabase(try reader.blob())
-        case let tag:
+        case nil:
             throw .unknown(what: "turn operation", value: UInt64(tag))
         }
     }
