@@ -183,6 +183,24 @@ private struct ReferenceStateStore {
         #expect(change.deletedRanges.count == 1)
     }
 
+    @Test("Range deletions rarely sort the writes, and repeated writes do not accumulate")
+    func rangeDeletionsRarelySortWrites() {
+        var writes = ItemWrites()
+        var sortCount = 0
+        for number in 0..<200 {
+            let key = ItemWrites.Key(space: .stream, id: [UInt8(number % 20)])
+            writes.append(ItemWrites.Write(actor: .partition, key: key, body: [UInt8(number)]))
+            let countBefore = writes.all.count
+            writes.removeAll { $0.key.space == .message }
+            if writes.all.count < countBefore { sortCount += 1 }
+            #expect(writes.all.count <= 40)
+        }
+        #expect(sortCount <= 10)
+        writes.compact()
+        let values: [UInt8] = writes.all.compactMap { $0.body?.first }
+        #expect(values == [UInt8](180..<200))
+    }
+
     @Test("A turn without an actor is rejected")
     func turnWithoutActorIsRejected() {
         var coalescer = TurnCoalescer()

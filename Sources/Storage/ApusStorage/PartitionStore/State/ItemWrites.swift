@@ -18,12 +18,17 @@ struct ItemWrites {
         var key: Key
         /// The item's new value, or nil to delete the item.
         var body: ArraySlice<UInt8>?
+
+        /// Whether `body` is nil. A comparison with nil would copy the slice.
+        var isDeletion: Bool { if case .none = body { true } else { false } }
     }
 
     /// The writes in arrival order. After `compact()`, they are in key order, with only the last write to
     /// each item.
     private(set) var all: [Write] = []
     private var isCompact: Bool = true
+    /// The lowest number of writes since the last sort.
+    private var lowestCount: Int = 0
 
     mutating func append(_ write: Write) {
         if all.isEmpty {
@@ -36,8 +41,11 @@ struct ItemWrites {
     }
 
     mutating func removeAll(where isRemoved: (Write) -> Bool) {
-        compact()
+        // Repeated writes to one item lengthen every scan, so drop them. Waiting until the list has doubled
+        // spreads the cost of a sort over the writes that caused it.
+        if all.count > 2 * lowestCount { compact() }
         all.removeAll(where: isRemoved)
+        lowestCount = min(lowestCount, all.count)
     }
 
     /// Sorts the writes, and keeps only the last write to each item.
@@ -51,6 +59,7 @@ struct ItemWrites {
             kept += 1
         }
         all.removeLast(all.count - kept)
+        lowestCount = kept
         isCompact = true
     }
 

@@ -27,12 +27,13 @@ extension StateFile {
             }
             let actor = Int64(bitPattern: change.id.rawValue)
             for range in change.deletedRanges { try deleteItems(range, of: actor) }
+            let isStored = change.creation == nil
             // Skip deletions for a new actor, which has no stored items.
-            for item in change.items.all where item.body != nil || change.creation == nil {
+            for item in change.items.all where isStored || !item.isDeletion {
                 switch item.key.space {
                 case .blobChunk: try writeChunk(Array(item.key.id), item.body.map { Array($0) }, of: actor)
                 case .page: try writePage(Array(item.key.id), item.body.map { Array($0) }, of: actor)
-                case _ where item.body == nil:
+                case _ where item.isDeletion:
                     let sql = "DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id = ?3"
                     try run(try connection.statement(sql), with: [item], 0..<1)
                 default: puts.append(item)
