@@ -132,6 +132,9 @@ final class StateFile {
         try connection.pragma("locking_mode=EXCLUSIVE")
         try connection.pragma("synchronous=NORMAL")
         try connection.pragma("cache_size=-\(cacheKibibytes)")
+        // Allow a transaction to keep about 1 MB of changed pages in memory until it commits. If a page
+        // spills to the write-ahead log and changes again, SQLite rereads and rewrites the later frames.
+        try connection.pragma("cache_spill=250")
         // Avoid zeroing freed pages, which is Debian's default. The zeros go through the write-ahead log, so
         // a deletion would need as much disk space as it frees.
         try connection.pragma("secure_delete=FAST")
