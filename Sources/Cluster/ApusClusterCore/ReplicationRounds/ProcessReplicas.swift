@@ -121,17 +121,16 @@ package struct ProcessReplicas: Sendable {
         for case (let partition, .append(let records)) in round.writes {
             if let last = records.last { recordLatestTime(timeOf(last), of: partition) }
         }
-        return ReplicaRound(
-            batch: round.batch, writes: round.writes, frames: round.frames,
-            actions: round.actions.map { action($1, of: $0) })
-    }
-
-    private func action(_ effect: ReplicaEffect, of partition: PartitionID) -> ReplicaRound.Action {
-        var action = ReplicaRound.Action(
-            partition: partition, effect: effect, ownedEpoch: replicas.ownedEpoch(of: partition),
-            time: latestRecordTimes[Int(partition.rawValue)])
-        if case .sendSnapshot = effect { action.epochs = replicas[partition]?.log.epochs ?? [] }
-        return action
+        // Capture only these two values, to avoid copying `self` for each action.
+        let (table, times) = (replication.replicas, latestRecordTimes)
+        let actions: [ReplicaRound.Action] = round.actions.map { partition, effect in
+            var action = ReplicaRound.Action(
+                partition: partition, effect: effect, ownedEpoch: table.ownedEpoch(of: partition),
+                time: times[Int(partition.rawValue)])
+            if case .sendSnapshot = effect { action.epochs = table[partition]?.log.epochs ?? [] }
+            return action
+        }
+        return ReplicaRound(batch: round.batch, writes: round.writes, frames: round.frames, actions: actions)
     }
 
     private mutating func recordLatestTime(_ time: UInt64, of partition: PartitionID) {
