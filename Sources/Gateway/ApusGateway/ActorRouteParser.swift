@@ -126,17 +126,17 @@ struct ActorRouteParser {
         grouping: OperationDefinition.all, by: { $0.route?.literalSegments.first ?? "" })
 
     private static func name(_ route: Segments) throws(HTTPRoute.Rejection) -> String {
-        guard let name = route.last?.percentDecoded, 1...256 ~= name.utf8.count else {
+        guard let name = route.last?[...].percentDecoded, 1...256 ~= name.utf8.count else {
             throw .init(error: .badRequest("the name at the end of the path is malformed"))
         }
         return name
     }
 
     private static func address(_ kind: String, _ key: Segments) throws(HTTPRoute.Rejection) -> ActorAddress {
-        guard let name = kind.percentDecoded else {
+        guard let name = kind[...].percentDecoded else {
             throw .init(error: .badRequest("the kind in the path is not percent-encoded UTF-8"))
         }
-        let parts = key.compactMap { $0.percentDecoded }
+        let parts = key.compactMap { $0[...].percentDecoded }
         guard parts.count == key.count else {
             throw .init(error: .badRequest("the key in the path is not percent-encoded UTF-8"))
         }

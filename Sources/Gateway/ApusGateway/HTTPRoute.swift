@@ -64,7 +64,8 @@ package enum HTTPRoute: Hashable, Sendable {
         let segments = Self.segments(of: path, method)
         switch (segments[0], segments.count) {
         case ("webhooks", 3):
-            guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
+            guard let kind = segments[1][...].percentDecoded, let name = segments[2][...].percentDecoded
+            else {
                 throw Self.notFoundRejection
             }
             self = .webhook(kind: kind, name: name)
@@ -82,7 +83,7 @@ package enum HTTPRoute: Hashable, Sendable {
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV2Path(kind: segments[2], key: segments[3], segments[4...])
         case ("access", 2):
-            guard let name = segments[1].percentDecoded?.nonEmpty else { throw Self.notFoundRejection }
+            guard let name = segments[1][...].percentDecoded?.nonEmpty else { throw Self.notFoundRejection }
             self = try Self.choose(["DELETE": .access(.revoke(name))], method)
         case ("limits", _):
             self = .limits(try LimitRoute(method: method, path: path[...], query: query))
@@ -254,7 +255,4 @@ extension String {
             return parts
         }
     }
-
-    /// The percent-decoded string, or `nil` if it contains an invalid escape or decodes to invalid UTF-8.
-    var percentDecoded: String? { utf8.contains(UInt8(ascii: "%")) ? self[...].percentDecoded : self }
 }

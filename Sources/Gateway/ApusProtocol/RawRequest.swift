@@ -23,7 +23,8 @@ package struct RawRequest: Hashable, Sendable {
 extension Substring {
     /// The percent-decoded string, or `nil` if it contains an invalid escape or decodes to invalid UTF-8.
     package var percentDecoded: String? {
-        guard utf8.contains(UInt8(ascii: "%")) else { return String(self) }
+        let hasEscapes = utf8.withContiguousStorageIfAvailable { $0.contains(UInt8(ascii: "%")) }
+        if hasEscapes == false { return String(self) }
         var bytes: [UInt8] = []
         var rest = utf8.makeIterator()
         func digit() -> Int? { rest.next().flatMap { Character(Unicode.Scalar($0)).hexDigitValue } }
