@@ -309,8 +309,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             return
         }
         phase = .draining
-        guard policy.lingers else { return context.close(promise: nil) }
+        // Resume reading even without lingering, because a TLS shutdown waits for the client's reply.
         sequencer.discardInput()
+        guard policy.lingers else { return context.close(promise: nil) }
         // Closing with unread input would reset the connection and could lose the response (RFC 9112 section
         // 9.6). Close only the output, and discard input for a short time.
         context.close(mode: .output, promise: nil)
