@@ -71,7 +71,8 @@ extension NodeConfiguration {
         _ kinds: [any ActorKindDefinition], _ logger: Logger
     ) throws -> GatewayConfiguration {
         var gateway = gateway.withAPIDocuments(of: kinds)
-        gateway.webhooks = try WebhookRoute.all(of: kinds, logger: logger)
+        let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
+        gateway.webhooks = { webhooks }
         for name in [
             host, gateway.tlsListener?.host, cluster?.advertisedClientAddress?.host,
             cluster?.advertisedMesh?.host,

@@ -50,6 +50,8 @@ final class RestartableHost: ActorService {
     private let state: Mutex<State>
     private let crashPlan = CrashPlan.current
     let faults: StepFaults
+    /// The webhooks of the most recently deployed registry.
+    let webhooks: Mutex<[WebhookRoute]> = Mutex([])
 
     init(
         _ definitions: [any ActorKindDefinition], clock: ManualClock, settings: HostSettings, logger: Logger,

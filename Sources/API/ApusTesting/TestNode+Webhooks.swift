@@ -27,7 +27,7 @@ extension TestNode {
         _ name: String, of kind: KeyPath<R, Definition>, bytes: [UInt8], headers: [String: String] = [:]
     ) async throws {
         let kind = try RegistryTable<R>.shared.name(of: kind)
-        let routes = webhooks.withLock { $0 }
+        let routes = restartableHost.webhooks.withLock { $0 }
         guard let route = routes.first(where: { $0.kind.name == kind && $0.name == name }) else {
             throw ActorError(.routeNotFound, "kind \(kind) declares no webhook \"\(name)\"")
         }

@@ -25,7 +25,6 @@ public final class TestNode<R: Registry>: Sendable {
     /// A client that is connected to the node.
     public let client: Client<R>
     let restartableHost: RestartableHost
-    let webhooks: Mutex<[WebhookRoute]>
     private var faults: StepFaults { restartableHost.faults }
     private let lifetime: NodeLifetime
     private let logger: Logger
@@ -55,11 +54,11 @@ public final class TestNode<R: Registry>: Sendable {
         _ host: RestartableHost, _ webhooks: [WebhookRoute], timeout: Duration, logger: Logger,
         lifetime: NodeLifetime
     ) async throws {
-        self.webhooks = Mutex(webhooks)
+        host.webhooks.withLock { $0 = webhooks }
         (restartableHost, self.timeout) = (host, timeout)
         (self.logger, self.lifetime) = (logger, lifetime)
         var configuration = GatewayConfiguration()
-        configuration.webhooks = webhooks
+        configuration.webhooks = { host.webhooks.withLock { $0 } }
         gateway = try await ClientGateway.start(
             service: restartableHost, host: "127.0.0.1", port: 0, configuration: configuration, logger: logger
         )
@@ -127,12 +126,10 @@ public final class TestNode<R: Registry>: Sendable {
     public func crash() { restartableHost.crash() }
 
     /// Simulates a crash, and restarts with another registry value on the same data.
-    ///
-    /// `sendWebhook` uses the new webhooks. To reach them over HTTP, use ``deploy(switchingTo:)``.
     public func deploy(_ registry: R) throws {
         let kinds = try RegistryReader.kinds(of: registry)
         let routes = try WebhookRoute.all(of: kinds, logger: logger)
-        webhooks.withLock { $0 = routes }
+        restartableHost.webhooks.withLock { $0 = routes }
         restartableHost.crash(into: kinds)
     }
 

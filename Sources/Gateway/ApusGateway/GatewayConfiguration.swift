@@ -38,8 +38,8 @@ package struct GatewayConfiguration: Sendable {
     /// Generated documents, keyed by their paths under `/api/`.
     package var documents: [String: GatewayDocument] = [:]
     package var kindAliases: KindAliases = KindAliases()
-    /// The webhooks that are served under `/webhooks`.
-    package var webhooks: [WebhookRoute] = []
+    /// Returns the webhooks that are served under `/webhooks`. A test node replaces them on each deploy.
+    package var webhooks: @Sendable () -> [WebhookRoute] = { [] }
     /// The server for `/mcp`, or `nil` if MCP is disabled.
     package var mcp: MCPServer?
     /// The tracer that was installed when the configuration was created; nil if there is none.

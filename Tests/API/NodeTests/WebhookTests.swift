@@ -241,3 +241,28 @@ struct WebhookTests {
         }
     }
 }
+
+private struct Mailroom: DurableActor {
+    struct Queues: Declarations { let letters = Queue<Int>() }
+    var provider: String
+
+    var webhooks: [Webhook<Self>] {
+        [Webhook(provider, to: \.letters, signature: .custom { _ in true }) { _ in nil }]
+    }
+}
+
+private struct PostOffice: Registry { var mailroom = Mailroom(provider: "old") }
+
+@Suite("Webhooks on a test node", .timeLimit(.minutes(2)))
+struct TestNodeWebhookTests {
+    @Test("A deploy replaces the webhooks that are served over HTTP")
+    func deployReplacesHTTPWebhooks() async throws {
+        let node = try await TestNode(PostOffice())
+        try node.deploy(PostOffice(mailroom: Mailroom(provider: "new")))
+        for (name, status) in [("old", 404), ("new", 200)] {
+            let response = try await HTTP.send(HTTPCall("POST", "\(node.url)/webhooks/mailroom/\(name)"))
+            #expect(response.status == status)
+        }
+        await node.stop()
+    }
+}

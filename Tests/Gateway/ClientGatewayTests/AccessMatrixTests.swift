@@ -33,12 +33,13 @@ struct AccessMatrixTests {
         var configuration = GatewayConfiguration()
         configuration.access.callerRate = rate
         configuration.access.jwtVerifier = verifier
-        configuration.webhooks = [
+        let webhooks = [
             WebhookRoute(
                 kind: try ActorKind("counter"), name: "hook", queue: "events", scheme: nil,
                 acceptsClients: false
             ) { _ in (nil, nil) }
         ]
+        configuration.webhooks = { webhooks }
         let tool = MCPTool(kind: try ActorKind("counter"), .action("count", isQuery: false))
         configuration.mcp = MCPServer(tools: [tool], version: "1")
         if isClosed { try configuration.access.require(operatorToken: operatorToken) }

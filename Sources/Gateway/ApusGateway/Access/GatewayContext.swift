@@ -40,7 +40,7 @@ final class GatewayContext: Sendable {
         guard scope == .operate || scope == .cancel, let trail = configuration.audit else {
             let caller = try access.admit(
                 credentials, for: scope, at: request.target, operation: operation, verdict: verdict)
-            for webhook in configuration.webhooks {
+            for webhook in configuration.webhooks() {
                 if let rejection = webhook.rejection(of: request, from: caller) { throw rejection }
             }
             request.setCaller(caller)

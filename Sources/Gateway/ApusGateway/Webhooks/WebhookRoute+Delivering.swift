@@ -86,7 +86,7 @@ extension WebhookRoute {
 
 extension GatewayConfiguration {
     func webhook(_ name: String, of kind: String) -> WebhookRoute? {
-        webhooks.first { $0.kind.name == kind && $0.name == name }
+        webhooks().first { $0.kind.name == kind && $0.name == name }
     }
 }
 
