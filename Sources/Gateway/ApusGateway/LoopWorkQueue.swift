@@ -90,7 +90,7 @@ final class LoopWorkQueue: Sendable {
             swap(&next, &state.entries)
             return next
         }
-        let receivers = entries.map { $0.receiver.value }
+        let receivers = entries.indices.map { entries[$0].receiver.value }
         for receiver in receivers { receiver.pendingDeliveries += 1 }
         for index in entries.indices {
             let receiver = receivers[index]

@@ -34,8 +34,6 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private var assembler: MessageAssembler
     /// The message that is being read.
     private var incomingMessage: [UInt8] = []
-    /// A reusable buffer for encoding a frame.
-    private var scratch: [UInt8] = []
     private var output = ByteBuffer()
     private var outputFrames = 0
     private var isReadPending = false
@@ -371,13 +369,14 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     // MARK: Output
 
     private func append(_ frame: ServerFrame) {
-        scratch.removeAll(keepingCapacity: scratch.capacity <= 64 << 10)
-        frame.sanitized.encode(into: &scratch)
-        guard isCBOR else { return append(opcode: 1, scratch) }
+        var json: [UInt8] = []
+        json.reserveCapacity(256)
+        frame.sanitized.encode(into: &json)
+        guard isCBOR else { return append(opcode: 1, json) }
         var cbor: [UInt8] = []
-        cbor.reserveCapacity(scratch.count)
+        cbor.reserveCapacity(json.count)
         // This conversion should not fail, because `sanitized` guarantees valid JSON.
-        do throws(JSONError) { try CBORWriter.append(json: scratch.span, to: &cbor) } catch {
+        do throws(JSONError) { try CBORWriter.append(json: json.span, to: &cbor) } catch {
             return close(CloseReason(code: 1011, text: "cannot encode a response as CBOR: \(error)"))
         }
         append(opcode: 2, cbor)
@@ -392,13 +391,13 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     /// Writes the buffered frames. Does nothing during a read, because `channelReadComplete` flushes.
     private func flush() {
-        guard let context, !isReading, phase != .closed else { return }
+        guard context != nil, let socket = activity.context, !isReading, phase != .closed else { return }
         sendStreams()
         if outputFrames > 0 {
             let (bytes, frames) = (output.readableBytes, exchange(&outputFrames, with: 0))
-            let written = context.eventLoop.makePromise(of: Void.self)
+            let written = inbox.loop.makePromise(of: Void.self)
             written.futureResult.assumeIsolated().whenComplete { _ in self.didWrite(bytes, frames: frames) }
-            context.writeAndFlush(wrapOutboundOut(exchange(&output, with: ByteBuffer())), promise: written)
+            socket.writeAndFlush(wrapOutboundOut(exchange(&output, with: ByteBuffer())), promise: written)
             // Start the write timeout only if the write did not complete immediately.
             if session.outbound.pendingFrames > 0 { activity.timer.setWriteState(pending: true) }
         }
