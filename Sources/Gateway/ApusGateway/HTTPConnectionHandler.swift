@@ -131,8 +131,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     private func begin(_ head: HTTPRequestHead) {
         exchangeCount += 1
-        let exchange = HTTPExchange(
-            number: exchangeCount, head: head, from: peer, configuration: gateway.configuration)
+        let exchange = HTTPExchange(number: exchangeCount, head: head, from: peer, gateway: gateway)
         phase = .receiving(exchange)
         // Authenticate before accepting a large body.
         if exchange.declaredBytes ?? 0 > Self.anonymousBodyMax,

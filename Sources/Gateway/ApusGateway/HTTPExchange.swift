@@ -61,12 +61,12 @@ final class HTTPExchange {
     /// this error is returned if that actor does not exist.
     var fallbackError: ActorError?
 
-    init(
-        number: UInt64, head: HTTPRequestHead, from peer: ClientAuth, configuration: GatewayConfiguration
-    ) {
+    init(number: UInt64, head: HTTPRequestHead, from peer: ClientAuth, gateway: GatewayContext) {
+        let defaultMax = gateway.configuration.bodyBytesMax
+        let inputMax = gateway.configuration.inputBytesMax
         let head = head.inOriginForm
         let headers = RequestHeaders(head.headers)
-        let hostRejection = configuration.hostRejection(of: headers)
+        let hostRejection = gateway.configuration.hostRejection(of: headers)
         hasForeignHost = hostRejection != nil
         self.number = number
         method = head.method
@@ -84,14 +84,14 @@ final class HTTPExchange {
         isEventSource = head.method == .GET && headers.accept == "text/event-stream"
         declaredBytes = headers.contentLength.flatMap { Int($0) }
         isMultipart = headers.contentType?.starts(withLowercase: "multipart/") ?? false
-        let isForeign = configuration.origins.rejects(headers)
+        let isForeign = gateway.configuration.origins.rejects(headers)
         origin = isForeign ? nil : headers.origin
         isPreflight =
             origin != nil && head.method == .OPTIONS
             && head.headers.contains(name: "access-control-request-method")
         do throws(HTTPRoute.Rejection) {
             if isForeign { throw HTTPRoute.Rejection(error: .foreignOrigin) }
-            let route = configuration.kindAliases.resolve(
+            let route = gateway.configuration.kindAliases.resolve(
                 try HTTPRoute(method: head.method.rawValue, uri: head.uri))
             if let hostRejection, !route.isPublic { throw HTTPRoute.Rejection(error: hostRejection) }
             switch route {
@@ -108,23 +108,22 @@ final class HTTPExchange {
             self.route = .success(route)
             switch route {
             case .webhook(let kind, let name):
-                bodyBytesMax =
-                    configuration.webhook(name, of: kind)?.bodyBytesMax ?? configuration.bodyBytesMax
+                bodyBytesMax = gateway.configuration.webhook(name, of: kind)?.bodyBytesMax ?? defaultMax
                 raw = RawExchange(head: head, hidesToken: false)
-            case .actor(_, .action, _), .actor(_, .getOrCreate, _): bodyBytesMax = configuration.inputBytesMax
+            case .actor(_, .action, _), .actor(_, .getOrCreate, _): bodyBytesMax = inputMax
             case .actor(_, .request, _):
-                bodyBytesMax = configuration.inputBytesMax
-                raw = RawExchange(head: head, hidesToken: configuration.access.operatorDigest != nil)
+                bodyBytesMax = inputMax
+                raw = RawExchange(head: head, hidesToken: gateway.configuration.access.operatorDigest != nil)
             case .upload: bodyBytesMax = Blob.bytesMax
             case .download:
-                (bodyBytesMax, raw) = (configuration.bodyBytesMax, RawExchange(head: head, hidesToken: false))
-            case .mcp: (bodyBytesMax, mcpHeaders) = (configuration.inputBytesMax, head.headers)
-            case .cluster: bodyBytesMax = min(configuration.bodyBytesMax, Self.clusterBodyBytesMax)
-            default: bodyBytesMax = configuration.bodyBytesMax
+                (bodyBytesMax, raw) = (defaultMax, RawExchange(head: head, hidesToken: false))
+            case .mcp: (bodyBytesMax, mcpHeaders) = (inputMax, head.headers)
+            case .cluster: bodyBytesMax = min(defaultMax, Self.clusterBodyBytesMax)
+            default: bodyBytesMax = defaultMax
             }
         } catch {
             route = .failure(error)
-            bodyBytesMax = configuration.bodyBytesMax
+            bodyBytesMax = defaultMax
         }
     }
 
