@@ -105,7 +105,16 @@ final class JSONOutput {
         plain.withUTF8 { bytes.append(contentsOf: $0) }
     }
 
-    func write(integer: some BinaryInteger) { write(plain: String(integer)) }
+    func write(integer: some BinaryInteger) { Self.append(integer: integer, to: &bytes) }
+
+    /// Appends an integer in decimal. Only a magnitude beyond 64 bits needs an intermediate string.
+    static func append(integer: some BinaryInteger, to bytes: inout [UInt8]) {
+        guard let magnitude = UInt64(exactly: integer.magnitude) else {
+            return JSONWriter.append(raw: String(integer), to: &bytes)
+        }
+        if integer < 0 { bytes.append(UInt8(ascii: "-")) }
+        JSONWriter.append(integer: magnitude, to: &bytes)
+    }
 
     func write(number: some BinaryFloatingPoint & CustomStringConvertible) {
         write(plain: number.isFinite ? number.description : nil)
