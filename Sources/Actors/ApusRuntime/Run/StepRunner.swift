@@ -269,7 +269,8 @@ struct StepRunner {
             guard step.request.commit == nil, step.request.rollback == nil, !step.request.isEphemeral else {
                 return finish(step, value.bytes, .fresh(value.value))
             }
-            guard let entry = end(step, .completed(value: value.bytes)) else { return }
+            let entry = end(step, .completed(value: value.bytes))
+            if case .none = entry { return }
             run.host.record([], noting: entry, .step(step.call, value: value.value))
         case .failure(let error): attemptThrew(step, error)
         }

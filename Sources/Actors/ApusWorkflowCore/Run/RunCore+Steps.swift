@@ -45,11 +45,10 @@ extension RunCore {
             at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
             recorded: recorded)
         step.isRenamed = isRenamed
+        let isReady = step.attempts == 0 && !step.recordsStart
         steps[ticket] = step
         // Fast path for the common case: a new step that can start immediately.
-        if !isHeld, !needsPermit, step.attempts == 0, !step.recordsStart, history.crashCount(at: scope) == 0 {
-            return (ticket, .attempt)
-        }
+        if !isHeld, !needsPermit, isReady, history.crashCount(at: scope) == 0 { return (ticket, .attempt) }
         return (ticket, proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time))
     }
 
@@ -221,7 +220,7 @@ extension RunCore {
     }
 
     /// The earliest deadline of any running attempt.
-    package var nextTimeout: UInt64? { steps.lazy.compactMap(\.value.deadline).min() }
+    package var nextTimeout: UInt64? { steps.isEmpty ? nil : steps.lazy.compactMap(\.value.deadline).min() }
 
     // MARK: After an attempt
 

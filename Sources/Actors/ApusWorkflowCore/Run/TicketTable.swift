@@ -17,13 +17,20 @@
 
     @inlinable package subscript(ticket: UInt64) -> Value? {
         get { ticket == inlineTicket ? inline : others[ticket] }
+        // Assignments bypass `_modify`, whose coroutine frame is allocated on the heap.
+        set {
+            if ticket != inlineTicket, isEmpty { inlineTicket = ticket }
+            if ticket == inlineTicket { inline = newValue } else { others[ticket] = newValue }
+        }
         _modify {
             if ticket != inlineTicket, isEmpty { inlineTicket = ticket }
             if ticket == inlineTicket { yield &inline } else { yield &others[ticket] }
         }
     }
 
-    @inlinable package mutating func removeValue(forKey ticket: UInt64) -> Value? { self[ticket].take() }
+    @inlinable package mutating func removeValue(forKey ticket: UInt64) -> Value? {
+        ticket == inlineTicket ? inline.take() : others.removeValue(forKey: ticket)
+    }
 }
 
 extension TicketTable: Sequence {
