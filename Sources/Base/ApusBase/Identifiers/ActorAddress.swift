@@ -85,7 +85,10 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
 
     /// The key as a path: its parts, percent-encoded (RFC 3986) and joined by `/`.
-    public var description: String { parts.lazy.map(Self.percentEncoded).joined(separator: "/") }
+    public var description: String {
+        if parts.count == 1 { return Self.percentEncoded(parts[0]) }
+        return parts.map(Self.percentEncoded).joined(separator: "/")
+    }
 
     /// Parses the path form that `description` returns.
     ///
