@@ -12,6 +12,7 @@ import WorkflowTrials
 /// An actor that blocks or traps at points that the test selects.
 private struct FaultInjectingActor: DurableActor {
     struct State: DurableState { var count = 0 }
+    struct Events: Declarations { let created = Event<Int>(retained: 1) }
     struct Actions: Declarations {
         let add = Action<Int, Int> { turn, amount in
             turn.state.count += amount
@@ -48,7 +49,10 @@ private struct FaultInjectingActor: DurableActor {
         if trapPoints.withLock({ $0.contains(place) }) { _ = [Int]()[reachedPoints.withLock { $0.count }] }
     }
 
-    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws { Self.injectFault("onCreate") }
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws {
+        turn.broadcast(\.created, 1)
+        Self.injectFault("onCreate")
+    }
     func onWake(_ turn: inout Turn<Self>) throws { Self.injectFault("onWake") }
     func onSleep(_ turn: inout Turn<Self>) throws { Self.injectFault("onSleep") }
 
@@ -129,21 +133,31 @@ struct TrapTimingTests {
         node.host.abandon()
     }
 
-    @Test("A12: a read does not see an actor whose creation later fails")
-    func readWaitsForCreation() async throws {
-        FaultInjectingActor.set(holds: ["onCreate"])
+    @Test(
+        "A12: reads, subscribers and observers do not see an actor whose creation later fails",
+        arguments: ["onCreate", "onWake"])
+    func readWaitsForCreation(hook: String) async throws {
+        FaultInjectingActor.set(holds: [hook])
         let node = try node()
         await node.acquirePartition()
         try node.submit("first", .add(), kind: "troubled")
         try await waitUntil("the creation", every: .milliseconds(1)) {
-            FaultInjectingActor.reachedPoints.withLock { $0.contains("onCreate") }
+            FaultInjectingActor.reachedPoints.withLock { $0.contains(hook) }
         }
         try node.submit("read", .describe, kind: "troubled")
-        // The shard handles the read before this later job.
-        _ = await node.host.activity()
-        FaultInjectingActor.set(traps: ["onCreate"])
+        let (events, changes) = (MovingNode.Replies(), MovingNode.Replies())
+        let address = try MovingNode.address("a", kind: "troubled")
+        _ = try node.host.subscribe(to: "created", of: address) { events.note($0.payload.text) }
+        _ = try node.host.subscribe(to: ClientWire.changesEvent, of: address) {
+            changes.note($0.payload.text)
+        }
+        // The shard handles the read and the subscriber before the observer.
+        try await waitUntil("the initial state", every: .milliseconds(1)) { !changes.all.isEmpty }
+        FaultInjectingActor.set(traps: [hook])
         try await waitUntil("both answers", every: .milliseconds(1)) { node.replies.all.count == 2 }
         #expect(node.replies.all.contains("read: actor.not_found"), "\(node.replies.all)")
+        #expect(events.all.isEmpty)
+        #expect(changes.all.allSatisfy { !$0.contains("createdAt") }, "\(changes.all)")
         FaultInjectingActor.set()
         node.host.abandon()
     }

@@ -107,6 +107,8 @@ final class LiveActor: @unchecked Sendable {
 
     var now: Timestamp { partition.now(shard.reading) }
     var input: [UInt8]? { run.input }
+    /// Whether the first record is written. Until then, the actor has no ID and its creation can fail.
+    var isCreated: Bool { id != .partition }
 
     var lifecycle: Lifecycle {
         get { slot.lifecycle }

@@ -157,7 +157,7 @@ final class Inbox {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
-        if message.isOneWay, let actor = partition.actors[address] {
+        if message.isOneWay, let actor = partition.actors.occupant(of: address) {
             // Block the stream while the actor is busy. Otherwise the sender's next message could overtake
             // this one-way call.
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }

@@ -143,7 +143,7 @@ final class StoredCalls {
     }
 
     func exists(_ address: ActorAddress) -> Bool {
-        partition.actors[address] != nil
+        partition.actors.occupant(of: address) != nil
             || (try? shard.store.actor(at: address, in: partition.id))?.isTombstone == false
     }
 
@@ -240,7 +240,7 @@ final class StoredCalls {
         }
         let input = Payload(bytes) == .null ? nil : Payload(bytes)
         let run =
-            try partition.actors[message.target]?.run.record
+            try partition.actors.occupant(of: message.target)?.run.record
             ?? shard.store.actor(at: message.target, in: partition.id)?.runRecord()
         guard let parent = run?.parent else { return .getOrCreate(input: input) }
         if parent == call.parent { return nil }

@@ -202,8 +202,7 @@ final class Observers {
         let run: RunRecord?
         let actor = partition.actors[address]
         if let actor {
-            // An actor that is being created has no ID yet.
-            guard actor.run.record.status != .destroyed, actor.id != .partition else { return view }
+            guard actor.run.record.status != .destroyed else { return view }
             // Record pending operations now. They cannot be reported until they are recorded.
             if actor.lifecycle.isActive, actor.turnSite == nil, !actor.isParked, !actor.commit.isEmpty {
                 actor.record([]) {}

@@ -28,7 +28,7 @@ struct CodeFaults: ActorProcedure {
         }
         // Wait for any running turn to end before reloading the actor.
         actor.whenOutsideTurn {
-            guard actor.id != .partition else { return partition.actors.creationTrapped(actor) }
+            guard actor.isCreated else { return partition.actors.creationTrapped(actor) }
             if !addStrike(reason, isLast: !loss.isTrap) { actor.deactivation.reload() }
         }
     }

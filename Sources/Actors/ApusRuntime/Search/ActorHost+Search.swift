@@ -67,7 +67,7 @@ extension OwnedPartition {
         let (kinds, onlyStatus) = (compiled.search.filter.kinds, compiled.search.needsOnlyCounts)
         var entries: [IndexEntry] = []
         for slot in actors.allSlots {
-            guard let actor = slot.actor, !actor.run.status.hasEnded, actor.id != .partition,
+            guard let actor = slot.actor, !actor.run.status.hasEnded, actor.isCreated,
                 actors.statusOverride(of: actor.id) == nil,
                 kinds.isEmpty || kinds.contains(actor.address.kind.name)
             else { continue }

@@ -45,9 +45,9 @@ extension Shard {
     }
 
     private func mustWait(_ request: ShardRequest, for actor: LiveActor) -> Bool {
-        // An actor has no ID until its first record. Reads wait too, because the creation may fail (A12).
+        // Reads do not wait for a turn, except during the creation, which may fail (A12).
         actor.lifecycle.isLeaving
-            || actor.turnSite != nil && (request.definition.activation != .never || actor.id == .partition)
+            || actor.turnSite != nil && (request.definition.activation != .never || !actor.isCreated)
     }
 
     /// Dispatches a request by its operation. `loaded` is the target actor if it is in memory.

@@ -40,7 +40,10 @@ final class ActorDirectory {
 
     // MARK: Lookup
 
-    subscript(address: ActorAddress) -> LiveActor? { slots[address]?.actor }
+    /// Returns the actor if it is in memory. An actor is hidden during its creation, which may fail (A12).
+    subscript(address: ActorAddress) -> LiveActor? {
+        if let actor = occupant(of: address), actor.isCreated { actor } else { nil }
+    }
     subscript(id: ActorID) -> LiveActor? { slotsByID[id]?.actor }
 
     /// The actors in memory, sorted by ID so that user code observes a deterministic order.
@@ -51,6 +54,9 @@ final class ActorDirectory {
     var committedNewActors: [LiveActor] {
         recentlyCreated.compactMap { $0.rawValue <= partition.committedPosition.rawValue ? self[$0] : nil }
     }
+
+    /// Returns the actor in memory even during its creation, for work that must queue behind the creation.
+    func occupant(of address: ActorAddress) -> LiveActor? { slots[address]?.actor }
 
     func slot(at address: ActorAddress) -> ActorSlot? { slots[address] }
 
@@ -73,9 +79,9 @@ final class ActorDirectory {
 
     // MARK: Loading
 
-    /// Returns the actor, and loads it if necessary.
+    /// Returns the actor, and loads it if necessary. The actor may be in a turn, including its creation.
     func find(_ address: ActorAddress) throws -> LookupResult {
-        if let actor = self[address] { return .actor(actor) }
+        if let actor = occupant(of: address) { return .actor(actor) }
         guard partition.isServing else { throw ActorError.notOwner }
         guard let stored = try shard.store.actor(at: address, in: partition.id) else { return .none(nil) }
         if stored.isTombstone { return .none(try Tombstone(stored, in: partition.id, store: shard.store)) }
@@ -87,7 +93,9 @@ final class ActorDirectory {
         partition.markWoken(id)
         guard !shard.isStopping else { return }
         do {
-            guard let stored = try shard.store.actor(id, in: partition.id), self[stored.address] == nil else {
+            guard let stored = try shard.store.actor(id, in: partition.id),
+                occupant(of: stored.address) == nil
+            else {
                 return
             }
             if !stored.isTombstone {
