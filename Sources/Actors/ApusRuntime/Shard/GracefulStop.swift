@@ -27,7 +27,11 @@ final class GracefulStop {
         isStopping = true
         for actor in shard.liveActors.values.sorted(by: { $0.address < $1.address })
         where actor.lifecycle.isActive {
-            actor.deactivation.recordWaits()
+            if actor.isCreated {
+                actor.deactivation.recordWaits()
+            } else {
+                actor.whenOutsideTurn { if actor.lifecycle.isActive { actor.deactivation.recordWaits() } }
+            }
             // Let a running turn finish first. It is still recorded if it ends before the store closes.
             actor.whenOutsideTurn { actor.run.close() }
             actor.parts.stop(with: .stopping, actor)
