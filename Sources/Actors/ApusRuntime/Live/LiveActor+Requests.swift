@@ -73,7 +73,7 @@ extension LiveActor {
             return replyToRead(
                 request, with: .failure(ActorError(.duplicateKey, "actor \(address) already exists")))
         }
-        replyToRead(request, with: .success(.created(isCreator, Payload(describing: ActorDocument(self)))))
+        replyToRead(request, with: .success(.created(isCreator, Payload(encoding: ActorDocument(self)))))
     }
 
     /// Handles a duplicate request. Returns false if the request is new.

@@ -173,7 +173,7 @@ extension Shard {
             let made = try partition.actors.create(
                 address, input: input?.bytes, by: request.request, for: request.request.operation,
                 replacing: tombstone)
-            let reply = ActorReply.created(true, Payload(describing: ActorDocument(made)))
+            let reply = ActorReply.created(true, Payload(encoding: ActorDocument(made)))
             whenCommitted(partition, .call { request.reply(.success(reply)) })
         }
     }

@@ -1,7 +1,7 @@
 import ApusBase
 
-/// The JSON description of an actor. If you add a property here or to `RunDocument`, also add it to the
-/// custom encoder in `Payload(describing:)`.
+/// The JSON description of an actor. If you add a property here or to `RunDocument`, also add it to
+/// `DocumentEncoder.writeActor`.
 package struct ActorDocument: WireDocument {
     package var kind: String = ""
     package var key: [String] = []

@@ -1,18 +1,10 @@
 import ApusBase
 
-extension Payload {
-    /// Encodes an actor description. The output is identical to that of `init(encoding:)`, but this fast path
-    /// avoids `Encodable`, because it runs for every actor creation.
-    package init(describing actor: ActorDocument) {
-        let encoder = DocumentEncoder(depth: 0)
-        encoder.bytes.reserveCapacity(512)
-        encoder.writeActor(actor)
-        self.init(encoder.bytes)
-    }
-}
-
 extension DocumentEncoder {
-    fileprivate func writeActor(_ actor: ActorDocument) {
+    /// Writes the same JSON as the synthesized `Encodable` conformance, which is too slow to run for every
+    /// actor creation.
+    func writeActor(_ actor: ActorDocument) {
+        bytes.reserveCapacity(512)
         open("{", "}")
         member("kind", actor.kind)
         beginValue("key").open("[", "]")

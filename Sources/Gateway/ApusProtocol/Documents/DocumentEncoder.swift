@@ -43,9 +43,13 @@ extension Payload {
 
     /// Encodes a document, with its members in the order of their declaration.
     /// - Parameter depth: The number of containers that will enclose the value in a larger document.
-    package init(encoding value: some Encodable, depth: Int = 0) {
+    package init<Value: Encodable>(encoding value: Value, depth: Int = 0) {
         let encoder = DocumentEncoder(depth: depth)
-        encoder.write(value)
+        if Value.self == ActorDocument.self, let actor = value as? ActorDocument {
+            encoder.writeActor(actor)
+        } else {
+            encoder.write(value)
+        }
         self.init(encoder.bytes)
     }
 
