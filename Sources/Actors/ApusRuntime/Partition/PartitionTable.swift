@@ -30,8 +30,8 @@ final class PartitionTable {
     subscript(id: PartitionID) -> OwnedPartition? {
         Int(id.rawValue) < byID.count ? byID[Int(id.rawValue)] : nil
     }
-    var values: [OwnedPartition] { byID.compactMap { $0 } }
-    var servedIDs: [PartitionID] { values.filter(\.isServing).map(\.id) }
+    var values: some Sequence<OwnedPartition> { byID.lazy.compactMap { $0 } }
+    var servedIDs: [PartitionID] { values.compactMap { $0.isServing ? $0.id : nil } }
     var timerCount: Int { values.reduce(0) { $0 + $1.timers.count } }
     var hasUnprocessedWork: Bool { !events.isEmpty || partitionWithOutput != nil }
 

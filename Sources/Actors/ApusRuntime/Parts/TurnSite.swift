@@ -30,6 +30,7 @@ enum TurnSite {
 /// The request or message that started a turn. It receives an error if the turn traps.
 enum TurnCaller {
     case request(ShardRequest)
-    /// A message from another actor. The closure acknowledges its batch.
-    case message(ActorMessage, InboxPosition, @Sendable (BatchResult) -> Void)
+    /// A message from another actor. The closure acknowledges its batch. The case is indirect, because
+    /// every turn copies its caller several times.
+    indirect case message(ActorMessage, InboxPosition, @Sendable (BatchResult) -> Void)
 }

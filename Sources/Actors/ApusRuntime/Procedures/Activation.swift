@@ -81,8 +81,13 @@ struct Activation: ActorProcedure {
             bytes += $0.byteCount
             return bytes <= 2 * Tombstone.inheritedBytesMax
         }
-        var operations: [TurnOperation] = tombstone == nil ? [] : [.destroy]
-        operations += [.create(address, time: time.rawValue)] + fitting + content()
+        let remaining = content()
+        var operations: [TurnOperation] = []
+        operations.reserveCapacity(2 + fitting.count + remaining.count)
+        if tombstone != nil { operations.append(.destroy) }
+        operations.append(.create(address, time: time.rawValue))
+        operations += fitting
+        operations += remaining
         do { try actor.append(operations, of: tombstone?.id, wake: wake) } catch {
             actor.revertMessaging()
             throw error
