@@ -80,16 +80,19 @@ struct TurnRunner {
             guard let effects else { return (value, RecordableTurn(isQuery: true)) }
             if change != nil { try host.admission.require(.storage, for: "writing to the actor's database") }
             var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others + (change?.count ?? 0)
-            let concernsParts = effects.concernsParts
-            if concernsParts { parts.visit { bytes += $0.byteCount(of: effects, host) } }
-            try checkSize(bytes, returning: value)
-            if concernsParts { try parts.visit { try $0.check(effects, host) } }
-            if !effects.posts.isEmpty {
-                try parts.outbox.checkRoom(for: effects.posts, mayExceedLimit: mayExceedOutboxLimit, host)
-            }
             var turn = RecordableTurn(destroysActor: effects.destroysActor)
             if let state = effects.state { turn.operations = [.set(.state, state)] }
-            if concernsParts { parts.visit { $0.apply(effects, to: &turn, host) } }
+            if effects.concernsParts {
+                parts.visit { bytes += $0.byteCount(of: effects, host) }
+                try checkSize(bytes, returning: value)
+                try parts.visit { try $0.check(effects, host) }
+                if !effects.posts.isEmpty {
+                    try parts.outbox.checkRoom(for: effects.posts, mayExceedLimit: mayExceedOutboxLimit, host)
+                }
+                parts.visit { $0.apply(effects, to: &turn, host) }
+            } else {
+                try checkSize(bytes, returning: value)
+            }
             effects.commitMemory?()
             parts.refreshTimes()
             if let change { turn.operations.append(.changeDatabase(change)) }

@@ -145,10 +145,8 @@ extension ShardExecutor {
                     let trap = Trap(of: detached.thread)
                     if !trap.isFatal { apus_guest_release_stack(detached.thread) }
                     lost.append((detached, .trapped(trap)))
-                } else if detached.wasAbandoned {
-                    // Code that was only preempted at its timeout may hold a lock, so let it finish first.
-                    if held > Self.normalPriorityMicrosMax { detachedThreads[number]?.lowerPriority() }
-                } else if let limit = detached.userCode.blockingTimeLimit(isTurn: detached.isTurn),
+                } else if !detached.wasAbandoned,
+                    let limit = detached.userCode.blockingTimeLimit(isTurn: detached.isTurn),
                     held > UInt64(clamping: limit.wholeMicroseconds)
                 {
                     let isVictim = detachedThreads[number]?.deadlockCheck.examine(
@@ -158,12 +156,12 @@ extension ShardExecutor {
                     detachedThreads[number]?.lowerPriority()
                     lost.append((detached, .held(limit)))
                 } else {
-                    // Lower the priority of a long-running job. A turn's thread keeps its priority, because
-                    // it runs the shard again after the turn returns.
+                    // Lower a job's priority only after a delay, even if the job timed out, because it may
+                    // hold a lock. A turn's thread keeps its priority, because it runs the shard again.
                     if !detached.isTurn, held > Self.normalPriorityMicrosMax {
                         detachedThreads[number]?.lowerPriority()
                     }
-                    if held > watchdogHooks?.blockedWarningMicros ?? .max,
+                    if !detached.wasAbandoned, held > watchdogHooks?.blockedWarningMicros ?? .max,
                         watchdogState.reportedCalls.insert(number).inserted
                     {
                         slow.append(detached)
