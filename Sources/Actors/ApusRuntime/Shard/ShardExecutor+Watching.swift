@@ -136,7 +136,7 @@ extension ShardExecutor {
         var lost: [(DetachedThread, ThreadLoss)] = []
         var slow: [DetachedThread] = []
         detachedThreads.withLock { detachedThreads in
-            for (number, detached) in detachedThreads {
+            for (number, detached) in detachedThreads where !detached.hasReturned {
                 let held = now - min(now, detached.detachedAt)
                 if detached.thread.pointee.signal != 0 {
                     // The signal handler has suspended the thread permanently.

@@ -270,6 +270,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private func reclaimOwnership() {
         guard !endUserCode(), let thread = apus_guest_current() else { return }
         let claim = OwnershipClaim(visit: thread.pointee.visit)
+        // The wait behind other actors' work must not count toward this turn's time limit.
+        detachedThreads.withLock { $0[claim.callNumber]?.hasReturned = true }
         post(.claim(claim))
         // Blocks forever if the code was abandoned meanwhile, so that its late result has no effect.
         claim.parker.park(micros: nil)

@@ -12,6 +12,8 @@ struct DetachedThread: @unchecked Sendable {
     let detachedAt: UInt64
     /// Whether the code was abandoned. If it returns after all, its result is ignored.
     var wasAbandoned = false
+    /// Whether the turn has returned, and the thread is only waiting to regain the executor.
+    var hasReturned: Bool = false
     /// Whether the thread's scheduling priority was lowered to the minimum.
     var isPriorityLowered = false
     var deadlockCheck = SuspectedDeadlock()
