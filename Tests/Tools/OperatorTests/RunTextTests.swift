@@ -30,7 +30,8 @@ struct RunTextTests {
     private static let retriedStep = """
         {"sequence":1,"path":"validate-order","kind":"step","at":"2026-11-23T03:43:26.417Z",
         "startedAt":"2026-11-23T03:43:25.717Z","attempts":3,"status":"completed","value":null,
-        "failures":[{"type":"Refused","message":"answered 500"},{"type":"Refused","message":"answered 500"}]}
+        "failures":[{"type":"Refused","message":"answered 500","endedAt":"2026-11-23T03:43:25.817Z"},
+        {"type":"Refused","message":"answered 500","endedAt":"2026-11-23T03:43:26.117Z"}]}
         """
 
     @Test("A waiting run shows its wait and history")

@@ -155,21 +155,23 @@ package struct RunText: Sendable {
 
     /// Formats an operation's failures, and combines consecutive identical ones.
     static func failures(_ entry: EntryDocument) -> [String] {
-        var groups: [(failure: FailureDocument, count: Int)] = []
-        for failure in entry.failures ?? [] {
+        var groups: [(failure: String, count: Int)] = []
+        for failure in (entry.failures ?? []).map(failureSummary) {
             if groups.last?.failure == failure {
                 groups[groups.count - 1].count += 1
             } else {
                 groups.append((failure, 1))
             }
         }
-        if let failure = entry.failure, groups.last?.failure != failure { groups.append((failure, 1)) }
+        if let failure = entry.failure.map(failureSummary), groups.last?.failure != failure {
+            groups.append((failure, 1))
+        }
         let branches = (entry.branches ?? []).compactMap { branch in
             branch.failure.map { "\(branch.name): \(failureSummary($0))" }
         }
         return branches
             + groups.map { group in
-                (group.count > 1 ? "\(group.count) times " : "") + failureSummary(group.failure)
+                (group.count > 1 ? "\(group.count) times " : "") + group.failure
             }
     }
 }
