@@ -65,7 +65,8 @@ public struct Webhook<Definition: DurableActor>: Sendable {
         return webhook
     }
 
-    /// Sets the maximum size of a request body, up to 64 MiB. The default is 1 MiB, or 25 MiB for GitHub.
+    /// Sets the maximum size of a request body, up to 64 MiB. The default is 1 MiB, or 3 MiB for Meta and
+    /// 25 MiB for GitHub.
     public func bodyLimit(bytes: Int) -> Self {
         var webhook = self
         webhook.bodyBytesMax = bytes

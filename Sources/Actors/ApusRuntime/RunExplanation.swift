@@ -55,7 +55,7 @@ enum RunExplanation {
             return "The run has been retrying since \(since); \(run.detail) starts at \(formatTime(next))."
         case .waiting:
             var text = "The run has been waiting for \(run.detail) since \(since)"
-            if let next { text += " (timeout at \(formatTime(next)))" }
+            if let next { text += " (wakes at \(formatTime(next)))" }
             return text + (run.detail.hasPrefix("a message") ? ". Send a message to continue the run." : ".")
         case .rollingBack:
             if let command = run.pendingCommand {

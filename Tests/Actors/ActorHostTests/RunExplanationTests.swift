@@ -20,7 +20,7 @@ struct RunExplanationTests {
             (.retrying, "try 2", "The run has been retrying since A; try 2 starts at B."),
             (
                 .waiting, "a message",
-                "The run has been waiting for a message since A (timeout at B). Send a message to "
+                "The run has been waiting for a message since A (wakes at B). Send a message to "
                     + "continue the run."
             ),
             (.paused, "prices", "The run has been paused since A and continues when you resume it: prices"),

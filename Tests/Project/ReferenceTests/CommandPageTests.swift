@@ -81,7 +81,8 @@ struct CommandPageTests {
             ]
             if command.configuration.subcommands.isEmpty {
                 let usage = OperatorCommand.usageString(for: command)
-                    .replacing(/\s\[--(?:node <url>|access-token-file <file>|json)\]/, with: "")
+                    .replacing(
+                        /\s\[--(?:node <url>|ca-file <file>|access-token-file <file>|json)\]/, with: "")
                 lines += ["```", usage, "```", ""]
             }
             if let subcommand = command.configuration.defaultSubcommand {

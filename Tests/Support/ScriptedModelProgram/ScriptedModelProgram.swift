@@ -10,7 +10,7 @@ struct ScriptedModelProgram: AsyncParsableCommand {
         discussion: """
             The model calls each tool whose name contains a word of the prompt, reports tool results, tells \
             a story on request, and otherwise repeats the prompt. It rejects malformed conversations.
-              POST /v1/chat/completions, POST /v1/messages
+              POST /v1/chat/completions, POST /v1/responses, POST /v1/messages
               GET /_requests      show the request count, recent requests and rejections
               DELETE /_requests   clear the records and the queued replies
               POST /_script       queue one reply; every member is optional:

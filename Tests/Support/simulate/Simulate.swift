@@ -9,10 +9,8 @@ struct Simulate: ParsableCommand {
         commandName: "simulate",
         abstract: "Runs clusters in virtual time, with faults, and checks that nothing is lost.",
         discussion: """
-            Each seed is a cluster of its own: its size, its clients, which faults happen and when, all \
-            follow from the number. The same seed does the same on every machine. After the faults \
-            everything is healed, and the cluster must come to an end that agrees with what the clients \
-            were told.
+            The seed determines the cluster's size, its clients and its faults, on every machine. After the \
+            faults are healed, the cluster's final state must agree with the responses that clients received.
 
             simulate --seeds 1000             seeds 0 to 999
             simulate --minutes 5 --from 7000  as many as fit into five minutes
@@ -22,39 +20,38 @@ struct Simulate: ParsableCommand {
             simulate --gossip                 failure detectors of 3, 100 and 1,000 nodes, as a table
             simulate --control-plane 100      control traffic and failover time of 100 nodes
 
-            --gossip breaks nothing that was promised; it measures how soon a lost node is noticed, how \
-            often a sound one is called unreachable, and what that costs. It takes some minutes.
+            --gossip measures detection time, false suspicions and traffic. It takes several minutes.
 
-            Exits with 1 if a promise was broken or a seed spins, after printing the command that repeats it.
+            On a violation or a timeout, the program prints a command that reproduces it, and exits with 1.
             """)
 
     @Option(help: "Runs this seed only, and prints what happened in it.") var seed: UInt64?
-    @Option(help: "Runs so many seeds. (default: 1000)") var seeds: UInt64?
-    @Option(help: "Runs seeds for so many minutes of real time.") var minutes: Double?
+    @Option(help: "The number of seeds. (default: 1000)") var seeds: UInt64?
+    @Option(help: "Runs seeds for this many minutes of real time.") var minutes: Double?
     @Option(help: "The first seed.") var from: UInt64 = 0
-    @Option(help: "Machines of each cluster; otherwise 3 or 5, as the seed says.") var machines: Int?
-    @Option(help: "Copies of each partition; otherwise 2 or 3, as the seed says.") var copies: Int?
-    @Option(help: "Does without one of the rules of replication, which must be noticed, for example R5.")
+    @Option(help: "The number of machines. (default: 3 or 5, by seed)") var machines: Int?
+    @Option(help: "The number of replicas. (default: 2 or 3, by seed)") var copies: Int?
+    @Option(help: "Disables a replication rule, such as R5, to verify that the checks detect it.")
     var without: String?
     @Flag(help: "Runs whole nodes, with real actors and workflows in them, in place of counters.")
     var whole = false
     @Flag(help: "Finds the fewest faults with which the seed still fails.") var shrink = false
     @Option(
         help: ArgumentHelp(
-            "Lets only these faults of the plan happen, or none.", valueName: "numbers"))
+            "Injects only these faults of the plan, or none.", valueName: "numbers"))
     var faults: String?
-    @Option(help: "Ends the faulty phase after so many virtual milliseconds.") var faultyMillis: UInt64?
-    @Flag(help: "Goes on after a violation, and names all seeds that fail.") var keepGoing = false
+    @Option(help: "Ends the faulty phase after this many virtual milliseconds.") var faultyMillis: UInt64?
+    @Flag(help: "Continues after a violation, and lists all seeds that fail.") var keepGoing = false
     @Option(
-        help: "Ends the program when a seed takes longer in real time, as one that spins; not with --shrink.")
+        help: "The timeout for each seed in real time. Ignored with --shrink.")
     var patienceSeconds: UInt32 = 300
     @Flag(help: "Measures the failure detector in place of running clusters.") var gossip = false
     @Option(
         help: ArgumentHelp(
-            "Nodes of the clusters whose failure detector is measured. (default: 3,100,1000)",
+            "The cluster sizes for --gossip. (default: 3,100,1000)",
             valueName: "numbers"))
     var nodes: String?
-    @Option(help: "Lets each node probe another one every so many milliseconds. (default: 1000)")
+    @Option(help: "The probe interval in milliseconds. (default: 1000)")
     var periodMillis: Int?
     @Option(help: ArgumentHelp("Measures the control plane of a cluster of this size.", valueName: "nodes"))
     var controlPlane: Int?

@@ -32,7 +32,7 @@ package struct JoinTokenTable: Hashable, Sendable {
             case .unknown:
                 """
                 unknown join token: it was revoked, has expired, or belongs to another cluster; create a \
-                new one with `apus cluster token` on the node that bootstrapped the cluster
+                new one with `apus cluster token` on the seed node
                 """
             case .expired:
                 """

@@ -11,7 +11,7 @@ extension ClusterCommand {
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Create a join token on the node that bootstrapped the cluster.",
+            abstract: "Create a join token on a voter.",
             discussion: """
                 Keep the token secret until it expires: anyone who has it can add a node to the \
                 cluster. The command prints the token, or writes it to a file that only you can read.
