@@ -64,6 +64,9 @@ struct CountSteps: ParsableCommand {
 
     private func runOnNodes() async throws {
         let nodes = try await CountedNodes(Kinds(), in: directory, isReplicated: workload == .replicatedWrite)
+        // Wait while the script enables instrumentation, which would have made TLS handshakes time out.
+        FileHandle.standardOutput.write(Data("ready\n".utf8))
+        _ = readLine()
         for requests in try phases(on: nodes.owner.ring) {
             // One request at a time, so that the size of a group commit does not depend on timing.
             for request in requests { _ = try await nodes.owner.perform(request) }
