@@ -108,17 +108,19 @@ struct ScriptRunner {
     /// Checks the invariants after a script line. A failed check is retried up to three times, because
     /// `settle` can return early while a task is switching threads.
     private func check(after line: Script.Line) async throws -> Observation {
+        // Checks also send requests. Exclude their responses, or a retry could never match the reference run.
+        let responses = world.outcomes
         for pause in [10, 50, 200] {
             try await world.deployment.settle()
-            if let observation = try? await observe(after: line) { return observation }
+            if let observation = try? await observe(after: line, responses) { return observation }
             try await Task.sleep(for: .milliseconds(pause))
         }
-        return try await observe(after: line)
+        return try await observe(after: line, responses)
     }
 
-    private func observe(after line: Script.Line) async throws -> Observation {
+    private func observe(after line: Script.Line, _ responses: [String]) async throws -> Observation {
         try await world.refreshDescriptions(of: script.actors)
-        var observation = Observation(responses: world.outcomes, actors: [:])
+        var observation = Observation(responses: responses, actors: [:])
         for key in script.actors + [ActorKeys.deployment] {
             var features = world.models[key]?.features ?? []
             for index in features.indices { try await features[index].check(world.actor(key)) }
