@@ -60,7 +60,9 @@ test("an approval survives a reload, and the inspector shows the conversation", 
   await inspector.shows("1 chat awaiting approval")
   await inspector.evaluate("document.querySelector('.attention a').click()")
   await inspector.shows("waiting for a tool call")
-  await inspector.evaluate("document.querySelector('.address a').click()")
+  // The previous page shows the same text, so the filtered list may still be loading.
+  await until("the list links to the chat",
+    () => inspector.evaluate("{ const link = document.querySelector('.address a'); link?.click(); !!link }"))
   await inspector.shows("needs approval")
   assert.doesNotMatch(await inspector.evaluate("document.body.innerText"), /chat-signals/)
   assert.deepEqual(await seriousFindings(inspector), [])
