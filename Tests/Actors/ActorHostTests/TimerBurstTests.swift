@@ -80,14 +80,21 @@ import WorkflowTrials
         #expect(host.shards[0].counters.runsEnded == UInt64(count))
     }
 
-    @Test("Timers get a third of a busy shard's time", arguments: [(0, 5), (4_000, 20), (100_000, 64)])
-    func timersDoNotStarve(otherMicros: Int, batchSize: Int) {
-        var (pacing, now) = (TimerPacing(), UInt64(0))
+    @Test(
+        "Timers get a third of a busy shard's time, unless they queue too much work",
+        arguments: [(0, 0, 5), (4_000, 1, 20), (100_000, 0, 500), (100_000, 2, 65)])
+    func timersDoNotStarve(otherMicros: Int, itemsPerTimer: Int, timersPerRound: Int) {
+        var (pacing, now, fired) = (TimerPacing(), UInt64(0), 0)
         for _ in 0..<100 {
-            let end = now + 100 * UInt64(pacing.batchSize)
-            pacing.didFire(pacing.batchSize, from: now, to: end, hasBacklog: true)
-            now = end + UInt64(otherMicros)
+            pacing.beginRound(at: now)
+            fired = 0
+            repeat {
+                let (count, start) = (pacing.batchSize, now)
+                (fired, now) = (fired + count, now + 100 * UInt64(count))
+                pacing.didFire(count, from: start, to: now, hasBacklog: true)
+            } while pacing.allowsAnotherBatch(queuedItems: fired * itemsPerTimer)
+            now += UInt64(otherMicros)
         }
-        #expect(pacing.batchSize == batchSize)
+        #expect(fired == timersPerRound)
     }
 }

@@ -134,7 +134,7 @@ final class Shard: @unchecked Sendable {
     /// Makes the shard check for overdue timers. Needed only with a manual clock.
     func checkTimersSoon() { if !time.clock.isRealTime { executor.wakeUp() } }
 
-    /// Collects one batch of timers per round, so that mass wakes do not starve requests.
+    /// Collects the next batch of due timers.
     private func collectDueTimers() {
         let now = reading.wall.rawValue
         while round.dueTimers.count < round.pacing.batchSize, let id = timers.popDue(now) {
@@ -146,11 +146,17 @@ final class Shard: @unchecked Sendable {
     private func fireTimers() {
         if round.dueTimers.isEmpty { collectDueTimers() }
         guard !round.dueTimers.isEmpty, time.clock.isRealTime else { return fireCollectedTimers() }
-        let (count, start) = (round.dueTimers.count, time.clock.reading().monotonic)
-        fireCollectedTimers()
-        round.pacing.didFire(
-            count, from: start, to: time.clock.reading().monotonic,
-            hasBacklog: timers.nextDeadline() ?? .max <= reading.wall.rawValue)
+        let queuedBefore = executor.localWorkCount
+        round.pacing.beginRound(at: time.clock.reading().monotonic)
+        while !round.dueTimers.isEmpty {
+            let (count, start) = (round.dueTimers.count, time.clock.reading().monotonic)
+            fireCollectedTimers()
+            round.pacing.didFire(
+                count, from: start, to: time.clock.reading().monotonic,
+                hasBacklog: timers.nextDeadline() ?? .max <= reading.wall.rawValue)
+            let queuedItems = executor.localWorkCount - queuedBefore
+            if round.pacing.allowsAnotherBatch(queuedItems: queuedItems) { collectDueTimers() }
+        }
     }
 
     private func fireCollectedTimers() {

@@ -134,6 +134,9 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Whether any work is queued. Timers are not included.
     var hasWork: Bool { !localQueue.isEmpty || workQueue.withLock { !$0.work.isEmpty } }
 
+    /// The number of work items that the shard has accepted but not yet run. Read this on the shard.
+    var localWorkCount: Int { localQueue.count }
+
     /// Stops an executor that was started with `startStepped`.
     func endStepped() { (roundHooks, watchdogHooks) = (nil, nil) }
 
