@@ -56,7 +56,7 @@ struct DeadLetters: Feature {
     }
 
     private func messages(in queue: String, _ actor: TestActor) async throws -> [(id: Int, body: Int)] {
-        let response = try await actor.world.send(.GET, "\(actor.path)/queues/\(queue)")
+        let response = try await actor.world.get("\(actor.path)/queues/\(queue)")
         try verify(response.isSuccess, "a queue can be listed", "\(response)")
         return (response.body["messages"]?.array ?? []).map {
             ($0["id"]?.integer ?? 0, $0["body"]?.integer ?? 0)

@@ -40,7 +40,7 @@ function open(scene, { host = "127.0.0.1", node = nodes.urls[0], ...rest } = {})
   return browser.open(`http://${host}:${scenes.address().port}/?${query}`)
 }
 
-const click = (page, id) => page.evaluate(`document.getElementById(${JSON.stringify(id)}).click()`)
+const click = (page, id) => page.click(`#${id}`)
 
 /** A page makes no connection twice, and complains of nothing. */
 function isSound(page) {
@@ -89,7 +89,7 @@ test("components share an actor, and the last one keeps it", async () => {
   await page.evaluate("for (const button of document.querySelectorAll('.counter')) button.click()")
   await page.shows(/count (1\s*count 2|2\s*count 1)/)
   await click(page, "fewer")
-  await page.evaluate("document.querySelector('.counter').click()")
+  await page.click(".counter")
   await page.shows("count 3")
   isSound(page)
   await page.close()

@@ -58,11 +58,9 @@ test("an approval survives a reload, and the inspector shows the conversation", 
 
   const inspector = await browser.open(`${nodes.urls[1]}/`)
   await inspector.shows("1 chat awaiting approval")
-  await inspector.evaluate("document.querySelector('.attention a').click()")
+  await inspector.click(".attention a")
   await inspector.shows("waiting for a tool call")
-  // The previous page shows the same text, so the filtered list may still be loading.
-  await until("the list links to the chat",
-    () => inspector.evaluate("{ const link = document.querySelector('.address a'); link?.click(); !!link }"))
+  await inspector.click(".address a")
   await inspector.shows("needs approval")
   assert.doesNotMatch(await inspector.evaluate("document.body.innerText"), /chat-signals/)
   assert.deepEqual(await seriousFindings(inspector), [])

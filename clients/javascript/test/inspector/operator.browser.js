@@ -32,12 +32,6 @@ async function onPage(hash, task) {
   await page.close()
 }
 
-const click = (page, selector) => until(`the page has ${selector}`, () => page.evaluate(`{
-  const element = document.querySelector(${JSON.stringify(selector)})
-  element?.click()
-  Boolean(element)
-}`), () => page.text)
-
 const hasNoDialog = page =>
   until("the dialog is closed", () => page.evaluate("!document.querySelector('dialog')"), () => page.text)
 
@@ -87,7 +81,7 @@ test("a failed order is found by its customer ID and recovered", () => onPage("/
   await page.shows("3 runs failed, 2 runs retrying, 1 actor with dead letters.")
   await search(page, "cus-4700")
   await showsKeys(page, ["o-1000", "o-1017", "o-1034"])
-  await click(page, ".actors tr:has(.badge.failed) a")
+  await page.click(".actors tr:has(.badge.failed) a")
   await page.press("Recover…")
   await page.press("Recover", "dialog")
   await reaches("order/o-1017", "completed")
@@ -129,11 +123,11 @@ test("Retry now skips a delay of ten minutes", () => onPage("/actors/order/o-100
 
 test("dead letters are cancelled and redelivered", () =>
   onPage("/", async page => {
-  await click(page, ".attention a")
+  await page.click(".attention a")
   await showsKeys(page, ["receipts"])
-  await click(page, ".address a")
+  await page.click(".address a")
   const { messages } = await describe("mailer/receipts/queues/bounced")
-  await click(page, `[aria-label="Cancel message ${messages[0].id}"]`)
+  await page.click(`[aria-label="Cancel message ${messages[0].id}"]`)
   await page.press("Cancel message", "dialog")
   await page.shows("was cancelled")
   await hasNoDialog(page)
@@ -147,10 +141,10 @@ test("dead letters are cancelled and redelivered", () =>
 
 test("parents, children and callers link to each other", async () => {
   await onPage("/actors/order/o-1000?view=related", async page => {
-    await click(page, `[aria-label="Child runs of shipment/o-1000"]`)
-    await click(page, `a[href="#/actors/shipment/o-1000-2"]`)
+    await page.click(`[aria-label="Child runs of shipment/o-1000"]`)
+    await page.click(`a[href="#/actors/shipment/o-1000-2"]`)
     await page.shows(/child of\s+shipment\/o-1000/)
-    await click(page, `.tabs a[href$="view=related"]`)
+    await page.click(`.tabs a[href$="view=related"]`)
     await page.shows(/order\/o-1000\b.*shipment\/o-1000\b.*shipment\/o-1000-2/s)
   })
   await onPage("/actors/mailer/receipts?view=related", page => page.shows(/Called by\s+order\/o-10\d\d/))

@@ -113,8 +113,7 @@ test("messages and inputs are typed into fields of their types, or as JSON", asy
   await ask(actor("counter/typed"), "PUT")
   const page = await open("#/actors/counter/typed?view=queues")
   await page.shows("Send a message…")
-  const begin = title => page.evaluate(`[...document.querySelectorAll("button")]
-    .find(button => button.textContent === "${title}…").click()`)
+  const begin = title => page.press(`${title}…`)
   const count = () => ask(actor("counter/typed/actions/getState"), "POST").then(({ output }) => output.count)
 
   await begin("Send a message")
@@ -131,7 +130,7 @@ test("messages and inputs are typed into fields of their types, or as JSON", asy
   await page.evaluate("document.querySelector('textarea').select()")
   await type(page, `{"delta":40}`, "Tab", " ")
   await until("the field is back", () => page.evaluate("!document.querySelector('textarea')"))
-  await page.evaluate("document.querySelector('dialog button.main').click()")
+  await page.click("dialog button.main")
   await page.shows("was added to the queue")
   await until("the message has counted", async () => await count() === 40)
 
@@ -175,10 +174,9 @@ test("everything that a filter names is paused at once, and the runs say who did
   for (const name of ["p-1", "p-2", "other"]) await ask(actor(`order/${name}`), "PUT")
   const page = await open("#/?kind=order&q=p-")
   await page.shows(/^2 actors$/m)
-  await page.evaluate(`[...document.querySelectorAll(".menu button")]
-    .find(button => button.textContent === "Pause…").click()`)
+  await page.press("Pause…", ".menu")
   await page.shows("Pause 2 runs")
-  await page.evaluate("document.querySelector('dialog button.main').click()")
+  await page.click("dialog button.main")
   await page.shows("2 of 2: 2 changed")
   const orders = await Promise.all(["p-1", "p-2", "other"].map(name => ask(actor(`order/${name}`))))
   const statuses = orders.map(({ run }) => run.status)
@@ -191,12 +189,11 @@ test("a bulk command changes only the confirmed runs, and lists those that it sk
   for (const name of ["bulk-1", "bulk-2"]) await ask(actor(`order/${name}`), "PUT")
   const page = await open("#/?kind=order&q=bulk-")
   await page.shows(/^2 actors$/m)
-  await page.evaluate(`[...document.querySelectorAll(".menu button")]
-    .find(button => button.textContent === "Cancel run…").click()`)
+  await page.press("Cancel run…", ".menu")
   await page.shows("Cancel 2 runs")
   await ask(actor("order/bulk-3"), "PUT")
   await ask(`${actor("order/bulk-2")}/restart`, "POST")
-  await page.evaluate("document.querySelector('dialog button.grave').click()")
+  await page.click("dialog button.grave")
   await page.shows("1 changed, 0 unchanged, 0 failed, 1 skipped")
   await page.shows("order/bulk-2: skipped")
   const orders = await Promise.all([1, 2, 3].map(number => ask(actor(`order/bulk-${number}`))))

@@ -132,6 +132,18 @@ export class Page {
     }`).catch(() => false), () => this.text)
   }
 
+  /**
+   * Waits for an element that matches the selector, and clicks it.
+   * @param {string} selector
+   */
+  click(selector) {
+    return until(`the page has ${selector}`, () => this.evaluate(`{
+      const element = document.querySelector(${JSON.stringify(selector)})
+      element?.click()
+      Boolean(element)
+    }`), () => this.text)
+  }
+
   /** @param {string} file where a picture of the page goes */
   async photograph(file) {
     const { data } = await this.call("Page.captureScreenshot")
