@@ -11,6 +11,9 @@ final class StepCapacity {
     /// The maximum number of waiting steps that are offered capacity in one event loop round. It prevents
     /// waking their actors from starving client requests.
     private static let offersPerRoundMax = 64
+    /// The lower maximum after a round that left work in the executor's queue. Each offer leads to many work
+    /// items, so the full rate would make that queue, and the latency of requests, grow.
+    private static let offersPerBusyRoundMax: Int = 8
 
     /// This shard's share of `HostSettings.runningStepsMax`.
     private let runningMax: Int
@@ -111,16 +114,17 @@ final class StepCapacity {
     /// Offers free capacity to waiting steps, starts deferred child runs and records claim changes. Called at
     /// the end of each round, before the shard sends its records to the journal.
     func endRound(of shard: Shard) {
-        if entryCount > 0, !shard.gracefulStop.defersSteps { offerFreeCapacity() }
+        let limit = shard.executor.localWorkCount > 0 ? Self.offersPerBusyRoundMax : Self.offersPerRoundMax
+        if entryCount > 0, !shard.gracefulStop.defersSteps { offerFreeCapacity(upTo: limit) }
         if deferredStarts.count > 0 {
-            deferredStarts.release(upTo: min(roomForChildren, Self.offersPerRoundMax), on: shard)
+            deferredStarts.release(upTo: min(roomForChildren, limit), on: shard)
         }
         while let partition = dirtyPartitions.popLast() { partition.claims.recordChanges() }
     }
 
-    private func offerFreeCapacity() {
+    private func offerFreeCapacity(upTo limit: Int) {
         var offers = 0
-        while offers < Self.offersPerRoundMax, runningCount + offeredCount < runningLimit,
+        while offers < limit, runningCount + offeredCount < runningLimit,
             let name = roundRobinOrder.popFirst()
         {
             guard let claim = queues[name]?.popFirst() else {
