@@ -191,7 +191,7 @@ private struct ReferenceStateStore {
             let key = ItemWrites.Key(space: .stream, id: [UInt8(number % 20)])
             writes.append(ItemWrites.Write(actor: .partition, key: key, body: [UInt8(number)]))
             let countBefore = writes.all.count
-            writes.removeAll { $0.key.space == .message }
+            writes.removeAll(in: TurnCoalescer.ItemRange(space: .message, from: [], through: [255]))
             if writes.all.count < countBefore { sortCount += 1 }
             #expect(writes.all.count <= 40)
         }
@@ -199,6 +199,30 @@ private struct ReferenceStateStore {
         writes.compact()
         let values: [UInt8] = writes.all.compactMap { $0.body?.first }
         #expect(values == [UInt8](180..<200))
+    }
+
+    @Test("Deferred range deletions give the same result as immediate ones", arguments: 0..<20)
+    func deferredDeletionsMatchModel(seed: Int) {
+        var generator = SplitMix64(seed: UInt64(seed))
+        func randomID() -> UInt8 { UInt8(generator.next() % 30) }
+        var (writes, model) = (ItemWrites(), [UInt8: UInt8]())
+        for value in UInt8(0)..<200 {
+            let id = randomID()
+            if randomID() < 8 {
+                let last = randomID()
+                writes.removeAll(in: TurnCoalescer.ItemRange(space: .stream, from: [id], through: [last]))
+                model = model.filter { $0.key < id || $0.key > last }
+            } else {
+                let key = ItemWrites.Key(space: .stream, id: [id])
+                writes.append(ItemWrites.Write(actor: .partition, key: key, body: [value]))
+                model[id] = value
+            }
+            var compacted = writes
+            compacted.compact()
+            let values: [UInt8?] = compacted.all.map { $0.body?.first }
+            let expected: [UInt8?] = model.keys.sorted().map { model[$0] }
+            #expect(values == expected)
+        }
     }
 
     @Test("A turn without an actor is rejected")

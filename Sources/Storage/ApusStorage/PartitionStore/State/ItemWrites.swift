@@ -18,39 +18,57 @@ struct ItemWrites {
         var key: Key
         /// The item's new value, or nil to delete the item.
         var body: ArraySlice<UInt8>?
+        /// How many of the pending range deletions precede this write. `ItemWrites` maintains it.
+        var earlierDeletionCount: Int = 0
 
         /// Whether `body` is nil. A comparison with nil would copy the slice.
         var isDeletion: Bool { if case .none = body { true } else { false } }
     }
 
     /// The writes in arrival order. After `compact()`, they are in key order, with only the last write to
-    /// each item.
+    /// each item and without the writes that a later range deletion covers.
     private(set) var all: [Write] = []
-    private var isCompact: Bool = true
-    /// The lowest number of writes since the last sort.
-    private var lowestCount: Int = 0
+    private var isSorted: Bool = true
+    /// The range deletions that the next `compact()` applies, in arrival order.
+    private var pendingDeletions: [TurnCoalescer.ItemRange] = []
+    /// The number of writes after the last `compact()`.
+    private var compactedCount: Int = 0
 
     mutating func append(_ write: Write) {
         if all.isEmpty {
             // Reserve capacity up front, because a workflow run usually writes several items.
             all.reserveCapacity(12)
-        } else if isCompact {
-            isCompact = all[all.count - 1].key < write.key
+        } else if isSorted {
+            isSorted = all[all.count - 1].key < write.key
         }
         all.append(write)
+        all[all.count - 1].earlierDeletionCount = pendingDeletions.count
     }
 
-    mutating func removeAll(where isRemoved: (Write) -> Bool) {
-        // Repeated writes to one item lengthen every scan, so drop them. Waiting until the list has doubled
-        // spreads the cost of a sort over the writes that caused it.
-        if all.count > 2 * lowestCount { compact() }
-        all.removeAll(where: isRemoved)
-        lowestCount = min(lowestCount, all.count)
+    /// Drops the earlier writes in `range`. The work is deferred, because a scan for each of many deletions
+    /// would take quadratic time.
+    mutating func removeAll(in range: TurnCoalescer.ItemRange) {
+        pendingDeletions.append(range)
+        // Waiting until the list has doubled spreads the cost of a sort over the writes that caused it.
+        if all.count > 2 * compactedCount { compact() }
     }
 
-    /// Sorts the writes, and keeps only the last write to each item.
+    /// Sorts the writes, keeps only the last write to each item, and applies the range deletions.
     mutating func compact() {
-        guard !isCompact else { return }
+        if !isSorted { sortAndDeduplicate() }
+        if !pendingDeletions.isEmpty { applyDeletions() }
+        compactedCount = all.count
+    }
+
+    /// The last write to an item. Call `compact` first to avoid sorting a copy.
+    subscript(key: Key) -> Write? {
+        var writes = self
+        writes.compact()
+        let index = writes.prefixCount { $0 < key }
+        return index < writes.all.count && writes.all[index].key == key ? writes.all[index] : nil
+    }
+
+    private mutating func sortAndDeduplicate() {
         // The sort is stable, so the writes to one item stay in order.
         all.sort { $0.key < $1.key }
         var kept = 0
@@ -59,18 +77,34 @@ struct ItemWrites {
             kept += 1
         }
         all.removeLast(all.count - kept)
-        lowestCount = kept
-        isCompact = true
+        isSorted = true
     }
 
-    /// The last write to an item. Call `compact` first to avoid a linear search.
-    subscript(key: Key) -> Write? {
-        guard isCompact else { return all.last { $0.key == key } }
+    private mutating func applyDeletions() {
+        // For each write, the index of the last deletion that covers its key.
+        var lastDeletion = [Int](repeating: -1, count: all.count)
+        for (number, range) in pendingDeletions.enumerated() {
+            let start = prefixCount { $0 < Key(space: range.space, id: range.from[...]) }
+            let end = prefixCount { $0 <= Key(space: range.space, id: range.through[...]) }
+            for index in start..<max(start, end) { lastDeletion[index] = number }
+        }
+        var kept = 0
+        for index in all.indices where lastDeletion[index] < all[index].earlierDeletionCount {
+            all[index].earlierDeletionCount = 0
+            all.swapAt(kept, index)
+            kept += 1
+        }
+        all.removeLast(all.count - kept)
+        pendingDeletions.removeAll()
+    }
+
+    /// Finds by binary search how many of the sorted writes have a key that satisfies `isInPrefix`.
+    private func prefixCount(_ isInPrefix: (Key) -> Bool) -> Int {
         var (low, high) = (0, all.count)
         while low < high {
             let middle = (low + high) / 2
-            if all[middle].key < key { low = middle + 1 } else { high = middle }
+            if isInPrefix(all[middle].key) { low = middle + 1 } else { high = middle }
         }
-        return low < all.count && all[low].key == key ? all[low] : nil
+        return low
     }
 }

@@ -99,7 +99,7 @@ extension TurnCoalescer.Change {
                 ItemWrites.Write(actor: self.id, key: ItemWrites.Key(space: space, id: id[...]), body: nil))
         case .deleteRange(let space, let from, let through):
             let range = TurnCoalescer.ItemRange(space: space, from: from, through: through)
-            items.removeAll { range.contains($0.key) }
+            items.removeAll(in: range)
             if creation == nil { deletedRanges.append(range) }
         case .destroy:
             (state, run, input, wakeTime) = (nil, nil, nil, nil)
