@@ -13,13 +13,7 @@ package enum Recipients: Hashable, Sendable {
         switch self {
         case .all(let excluded): return ordinal != excluded
         case .only(let ordinals):
-            var range = ordinals.indices
-            while !range.isEmpty {
-                let middle = range.lowerBound + range.count / 2
-                if ordinals[middle] == ordinal { return true }
-                range = ordinals[middle] < ordinal ? middle + 1..<range.upperBound : range.lowerBound..<middle
-            }
-            return false
+            return ordinals.dropFirst(ordinals.prefixCount { $0 < ordinal }).first == ordinal
         }
     }
 }

@@ -22,14 +22,10 @@ struct PageCollector {
         guard cursor.map({ sort.precedes($0, position) }) ?? true,
             bound.map({ sort.precedes(position, $0) }) ?? true
         else { return }
-        var (low, high) = (0, positions.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if sort.precedes(positions[middle], position) { low = middle + 1 } else { high = middle }
-        }
+        let index: Int = positions.prefixCount { sort.precedes($0, position) }
         // Ignore a duplicate, which occurs if an actor is destroyed and recreated during the search.
-        guard low == positions.count || positions[low] != position else { return }
-        positions.insert(position, at: low)
+        guard index == positions.count || positions[index] != position else { return }
+        positions.insert(position, at: index)
         if positions.count > capacity { positions.removeLast() }
     }
 

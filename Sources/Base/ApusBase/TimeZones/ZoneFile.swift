@@ -65,14 +65,7 @@ package struct ZoneFile: ZoneRules, Hashable {
         return count < transitionTimes.count ? transitionTimes[count] : footer?.transition(after: time)
     }
 
-    private func transitionCount(through time: Int) -> Int {
-        var (low, high) = (0, transitionTimes.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if transitionTimes[middle] <= time { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    private func transitionCount(through time: Int) -> Int { transitionTimes.prefixCount { $0 <= time } }
 }
 
 private struct Header {

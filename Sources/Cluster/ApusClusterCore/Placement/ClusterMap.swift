@@ -122,14 +122,7 @@ package struct ClusterMap: Hashable, Sendable {
     }
 
     /// Returns the first index in `nodes` whose ID is not less than `node`.
-    func insertionIndex(of node: NodeID) -> Int {
-        var range = 0..<nodes.count
-        while !range.isEmpty {
-            let middle = range.lowerBound + range.count / 2
-            range = nodes[middle].id < node ? middle + 1..<range.upperBound : range.lowerBound..<middle
-        }
-        return range.lowerBound
-    }
+    func insertionIndex(of node: NodeID) -> Int { nodes.prefixCount { $0.id < node } }
 
     /// Returns the node that has `store` as its current disk or as a retained former disk.
     func node(with store: StoreID) -> NodeState? { nodes.first { $0.record(of: store) != nil } }

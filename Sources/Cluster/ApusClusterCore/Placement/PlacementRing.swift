@@ -35,14 +35,7 @@ struct PlacementRing {
     /// points.
     func walk(from partition: Int) -> some Sequence<Int> {
         let start = UInt64(partition) &* (UInt64.max / UInt64(partitionCount))
-        var range = 0..<points.count
-        while !range.isEmpty {
-            let middle = range.lowerBound + range.count / 2
-            range =
-                points[middle].hash < start
-                ? middle + 1..<range.upperBound : range.lowerBound..<middle
-        }
-        let first = range.lowerBound
+        let first: Int = points.prefixCount { $0.hash < start }
         return points.indices.lazy.map { points[(first + $0) % points.count].node }
     }
 }

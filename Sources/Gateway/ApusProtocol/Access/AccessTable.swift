@@ -20,13 +20,7 @@ package struct AccessTable: Hashable, Sendable {
 
     /// Returns the index of the first grant whose digest is not less than `digest`.
     private func insertionIndex(of digest: [UInt8]) -> Int {
-        var range = 0..<grants.count
-        while !range.isEmpty {
-            let middle = range.lowerBound + range.count / 2
-            let isBefore = grants[middle].digest.lexicographicallyPrecedes(digest)
-            range = isBefore ? middle + 1..<range.upperBound : range.lowerBound..<middle
-        }
-        return range.lowerBound
+        grants.prefixCount { $0.digest.lexicographicallyPrecedes(digest) }
     }
 
     /// Adds a grant, or replaces the grant of the same token.

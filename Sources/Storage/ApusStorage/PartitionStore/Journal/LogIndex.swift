@@ -119,13 +119,7 @@ struct LogIndex {
         let slot = slots[Int(partition.rawValue)]
         guard position < slot.end else { return [] }
         guard let first = slot.spans.first, first.first <= position.next else { return nil }
-        var low = 0
-        var high = slot.spans.count
-        while low < high {
-            let middle = (low + high) / 2
-            if slot.spans[middle].last > position { high = middle } else { low = middle + 1 }
-        }
-        return slot.spans[low...]
+        return slot.spans.dropFirst(slot.spans.prefixCount { $0.last <= position })
     }
 }
 

@@ -64,7 +64,7 @@ struct ItemWrites {
     subscript(key: Key) -> Write? {
         var writes = self
         writes.compact()
-        let index = writes.prefixCount { $0 < key }
+        let index = writes.all.prefixCount { $0.key < key }
         return index < writes.all.count && writes.all[index].key == key ? writes.all[index] : nil
     }
 
@@ -84,8 +84,8 @@ struct ItemWrites {
         // For each write, the index of the last deletion that covers its key.
         var lastDeletion = [Int](repeating: -1, count: all.count)
         for (number, range) in pendingDeletions.enumerated() {
-            let start = prefixCount { $0 < Key(space: range.space, id: range.from[...]) }
-            let end = prefixCount { $0 <= Key(space: range.space, id: range.through[...]) }
+            let start = all.prefixCount { $0.key < Key(space: range.space, id: range.from[...]) }
+            let end = all.prefixCount { $0.key <= Key(space: range.space, id: range.through[...]) }
             for index in start..<max(start, end) { lastDeletion[index] = number }
         }
         var kept = 0
@@ -96,15 +96,5 @@ struct ItemWrites {
         }
         all.removeLast(all.count - kept)
         pendingDeletions.removeAll()
-    }
-
-    /// Finds by binary search how many of the sorted writes have a key that satisfies `isInPrefix`.
-    private func prefixCount(_ isInPrefix: (Key) -> Bool) -> Int {
-        var (low, high) = (0, all.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if isInPrefix(all[middle].key) { low = middle + 1 } else { high = middle }
-        }
-        return low
     }
 }
