@@ -83,10 +83,17 @@ struct ItemWrites {
     private mutating func applyDeletions() {
         // For each write, the index of the last deletion that covers its key.
         var lastDeletion = [Int](repeating: -1, count: all.count)
-        for (number, range) in pendingDeletions.enumerated() {
-            let start = all.prefixCount { $0.key < Key(space: range.space, id: range.from[...]) }
+        // For each write, the next one that may be uncovered. Without it, overlaps would take quadratic time.
+        var successors: [Int] = all.indices.map { $0 + 1 }
+        for (number, range) in pendingDeletions.enumerated().reversed() {
+            var index: Int = all.prefixCount { $0.key < Key(space: range.space, id: range.from[...]) }
             let end = all.prefixCount { $0.key <= Key(space: range.space, id: range.through[...]) }
-            for index in start..<max(start, end) { lastDeletion[index] = number }
+            while index < end {
+                lastDeletion[index] = max(lastDeletion[index], number)
+                let next: Int = successors[index]
+                successors[index] = max(next, end)
+                index = next
+            }
         }
         var kept = 0
         for index in all.indices where lastDeletion[index] < all[index].earlierDeletionCount {
