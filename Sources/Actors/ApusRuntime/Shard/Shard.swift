@@ -145,7 +145,9 @@ final class Shard: @unchecked Sendable {
 
     private func fireTimers() {
         if round.dueTimers.isEmpty { collectDueTimers() }
-        guard !round.dueTimers.isEmpty, time.clock.isRealTime else { return fireCollectedTimers() }
+        guard round.pacing.applies(to: round.dueTimers.count), time.clock.isRealTime else {
+            return fireCollectedTimers()
+        }
         let queuedBefore = executor.localWorkCount
         round.pacing.beginRound(at: time.clock.reading().monotonic)
         while !round.dueTimers.isEmpty {

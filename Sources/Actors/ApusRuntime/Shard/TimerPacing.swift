@@ -16,6 +16,9 @@ struct TimerPacing {
     /// The time until which the current round may start further batches.
     private var deadline: UInt64 = 0
 
+    /// Whether a batch must be timed. A single timer needs no clock readings, unless it ends a backlog.
+    func applies(to count: Int) -> Bool { count > (backlogSince == nil ? 1 : 0) }
+
     /// Gives overdue timers half as much time as other work has used since the previous batch.
     mutating func beginRound(at now: UInt64) { deadline = now + (now - min(now, backlogSince ?? now)) / 2 }
 
