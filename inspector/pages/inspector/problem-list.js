@@ -38,13 +38,17 @@ export function problemList(response, polls) {
  * @param {import("./poll.js").Polls} polls
  * @returns {string[]}
  */
-function remediesFor({ values: { status }, example = "" }, polls) {
+function remediesFor({ values: { status }, example = "", oldest }, polls) {
   if (!may("operate")) return []
   const { kind, key } = typedAddress(example) ?? {}
   // A browser cannot request the keys `.` and `..`.
   if (status !== "failed" || !kind || !key || /^\.\.?$/.test(key.join())) return remedies[status] ?? []
-  const { value, error } = polls.get(`${requestPath({ kind, key })}/history`,
-    { intervalMs: 60_000, bytesPerSecond: 200, read: text => needsRestart(parse(text).entries) })
+  // Keep the first result, because a command can change the history before its group leaves the table.
+  // The fragment starts a new poll for each failure.
+  /** @type {boolean | undefined} */
+  let first
+  const { value, error } = polls.get(`${requestPath({ kind, key })}/history#${oldest}`,
+    { intervalMs: 60_000, bytesPerSecond: 200, read: text => first ??= needsRestart(parse(text).entries) })
   if (value === undefined && !error) return []
   return value ? ["restart"] : remedies.failed
 }

@@ -306,6 +306,20 @@ test("a problem offers Restart after a rollback, and the timeline marks Recover 
   const page = await open("#/")
   await page.shows("2 runs failed")
   await nodes.release()
+  // Slow counts keep a problem in the table after its run has been restarted.
+  await page.evaluate(`{
+    const request = fetch
+    window.fetch = async (url, options) => {
+      if (String(url).includes("actors/count")) await new Promise(resolve => setTimeout(resolve, 1000))
+      return request(url, options)
+    }
+    window.offers = new Set()
+    new MutationObserver(() => {
+      for (const button of document.querySelectorAll(".problems button")) {
+        if (button.closest("tr").textContent.includes("checkout/declined")) offers.add(button.textContent)
+      }
+    }).observe(document.body, { subtree: true, childList: true, characterData: true })
+  }`)
   for (const [command, kind, status] of [
     ["Restart", "checkout", "waiting"], ["Recover", "orderProcessor", "completed"],
   ]) {
@@ -315,6 +329,7 @@ test("a problem offers Restart after a rollback, and the timeline marks Recover 
     await until(`${kind} is ${status}`,
       async () => (await ask(actor(`${kind}/declined`))).run.status === status)
   }
+  assert.deepEqual(await page.evaluate("[...offers]"), ["Restart (1)…"])
 
   const bars = () => page.evaluate("document.querySelectorAll('.chart rect').length")
   const barsBefore = await until("the charts have bars", bars)
