@@ -12,10 +12,12 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     package static let v2 = Self(rawValue: 2)
     /// Adds request fingerprints, interrupted steps and database changes that span several records.
     package static let v3 = Self(rawValue: 3)
-    /// Adds the formats introduced after release 0.3. See docs/internals/formats.md.
+    /// Adds blobs, state migrations, priorities and calls from turns.
     package static let v4 = Self(rawValue: 4)
+    /// Adds the formats introduced after release 0.4. See docs/internals/formats.md.
+    package static let v5 = Self(rawValue: 5)
     /// The newest version that this program supports.
-    package static let current = v4
+    package static let current = v5
 
     package var description: String { String(rawValue) }
 
