@@ -13,7 +13,7 @@ import Testing
     @Test("A command is redirected to the leader")
     func commandIsRedirectedToLeader() throws {
         var voterGroup = try InMemoryVoterGroup()
-        var client = try RegistrationTests.bringUp(
+        var client = try ControlClientTests.bringUp(
             &voterGroup, InMemoryVoterGroup.registration(node: 0, store: 1))
         let instance = try #require(client.instance)
         let leader = voterGroup.elect()
@@ -28,7 +28,7 @@ import Testing
     @Test("A command waits for the next leader")
     func aCommandWaitsForTheNextLeader() throws {
         var voterGroup = try InMemoryVoterGroup()
-        var client = try RegistrationTests.bringUp(
+        var client = try ControlClientTests.bringUp(
             &voterGroup, InMemoryVoterGroup.registration(node: 0, store: 1))
         let instance = try #require(client.instance)
         let old = voterGroup.elect()
@@ -60,7 +60,7 @@ import Testing
     /// to the next of the three voters, the client would retry the same voter forever.
     @Test("Requests that fail together move to the next voter")
     func requestsThatFailTogetherMoveToNextVoter() throws {
-        var client = RegistrationTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
+        var client = ControlClientTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
         var asked: Set<ControlPeer> = []
         for round in 0..<20 as Range<UInt64> {
             var requests: [(id: UInt64, peer: ControlPeer)] = []
@@ -80,7 +80,7 @@ import Testing
     /// The second voter was removed and still redirects to the first voter, which does not know the leader.
     @Test("A stale hint does not prevent trying other voters")
     func staleHintDoesNotPreventTryingOtherVoters() {
-        var client = RegistrationTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
+        var client = ControlClientTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
         var asked: Set<ControlPeer> = []
         var effects = client.handle(.propose(token: 1, []))
         for _ in 0..<12 {
@@ -99,7 +99,7 @@ import Testing
 
     @Test("A command without a response has an unknown outcome")
     func commandWithoutResponseHasUnknownOutcome() throws {
-        var client = RegistrationTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
+        var client = ControlClientTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
         let instance = NodeIncarnation(
             node: InMemoryVoterGroup.node(0), incarnation: Incarnation(rawValue: 2),
             store: InMemoryVoterGroup.store(1))
@@ -112,7 +112,7 @@ import Testing
 
     @Test("A command has an unknown outcome when its voter disconnects")
     func disconnectMakesOutcomeUnknown() throws {
-        var client = RegistrationTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
+        var client = ControlClientTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
         let instance = NodeIncarnation(
             node: InMemoryVoterGroup.node(0), incarnation: Incarnation(rawValue: 2),
             store: InMemoryVoterGroup.store(1))
@@ -131,7 +131,7 @@ import Testing
 
     @Test("Commands are sent to the newly elected leader")
     func commandsFollowAnElection() {
-        var client = RegistrationTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
+        var client = ControlClientTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
         _ = client.handle(.elected(InMemoryVoterGroup.node(2)))
         #expect(receiver(of: &client) == InMemoryVoterGroup.peer(2))
         client.setVoters([InMemoryVoterGroup.peer(1), InMemoryVoterGroup.peer(2)])
@@ -142,9 +142,9 @@ import Testing
     @Test("The client avoids a down voter, unless it is the leader", arguments: [false, true])
     func requestsLeaveAVoterThatIsDeclaredDown(isLeader: Bool) throws {
         var voterGroup = try InMemoryVoterGroup()
-        var client = try RegistrationTests.bringUp(
+        var client = try ControlClientTests.bringUp(
             &voterGroup, InMemoryVoterGroup.registration(node: 0, store: 1))
-        var other = try RegistrationTests.bringUp(
+        var other = try ControlClientTests.bringUp(
             &voterGroup, InMemoryVoterGroup.registration(node: 1, store: 2), at: InMemoryVoterGroup.peer(1))
         let leader = voterGroup.elect()
         _ = client.handle(.applied(try #require(voterGroup.servers[leader].state.map)))
@@ -165,7 +165,7 @@ import Testing
     @Test("Dropping a replica requires a response from the leader")
     func droppingReplicaRequiresResponseFromLeader() throws {
         var voterGroup = try InMemoryVoterGroup()
-        var client = try RegistrationTests.bringUp(
+        var client = try ControlClientTests.bringUp(
             &voterGroup, InMemoryVoterGroup.registration(node: 0, store: 1))
         let instance = try #require(client.instance)
         client.setVoters([InMemoryVoterGroup.peer(voterGroup.elect())])
@@ -260,7 +260,7 @@ import Testing
 
     @Test("A client holds a bounded number of requests")
     func clientHoldsBoundedNumberOfRequests() {
-        var client = RegistrationTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
+        var client = ControlClientTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
         var refused = 0
         for token in 0..<5_000 as Range<UInt64> {
             let emitted = client.handle(.propose(token: token, []))

@@ -16,7 +16,7 @@ import Testing
         var clients: [ControlClient] = []
         for index in 0..<3 {
             clients.append(
-                try RegistrationTests.bringUp(
+                try ControlClientTests.bringUp(
                     &voterGroup, InMemoryVoterGroup.registration(node: index, store: index + 1),
                     at: InMemoryVoterGroup.peer(index)))
         }

@@ -12,7 +12,7 @@ import Testing
         var voterGroup = try InMemoryVoterGroup()
         for index in 0..<3 {
             clients.append(
-                try RegistrationTests.bringUp(
+                try ControlClientTests.bringUp(
                     &voterGroup, InMemoryVoterGroup.registration(node: index, store: index + 1),
                     at: InMemoryVoterGroup.peer(index)))
         }

@@ -5,7 +5,7 @@ import Foundation
 @testable import ApusMesh
 
 /// A temporary directory that is deleted when the test ends.
-final class TempDirectory: Sendable {
+final class StoreDirectory: Sendable {
     let path: String
 
     init() {

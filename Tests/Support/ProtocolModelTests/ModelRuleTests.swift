@@ -50,7 +50,7 @@ struct RuleCase: CustomTestStringConvertible, Sendable {
 }
 
 @Suite("Every rule of replication is needed", .serialized)
-struct RuleTests {
+struct ModelRuleTests {
     @Test("Every rule has a test case")
     func everyRuleHasItsCase() {
         #expect(RuleCase.all.reduce(into: Rules()) { $0.insert($1.rule) } == .all)

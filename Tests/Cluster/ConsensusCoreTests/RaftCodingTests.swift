@@ -3,7 +3,7 @@ import ApusClusterCore
 import Testing
 
 @Suite("Encoding of Raft messages and records")
-struct CodingTests {
+struct RaftCodingTests {
     static let member1 = Raft.Member(node: NodeID(rawValue: 1), store: StoreID(high: 0x0102, low: 0x0304))
     static let member2 = Raft.Member(node: NodeID(rawValue: 300), store: StoreID(high: 5, low: 6))
     static let lastPosition = Raft.Position(term: 7, index: 200)

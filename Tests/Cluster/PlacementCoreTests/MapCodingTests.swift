@@ -4,7 +4,7 @@ import Testing
 @testable import ApusClusterCore
 
 @Suite("Encoding of control plane records")
-struct CodingTests {
+struct MapCodingTests {
     private static let store: [UInt8] = [0xAA, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]
     private static let cluster: [UInt8] = [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]
     private static let profileBytes: [UInt8] = [1, 0x6D, 1, 0x63, 1, 0x7A, 3]

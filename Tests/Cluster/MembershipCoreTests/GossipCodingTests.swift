@@ -4,7 +4,7 @@ import Testing
 @testable import ApusClusterCore
 
 @Suite("Encoding of gossip messages")
-struct CodingTests {
+struct GossipCodingTests {
     private static let node = NodeID(rawValue: 5)
     private static let incarnation = Incarnation(rawValue: 300)
 

@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 import Testing
 
-@Suite("Node registration") struct RegistrationTests {
+@Suite("Node registration") struct ControlClientTests {
     static let peer = InMemoryVoterGroup.peer(0)
 
     static func client(_ registration: Registration) -> ControlClient {
