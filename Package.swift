@@ -13,8 +13,6 @@ let engine: [SwiftSetting] = settings + [.unsafeFlags(["-enforce-exclusivity=unc
 let inlinable: [SwiftSetting] = engine + [.unsafeFlags(["-enable-cmo-everything"], release)]
 /// For test support only. The trap tests need debug information.
 let optimized: [SwiftSetting] = settings + [.unsafeFlags(["-O", "-Xfrontend", "-g"])]
-/// Released programs cannot be edited, so they keep using deprecated names.
-let released: [SwiftSetting] = [.unsafeFlags(["-suppress-warnings"])]
 
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
@@ -59,6 +57,50 @@ let otherExampleFiles =
     [exampleWorkflows, exampleActors, exampleTests, otherExampleFiles].filter { $0 != sources }.flatMap { $0 }
 }
 
+/// A module in `Sources/SUBJECT`.
+func module(
+    _ name: String, in subject: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSetting]? = nil
+) -> Target {
+    .target(
+        name: name, dependencies: dependencies, path: "Sources/\(subject)/\(name)",
+        swiftSettings: flags ?? settings)
+}
+
+/// A dependency that is compiled only with `trait`.
+func optional(_ name: String, trait: String) -> Target.Dependency {
+    .target(name: name, condition: .when(traits: [trait]))
+}
+
+/// A library in `Tests/Support`.
+func support(_ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSetting]? = nil) -> Target {
+    .target(
+        name: name, dependencies: dependencies, path: "Tests/Support/\(name)",
+        swiftSettings: flags ?? settings)
+}
+
+/// A program in `Tests/Support`.
+func tool(_ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSetting]? = nil) -> Target {
+    .executableTarget(
+        name: name, dependencies: dependencies, path: "Tests/Support/\(name)",
+        swiftSettings: flags ?? settings)
+}
+
+/// A program that was written for the release `commit`. It sees only the public API, and keeps using
+/// deprecated names because it cannot be edited.
+func released(_ name: String, _ commit: String, _ dependencies: [Target.Dependency]) -> Target {
+    .executableTarget(
+        name: name, dependencies: ["Apus", "ApusClient", "ApusNode"] + dependencies,
+        path: "Tests/Released/\(commit)", exclude: ["data.tar.gz"], packageAccess: false,
+        swiftSettings: [.unsafeFlags(["-suppress-warnings"])])
+}
+
+/// The tests of a module in `Sources/SUBJECT`, or of the whole system.
+func tests(_ name: String, in subject: String, _ dependencies: [Target.Dependency] = []) -> Target {
+    .testTarget(
+        name: "\(name)Tests", dependencies: (subject == "System" ? [] : [.target(name: name)]) + dependencies,
+        path: "Tests/\(subject)/\(name)Tests", swiftSettings: settings)
+}
+
 let package = Package(
     name: "apus",
     platforms: [.macOS(.v26), .iOS(.v26)],
@@ -80,8 +122,9 @@ let package = Package(
         .executable(name: "announced", targets: ["Announced"]),
         .executable(name: "steered-shop", targets: ["SteeredShop"]),
         .executable(name: "outside-world", targets: ["OutsideWorld"]),
-        .executable(name: "scripted-model", targets: ["ScriptedModelProgram"]),
-        .executable(name: "bench", targets: ["ApusBenchmarks"]),
+        .executable(name: "scripted-model", targets: ["ScriptedModelServer"]),
+        .executable(name: "apus-probe", targets: ["ChaosProbe"]),
+        .executable(name: "apus-proxy", targets: ["FaultProxy"]),
     ],
     traits: [
         .trait(name: "TLS", description: "HTTPS and secure WebSockets in ApusClient and on the client port"),
@@ -103,69 +146,55 @@ let package = Package(
     ],
     targets: [
         // The libraries that users import, and ApusServer, which assembles a node
-        .target(
-            name: "Apus",
-            dependencies: [
+        module(
+            "Apus", in: "API",
+            [
                 "ApusActorCore", "ApusBase", "ApusIdentifiers", "ApusProtocol", "ApusWorkflowCore",
                 "ClientProtocol", "ScheduleCore", httpTypes,
-            ], path: "Sources/API/Apus", swiftSettings: settings),
-        .target(
-            name: "ApusAgents",
-            dependencies: ["Apus", "ApusBase", "ApusModels", "ApusProviders", "ApusTracing", httpTypes],
-            path: "Sources/API/ApusAgents", swiftSettings: settings),
-        .target(
-            name: "ApusClient",
-            dependencies: [
+            ]),
+        module(
+            "ApusAgents", in: "API",
+            ["Apus", "ApusBase", "ApusModels", "ApusProviders", "ApusTracing", httpTypes]),
+        module(
+            "ApusClient", in: "API",
+            [
                 "Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusTracing", "ApusTransport", logging,
                 nioCore, nioHTTP1, nioPosix, nioWebSocket,
-            ], path: "Sources/API/ApusClient", swiftSettings: settings),
-        .target(
-            name: "ApusHTTP",
-            dependencies: [
+            ]),
+        module(
+            "ApusHTTP", in: "API",
+            [
                 "Apus", "ApusBase", "ApusProtocol", "ApusTLS", "ApusTracing", "ApusTransport", "CApusZlib",
                 deque, httpClient, nioCore, nioHTTP1, nioHTTP2, nioPosix, nioSSL,
-            ], path: "Sources/API/ApusHTTP", swiftSettings: settings),
-        .target(
-            name: "ApusModels", dependencies: ["Apus", "ApusBase", "ApusProtocol"],
-            path: "Sources/API/ApusModels", swiftSettings: settings),
-        .target(
-            name: "ApusNode",
-            dependencies: [
-                "Apus", "ApusBackup", "ApusS3", "ApusBase", "ApusClientTLS", "ApusClusterCore", "ApusGateway",
-                "ApusMesh",
-                "ApusProtocol", "ApusRuntime", "ApusServer", "ApusTransport", "CApusTraps", argumentParser,
-                lifecycle, logging, metrics, nioCore, nioTLS,
-                .target(name: "ApusHTTP", condition: .when(traits: ["JWT"])),
-                .target(name: "ApusTLS", condition: .when(traits: ["TLS"])),
-            ], path: "Sources/API/ApusNode", swiftSettings: settings),
-        .target(
-            name: "ApusProviders", dependencies: ["Apus", "ApusBase", "ApusHTTP", "ApusModels"],
-            path: "Sources/API/ApusProviders", swiftSettings: settings),
-        .target(
-            name: "ApusServer",
-            dependencies: [
+            ]),
+        module("ApusModels", in: "API", ["Apus", "ApusBase", "ApusProtocol"]),
+        module(
+            "ApusNode", in: "API",
+            [
+                "Apus", "ApusBackup", "ApusBase", "ApusClientTLS", "ApusClusterCore", "ApusGateway",
+                "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3", "ApusServer", "ApusTransport",
+                "CApusTraps", argumentParser, lifecycle, logging, metrics, nioCore, nioTLS,
+                optional("ApusHTTP", trait: "JWT"), optional("ApusTLS", trait: "TLS"),
+            ]),
+        module("ApusProviders", in: "API", ["Apus", "ApusBase", "ApusHTTP", "ApusModels"]),
+        module(
+            "ApusServer", in: "API",
+            [
                 "Apus", "ApusBackup", "ApusBase", "ApusCluster", "ApusClusterCore", "ApusCrypto",
-                "ApusGateway", "ApusMesh",
-                "ApusProtocol", "ApusReplicationCore", "ApusRuntime", "ApusStorage", "ApusTransport",
-                logging, nioHTTP1,
-            ], path: "Sources/API/ApusServer", swiftSettings: settings),
-        .target(
-            name: "ApusTesting",
-            dependencies: [
+                "ApusGateway", "ApusMesh", "ApusProtocol", "ApusReplicationCore", "ApusRuntime",
+                "ApusStorage", "ApusTransport", logging, nioHTTP1,
+            ]),
+        module(
+            "ApusTesting", in: "API",
+            [
                 "Apus", "ApusActorCore", "ApusBase", "ApusClient", "ApusGateway", "ApusModels",
                 "ApusProtocol", "ApusRuntime", "ApusStorage", logging,
-            ], path: "Sources/API/ApusTesting", swiftSettings: settings),
+            ]),
 
         // Shared value types and system libraries
-        .target(
-            name: "ApusBase", dependencies: ["CApusSupport"], path: "Sources/Base/ApusBase",
-            swiftSettings: inlinable),
-        .target(
-            name: "ApusCrypto", dependencies: ["CApusOpenSSL"], path: "Sources/Base/ApusCrypto",
-            swiftSettings: settings),
-        .target(
-            name: "ApusTracing", dependencies: ["ApusBase", "ApusProtocol", tracing],
-            path: "Sources/Base/ApusTracing", swiftSettings: settings),
+        module("ApusBase", in: "Base", ["CApusSupport"], inlinable),
+        module("ApusCrypto", in: "Base", ["CApusOpenSSL"]),
+        module("ApusTracing", in: "Base", ["ApusBase", "ApusProtocol", tracing]),
         .systemLibrary(
             name: "CApusOpenSSL", path: "Sources/Base/CApusOpenSSL", pkgConfig: "openssl",
             providers: [.apt(["libssl-dev"]), .brew(["openssl@3"])]),
@@ -173,100 +202,82 @@ let package = Package(
         .systemLibrary(name: "CApusZlib", path: "Sources/Base/CApusZlib", providers: [.apt(["zlib1g-dev"])]),
 
         // The actor runtime and the workflow engine
-        .target(
-            name: "ApusActorCore", dependencies: ["ApusBase", "ApusProtocol", deque, heap],
-            path: "Sources/Actors/ApusActorCore", swiftSettings: engine),
-        .target(
-            name: "ApusRuntime",
-            dependencies: [
+        module("ApusActorCore", in: "Actors", ["ApusBase", "ApusProtocol", deque, heap], engine),
+        module(
+            "ApusRuntime", in: "Actors",
+            [
                 "Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusStorage", "ApusTracing",
                 "ApusWorkflowCore", "CApusSupport", "CApusTraps", deque, heap, logging,
-            ], path: "Sources/Actors/ApusRuntime", swiftSettings: engine),
-        .target(
-            name: "ApusWorkflowCore", dependencies: ["ApusBase"], path: "Sources/Actors/ApusWorkflowCore",
-            swiftSettings: engine),
+            ], engine),
+        module("ApusWorkflowCore", in: "Actors", ["ApusBase"], engine),
         .target(name: "CApusTraps", path: "Sources/Actors/CApusTraps"),
 
         // The journal, the state store and actor databases
-        .target(
-            name: "ApusStorage",
-            dependencies: [
+        module(
+            "ApusStorage", in: "Storage",
+            [
                 "ApusBase", "ApusReplicationCore", "ApusWorkflowCore", "CApusSQLite", "CApusSupport",
                 "CApusVFS", deque,
-            ], path: "Sources/Storage/ApusStorage", swiftSettings: engine),
-        .target(
-            name: "ApusBackup",
-            dependencies: [
+            ], engine),
+        module(
+            "ApusBackup", in: "Storage",
+            [
                 "ApusBase", "ApusCrypto", "ApusProtocol", "ApusReplicationCore", "ApusStorage",
                 "ApusTransport", logging,
-            ],
-            path: "Sources/Storage/ApusBackup", swiftSettings: settings),
-        .target(
-            name: "ApusS3",
-            dependencies: [
+            ]),
+        module(
+            "ApusS3", in: "Storage",
+            [
                 "ApusBackup", "ApusBase", "ApusCrypto", "ApusTransport", argumentParser,
-                .target(name: "ApusHTTP", condition: .when(traits: ["TLS"])),
-            ], path: "Sources/Storage/ApusS3", swiftSettings: settings),
+                optional("ApusHTTP", trait: "TLS"),
+            ]),
         .systemLibrary(
             name: "CApusSQLite", path: "Sources/Storage/CApusSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .brew(["sqlite"])]),
         .target(name: "CApusVFS", dependencies: ["CApusSQLite"], path: "Sources/Storage/CApusVFS"),
 
         // The client protocol, with its server and its transport
-        .target(
-            name: "ApusClientTLS",
-            dependencies: [
-                "ApusTransport", nioCore, .target(name: "ApusTLS", condition: .when(traits: ["TLS"])),
-            ], path: "Sources/Gateway/ApusClientTLS", swiftSettings: settings),
-        .target(
-            name: "ApusGateway",
-            dependencies: [
+        module(
+            "ApusClientTLS", in: "Gateway", ["ApusTransport", nioCore, optional("ApusTLS", trait: "TLS")]),
+        module(
+            "ApusGateway", in: "Gateway",
+            [
                 "ApusBase", "ApusCrypto", "ApusProtocol", "ApusTracing", "CApusInspector", "CApusOpenSSL",
                 logging, nioCore, nioHTTP1, nioPosix, nioWebSocket,
-            ], path: "Sources/Gateway/ApusGateway", swiftSettings: settings),
-        .target(
-            name: "ApusProtocol", dependencies: ["ApusBase"], path: "Sources/Gateway/ApusProtocol",
-            swiftSettings: engine),
-        .target(
-            name: "ApusTLS", dependencies: [nioCore, nioSSL], path: "Sources/Gateway/ApusTLS",
-            swiftSettings: settings),
-        .target(
-            name: "ApusTransport", dependencies: ["ApusBase", "ApusProtocol", nioCore, nioHTTP1, nioPosix],
-            path: "Sources/Gateway/ApusTransport", swiftSettings: settings),
+            ]),
+        module("ApusProtocol", in: "Gateway", ["ApusBase"], engine),
+        module("ApusTLS", in: "Gateway", [nioCore, nioSSL]),
+        module("ApusTransport", in: "Gateway", ["ApusBase", "ApusProtocol", nioCore, nioHTTP1, nioPosix]),
         .target(name: "CApusInspector", path: "inspector", exclude: ["pages", "README.md"]),
 
         // Gossip, consensus, placement and replication
-        .target(
-            name: "ApusCluster",
-            dependencies: [
+        module(
+            "ApusCluster", in: "Cluster",
+            [
                 "ApusActorCore", "ApusBase", "ApusClusterCore", "ApusMesh", "ApusProtocol",
                 "ApusReplicationCore", "ApusRuntime", "ApusStorage", logging,
-            ], path: "Sources/Cluster/ApusCluster", swiftSettings: engine),
-        .target(
-            name: "ApusClusterCore", dependencies: ["ApusBase", "ApusProtocol", "ApusReplicationCore"],
-            path: "Sources/Cluster/ApusClusterCore", swiftSettings: engine),
-        .target(
-            name: "ApusMesh",
-            dependencies: [
+            ], engine),
+        module(
+            "ApusClusterCore", in: "Cluster", ["ApusBase", "ApusProtocol", "ApusReplicationCore"], engine),
+        module(
+            "ApusMesh", in: "Cluster",
+            [
                 "ApusBase", "ApusClusterCore", "ApusCrypto", "ApusProtocol", "ApusStorage", "CApusLibUV",
                 "CApusOpenSSL",
-            ], path: "Sources/Cluster/ApusMesh", swiftSettings: engine),
-        .target(
-            name: "ApusReplicationCore", dependencies: ["ApusBase", deque],
-            path: "Sources/Cluster/ApusReplicationCore", swiftSettings: engine),
+            ], engine),
+        module("ApusReplicationCore", in: "Cluster", ["ApusBase", deque], engine),
         .systemLibrary(
             name: "CApusLibUV", path: "Sources/Cluster/CApusLibUV", pkgConfig: "libuv",
             providers: [.apt(["libuv1-dev"]), .brew(["libuv"])]),
 
         // Command-line programs
-        .target(
-            name: "ApusCLI",
-            dependencies: [
-                "ApusActorCore", "ApusBackup", "ApusS3", "ApusBase", "ApusClient", "ApusClientTLS",
-                "ApusCrypto", "ApusProtocol",
-                "ApusStorage", "ApusTransport", "ApusWorkflowCore", "CApusTemplate", argumentParser, nioHTTP1,
-                "ApusMesh",
-            ], path: "Sources/Tools/ApusCLI", swiftSettings: settings),
+        module(
+            "ApusCLI", in: "Tools",
+            [
+                "ApusActorCore", "ApusBackup", "ApusBase", "ApusClient", "ApusClientTLS", "ApusCrypto",
+                "ApusMesh", "ApusProtocol", "ApusS3", "ApusStorage", "ApusTransport", "ApusWorkflowCore",
+                "CApusTemplate", argumentParser, nioHTTP1,
+            ]),
         .executableTarget(
             name: "ApusCommand", dependencies: ["ApusCLI", argumentParser], path: "Sources/Tools/ApusCommand",
             swiftSettings: settings),
@@ -290,15 +301,9 @@ let package = Package(
             path: "Template/project/Tests/AppTests", packageAccess: false),
 
         // Module names that released programs import
-        .target(
-            name: "ApusIdentifiers", dependencies: ["ApusBase"], path: "Sources/Deprecated/ApusIdentifiers",
-            swiftSettings: settings),
-        .target(
-            name: "ClientProtocol", dependencies: ["ApusProtocol"], path: "Sources/Deprecated/ClientProtocol",
-            swiftSettings: settings),
-        .target(
-            name: "ScheduleCore", dependencies: ["ApusActorCore", "ApusBase"],
-            path: "Sources/Deprecated/ScheduleCore", swiftSettings: settings),
+        module("ApusIdentifiers", in: "Deprecated", ["ApusBase"]),
+        module("ClientProtocol", in: "Deprecated", ["ApusProtocol"]),
+        module("ScheduleCore", in: "Deprecated", ["ApusActorCore", "ApusBase"]),
 
         // Examples, compiled with default settings like a user's package
         .target(
@@ -331,294 +336,88 @@ let package = Package(
             name: "OutsideWorldServer", dependencies: ["ApusBase", nioCore, nioHTTP1, nioPosix],
             path: "Examples/OutsideWorldServer", swiftSettings: settings),
 
-        // Benchmarks
-        .executableTarget(
-            name: "ApusBenchmarks", dependencies: ["ApusAgents", "ApusClient", "ApusServer", "CApusEcho"],
-            path: "Benchmarks/Sources/ApusBenchmarks"),
-        .target(
-            name: "CApusEcho", dependencies: ["CApusLibUV", "CApusOpenSSL"],
-            path: "Benchmarks/Sources/CApusEcho"),
-
         // Test support: mock services, fault injection, the simulator and nodes for tests
         .target(
             name: "FuzzTargets", dependencies: ["ApusCLI", "ApusCluster", "ApusGateway", "ApusProviders"],
             path: "Tests/Fuzz/FuzzTargets", swiftSettings: settings),
-        .executableTarget(
-            name: "Announced", dependencies: ["AnnouncedPrograms", "ApusNode"],
-            path: "Tests/Support/Announced"),
-        .target(
-            name: "AnnouncedPrograms", dependencies: ["Apus", "ExampleActors"],
-            path: "Tests/Support/AnnouncedPrograms"),
         .target(name: "CFaultyDisk", dependencies: ["CApusSQLite"], path: "Tests/Support/CFaultyDisk"),
-        .target(
-            name: "ChaosProbe", dependencies: ["ApusCLI", "Linearizability"],
-            path: "Tests/Support/ChaosProbe", swiftSettings: settings),
-        .target(
-            name: "CuttingProxy", dependencies: [nioCore, nioPosix], path: "Tests/Support/CuttingProxy",
-            swiftSettings: settings),
-        .target(
-            name: "FakeActors", dependencies: ["ApusProtocol"], path: "Tests/Support/FakeActors",
-            swiftSettings: settings),
-        .target(
-            name: "FaultProxy", dependencies: ["ApusMesh", argumentParser], path: "Tests/Support/FaultProxy",
-            swiftSettings: settings),
-        .target(
-            name: "FaultyDisk", dependencies: ["ApusStorage", "CFaultyDisk"],
-            path: "Tests/Support/FaultyDisk", swiftSettings: settings),
-        .target(name: "Linearizability", path: "Tests/Support/Linearizability", swiftSettings: settings),
-        .executableTarget(
-            name: "OutsideWorld", dependencies: ["OutsideWorldServer", argumentParser],
-            path: "Tests/Support/OutsideWorld", swiftSettings: settings),
-        .target(
-            name: "ProtocolModel", dependencies: ["ApusBase"], path: "Tests/Support/ProtocolModel",
-            swiftSettings: optimized),
-        .target(name: "PythonPrograms", path: "Tests/Support/PythonPrograms", swiftSettings: settings),
-        .target(
-            name: "RandomWorkflows", dependencies: ["WorkflowTrials"], path: "Tests/Support/RandomWorkflows",
-            swiftSettings: settings),
-        .target(
-            name: "RecordedTraces", dependencies: [tracing], path: "Tests/Support/RecordedTraces",
-            swiftSettings: settings),
-        .target(
-            name: "RogueActors", dependencies: ["Apus"], path: "Tests/Support/RogueActors",
-            swiftSettings: optimized),
-        .executableTarget(
-            name: "RogueNode", dependencies: ["ApusNode", "RogueActors"], path: "Tests/Support/RogueNode",
-            swiftSettings: settings),
-        .executableTarget(
-            name: "ScriptedModelProgram", dependencies: ["ScriptedModelServer", argumentParser],
-            path: "Tests/Support/ScriptedModelProgram", swiftSettings: settings),
-        .target(
-            name: "ScriptedModelServer", dependencies: ["ApusModels", "StubHTTPServer"],
-            path: "Tests/Support/ScriptedModelServer", swiftSettings: settings),
-        .target(
-            name: "Simulator",
-            dependencies: ["ApusClusterCore", "ApusGateway", "ApusRuntime", "ApusTransport", "FaultyDisk"],
-            path: "Tests/Support/Simulator", swiftSettings: settings),
-        .executableTarget(
-            name: "SteeredShop", dependencies: ["ApusHTTP", "ApusNode"], path: "Tests/Support/SteeredShop"),
-        .target(
-            name: "StubHTTPServer", dependencies: [nioCore, nioHTTP1, nioPosix],
-            path: "Tests/Support/StubHTTPServer", swiftSettings: settings),
-        .target(name: "TestAids", path: "Tests/Support/TestAids", swiftSettings: settings),
-        .target(
-            name: "TestCertificates", dependencies: ["CApusOpenSSL"], path: "Tests/Support/TestCertificates",
-            swiftSettings: settings),
-        .target(
-            name: "WorkflowTrials", dependencies: ["ApusRuntime", "TestAids"],
-            path: "Tests/Support/WorkflowTrials", swiftSettings: settings),
-        .executableTarget(
-            name: "apus-probe", dependencies: ["ChaosProbe"], path: "Tests/Support/apus-probe",
-            swiftSettings: settings),
-        .executableTarget(
-            name: "apus-proxy", dependencies: ["FaultProxy"], path: "Tests/Support/apus-proxy",
-            swiftSettings: settings),
-        .executableTarget(
-            name: "count-steps", dependencies: ["ApusServer", "TestAids", argumentParser],
-            path: "Tests/Support/count-steps", swiftSettings: settings),
-        .executableTarget(
-            name: "simulate", dependencies: ["Simulator", argumentParser], path: "Tests/Support/simulate",
-            swiftSettings: settings),
+        support("AnnouncedPrograms", ["Apus", "ExampleActors"], []),
+        support("FaultyDisk", ["ApusStorage", "CFaultyDisk"]),
+        support("Linearizability", []),
+        support("ProtocolModel", ["ApusBase"], optimized),
+        support("RogueActors", ["Apus"], optimized),
+        support(
+            "Simulator", ["ApusClusterCore", "ApusGateway", "ApusRuntime", "ApusTransport", "FaultyDisk"]),
+        support("TestSupport", ["ApusProtocol", "CApusOpenSSL", nioCore, nioHTTP1, nioPosix, tracing]),
+        support("WorkflowTrials", ["ApusRuntime", "TestSupport"]),
+        tool("Announced", ["AnnouncedPrograms", "ApusNode"], []),
+        tool("ChaosProbe", ["ApusCLI", "Linearizability"]),
+        tool("FaultProxy", ["ApusMesh", argumentParser]),
+        tool("OutsideWorld", ["OutsideWorldServer", argumentParser]),
+        tool("RogueNode", ["ApusNode", "RogueActors"]),
+        tool("ScriptedModelServer", ["ApusModels", "TestSupport", argumentParser]),
+        tool("SteeredShop", ["ApusHTTP", "ApusNode"], []),
+        tool("count-steps", ["ApusServer", "TestSupport", argumentParser]),
+        tool("simulate", ["Simulator", argumentParser]),
+        released("ReleasedProgram", "6164b99", []),
+        released("SecondReleasedProgram", "36ae3b2", ["ApusHTTP"]),
 
-        // Programs written for earlier releases, which see only the public API
-        .executableTarget(
-            name: "ReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusNode"],
-            path: "Tests/Released/6164b99", exclude: ["data.tar.gz"], packageAccess: false,
-            swiftSettings: released),
-        .executableTarget(
-            name: "SecondReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusNode", "ApusHTTP"],
-            path: "Tests/Released/36ae3b2", exclude: ["data.tar.gz"], packageAccess: false,
-            swiftSettings: released),
-        .executableTarget(
-            name: "ThirdReleasedProgram",
-            dependencies: ["Apus", "ApusClient", "ApusNode", "ApusHTTP", "ApusAgents"],
-            path: "Tests/Released/c61d97e8", exclude: ["data.tar.gz"], packageAccess: false,
-            swiftSettings: released),
+        // The tests of each module
+        tests("ApusAgents", in: "API", ["ApusTesting", "ScriptedModelServer"]),
+        tests("ApusClient", in: "API", ["ApusGateway", "TestSupport"]),
+        tests(
+            "ApusHTTP", in: "API", ["AnnouncedPrograms", "ApusNode", "OutsideWorldServer", "WorkflowTrials"]),
+        tests("ApusNode", in: "API", ["ApusCLI", "ApusHTTP", "ApusTesting", "TestSupport"]),
+        tests("ApusProviders", in: "API", ["ScriptedModelServer"]),
+        tests("ApusTesting", in: "API"),
+        tests("ApusActorCore", in: "Actors"),
+        tests("ApusRuntime", in: "Actors", ["RogueActors", "WorkflowTrials"]),
+        tests("ApusWorkflowCore", in: "Actors"),
+        tests("ApusBase", in: "Base"),
+        tests("ApusCluster", in: "Cluster", ["TestSupport"]),
+        tests("ApusClusterCore", in: "Cluster"),
+        tests("ApusMesh", in: "Cluster", ["FaultyDisk"]),
+        tests("ApusReplicationCore", in: "Cluster"),
+        tests("ApusGateway", in: "Gateway", ["TestSupport"]),
+        tests("ApusProtocol", in: "Gateway"),
+        tests("ApusTransport", in: "Gateway"),
+        tests("ApusBackup", in: "Storage", ["ApusCLI", "ApusHTTP", "ApusServer", "TestSupport"]),
+        tests("ApusStorage", in: "Storage", ["FaultyDisk"]),
+        tests("ApusCLI", in: "Tools"),
+        tests(
+            "ApusLoad", in: "Tools",
+            ["AnnouncedPrograms", "ApusServer", "ChaosProbe", "OutsideWorldServer", "TestSupport"]),
 
-        // Tests
-        .testTarget(
-            name: "ApusAgentsTests",
-            dependencies: [
-                "ApusAgents", "ApusTesting", "PythonPrograms", "RecordedTraces", "ScriptedModelServer",
-            ], path: "Tests/API/ApusAgentsTests", swiftSettings: settings),
-        .testTarget(
-            name: "ApusClientTests",
-            dependencies: ["ApusClient", "ApusGateway", "CuttingProxy", "FakeActors"],
-            path: "Tests/API/ApusClientTests", swiftSettings: settings),
-        .testTarget(
-            name: "ApusHTTPTests",
-            dependencies: [
-                "AnnouncedPrograms", "ApusHTTP", "ApusNode", "FakeActors", "OutsideWorldServer",
-                "StubHTTPServer", "TestCertificates", "WorkflowTrials",
-            ], path: "Tests/API/ApusHTTPTests", swiftSettings: settings),
-        .testTarget(
-            name: "ApusProvidersTests",
-            dependencies: ["ApusProviders", "PythonPrograms", "ScriptedModelServer"],
-            path: "Tests/API/ApusProvidersTests", swiftSettings: settings),
-        .testTarget(
-            name: "ApusTestingTests", dependencies: ["ApusTesting"], path: "Tests/API/ApusTestingTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "NodeTests",
-            dependencies: [
-                "ApusCLI", "ApusHTTP", "ApusNode", "ApusTesting", "CuttingProxy", "PythonPrograms",
-                "RecordedTraces", "StubHTTPServer", "TestAids",
-            ], path: "Tests/API/NodeTests", swiftSettings: settings),
-        .testTarget(
-            name: "ProductTests",
-            dependencies: [
-                "ApusAgents", "ApusCLI", "ApusNode", "PythonPrograms", "RecordedTraces", "StubHTTPServer",
-                "TestAids", "TestCertificates",
-            ], path: "Tests/API/ProductTests", swiftSettings: settings),
-        .testTarget(
-            name: "ReadmeTests", dependencies: ["ApusAgents", "ApusNode", "ApusTesting"],
-            path: "Tests/API/ReadmeTests", swiftSettings: settings),
-        .testTarget(
-            name: "ActorHostTests", dependencies: ["RecordedTraces", "RogueActors", "WorkflowTrials"],
-            path: "Tests/Actors/ActorHostTests", swiftSettings: settings),
-        .testTarget(
-            name: "ConnectionCoreTests", dependencies: ["ApusActorCore"],
-            path: "Tests/Actors/ConnectionCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "LimitCoreTests", dependencies: ["ApusActorCore"], path: "Tests/Actors/LimitCoreTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "MailboxCoreTests", dependencies: ["ApusActorCore"], path: "Tests/Actors/MailboxCoreTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "RandomWorkflowsTests", dependencies: ["RandomWorkflows"],
-            path: "Tests/Actors/RandomWorkflowsTests", swiftSettings: settings),
-        .testTarget(
-            name: "ScheduleCoreTests", dependencies: ["ApusActorCore"],
-            path: "Tests/Actors/ScheduleCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "StreamCoreTests", dependencies: ["ApusActorCore"], path: "Tests/Actors/StreamCoreTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "WorkflowCoreTests", dependencies: ["ApusWorkflowCore"],
-            path: "Tests/Actors/WorkflowCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "ByteCodingTests", dependencies: ["ApusBase"], path: "Tests/Base/ByteCodingTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "DeclaredTypesTests", dependencies: ["ApusBase"], path: "Tests/Base/DeclaredTypesTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "IdentifiersTests", dependencies: ["ApusBase"], path: "Tests/Base/IdentifiersTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "TimeAndChanceTests", dependencies: ["ApusBase"], path: "Tests/Base/TimeAndChanceTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "TimeZonesTests", dependencies: ["ApusBase"], path: "Tests/Base/TimeZonesTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "ClusterHostTests", dependencies: ["ApusCluster", "TestAids"],
-            path: "Tests/Cluster/ClusterHostTests", swiftSettings: settings),
-        .testTarget(
-            name: "ClusterMembershipTests", dependencies: ["ApusMesh"],
-            path: "Tests/Cluster/ClusterMembershipTests", swiftSettings: settings),
-        .testTarget(
-            name: "ConsensusCoreTests", dependencies: ["ApusClusterCore"],
-            path: "Tests/Cluster/ConsensusCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "ConsensusStoreTests", dependencies: ["ApusMesh", "FaultyDisk"],
-            path: "Tests/Cluster/ConsensusStoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "ControlCoreTests", dependencies: ["ApusClusterCore"],
-            path: "Tests/Cluster/ControlCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "MembershipCoreTests", dependencies: ["ApusClusterCore"],
-            path: "Tests/Cluster/MembershipCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "MeshProtocolTests", dependencies: ["ApusClusterCore"],
-            path: "Tests/Cluster/MeshProtocolTests", swiftSettings: settings),
-        .testTarget(
-            name: "MeshTransportTests", dependencies: ["ApusMesh"], path: "Tests/Cluster/MeshTransportTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "PlacementCoreTests", dependencies: ["ApusClusterCore"],
-            path: "Tests/Cluster/PlacementCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "ReplicationCoreTests", dependencies: ["ApusReplicationCore"],
-            path: "Tests/Cluster/ReplicationCoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "ReplicationRoundsTests", dependencies: ["ApusClusterCore"],
-            path: "Tests/Cluster/ReplicationRoundsTests", swiftSettings: settings),
-        .testTarget(
-            name: "SimulationTests", dependencies: ["Linearizability", "Simulator"],
-            path: "Tests/Cluster/SimulationTests", swiftSettings: settings),
-        .testTarget(
-            name: "FuzzTests", dependencies: ["FuzzTargets"], path: "Tests/Fuzz/FuzzTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "AccessCoreTests", dependencies: ["ApusProtocol"], path: "Tests/Gateway/AccessCoreTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "ClientGatewayTests", dependencies: ["ApusGateway", "FakeActors"],
-            path: "Tests/Gateway/ClientGatewayTests", swiftSettings: settings),
-        .testTarget(
-            name: "ClientProtocolTests", dependencies: ["ApusProtocol"],
-            path: "Tests/Gateway/ClientProtocolTests", swiftSettings: settings),
-        .testTarget(
-            name: "ClientRoutingTests", dependencies: ["ApusTransport"],
-            path: "Tests/Gateway/ClientRoutingTests", swiftSettings: settings),
-        .testTarget(
-            name: "SessionCoreTests", dependencies: ["ApusGateway"], path: "Tests/Gateway/SessionCoreTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "ReferenceTests", dependencies: ["ApusCLI", "ApusLoad", "ApusNode"],
-            path: "Tests/Project/ReferenceTests", swiftSettings: settings),
-        .testTarget(name: "TidyTests", path: "Tests/Project/TidyTests", swiftSettings: settings),
-        .testTarget(
-            name: "ActorDatabaseTests", dependencies: ["ApusStorage"],
-            path: "Tests/Storage/ActorDatabaseTests", swiftSettings: settings),
-        .testTarget(
-            name: "PartitionStoreTests", dependencies: ["FaultyDisk"],
-            path: "Tests/Storage/PartitionStoreTests", swiftSettings: settings),
-        .testTarget(
-            name: "SQLiteDriverTests", dependencies: ["FaultyDisk"], path: "Tests/Storage/SQLiteDriverTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "ChaosProbeTests", dependencies: ["ApusLoad", "ApusServer", "ChaosProbe"],
-            path: "Tests/Support/ChaosProbeTests", swiftSettings: settings),
-        .testTarget(
-            name: "FaultProxyTests", dependencies: ["FaultProxy", "TestAids"],
-            path: "Tests/Support/FaultProxyTests", swiftSettings: settings),
-        .testTarget(
-            name: "LinearizabilityTests", dependencies: ["ApusBase", "Linearizability"],
-            path: "Tests/Support/LinearizabilityTests", swiftSettings: settings),
-        .testTarget(
-            name: "ProtocolModelTests", dependencies: ["ProtocolModel"],
-            path: "Tests/Support/ProtocolModelTests", swiftSettings: settings),
-        .testTarget(
-            name: "BackupTests",
-            dependencies: [
-                "ApusCLI", "ApusHTTP", "ApusServer", "PythonPrograms", "StubHTTPServer", "TestAids",
-            ],
-            path: "Tests/Tools/BackupTests", swiftSettings: settings),
-        .testTarget(
-            name: "LoadVerifierTests",
-            dependencies: [
-                "AnnouncedPrograms", "ApusCLI", "ApusLoad", "ApusServer", "FakeActors", "OutsideWorldServer",
-            ], path: "Tests/Tools/LoadVerifierTests", swiftSettings: settings),
-        .testTarget(
-            name: "OperatorTests", dependencies: ["ApusCLI"], path: "Tests/Tools/OperatorTests",
-            swiftSettings: settings),
-        .testTarget(
-            name: "OutsideWorldTests", dependencies: ["OutsideWorldServer"],
-            path: "Tests/Tools/OutsideWorldTests", swiftSettings: settings),
-        .testTarget(
-            name: "ProcessTests",
-            dependencies: [
+        // The tests of the whole system
+        tests("Fuzz", in: "System", ["FuzzTargets"]),
+        tests(
+            "Process", in: "System",
+            [
                 "Announced", "ApusCLI", "ApusCommand", "ApusDemo", "ApusHTTP", "ApusLoad", "ChatNode",
-                "FaultProxy", "Linearizability", "OutsideWorld", "ReleasedProgram", "RogueActors",
-                "RogueNode", "ScriptedModelServer", "SecondReleasedProgram", "SteeredShop", "TestAids",
-                "TestCertificates", "ThirdReleasedProgram",
-            ], path: "Tests/Tools/ProcessTests", swiftSettings: settings),
+                "FaultProxy", "Linearizability", "OutsideWorld", "RogueNode", "ScriptedModelServer",
+                "SteeredShop",
+            ]),
+        tests("Product", in: "System", ["ApusAgents", "ApusCLI", "ApusNode", "TestSupport"]),
+        tests("Project", in: "System", ["ApusAgents", "ApusLoad", "ApusNode", "ApusTesting", "TestSupport"]),
+        tests("Simulation", in: "System", ["Linearizability", "ProtocolModel", "Simulator"]),
     ],
     swiftLanguageModes: [.v6]
 )
+
+// These programs use system calls that only Linux has.
+#if os(Linux)
+package.products.append(.executable(name: "bench", targets: ["ApusBenchmarks"]))
+package.targets += [
+    .executableTarget(
+        name: "ApusBenchmarks", dependencies: ["ApusAgents", "ApusClient", "ApusServer", "CApusEcho"],
+        path: "Benchmarks/Sources/ApusBenchmarks"),
+    .target(
+        name: "CApusEcho", dependencies: ["CApusLibUV", "CApusOpenSSL"],
+        path: "Benchmarks/Sources/CApusEcho"),
+    released("ThirdReleasedProgram", "c61d97e8", ["ApusAgents", "ApusHTTP"]),
+    released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
+]
+#endif
 
 // Only `make docs` needs the plugin, so packages that depend on Apus do not fetch it.
 if Context.environment["APUS_DOCS"] != nil {

@@ -1,7 +1,7 @@
 import ApusAgents
 import ApusClient
 import ApusTesting
-import RecordedTraces
+import TestSupport
 import Testing
 
 @Suite("Spans of model and tool calls", .timeLimit(.minutes(2)))

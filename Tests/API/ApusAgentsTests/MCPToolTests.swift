@@ -1,6 +1,6 @@
 import ApusAgents
 import ApusTesting
-import PythonPrograms
+import TestSupport
 import Testing
 
 @Suite("MCP tools", .timeLimit(.minutes(10)))

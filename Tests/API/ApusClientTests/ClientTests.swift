@@ -1,10 +1,9 @@
 import ApusBase
 import ApusGateway
 import ApusProtocol
-import CuttingProxy
-import FakeActors
 import Logging
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import ApusClient

@@ -1,9 +1,9 @@
 import ApusBase
 import ApusGateway
 import ApusProtocol
-import FakeActors
 import Logging
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import ApusClient

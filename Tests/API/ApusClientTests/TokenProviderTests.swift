@@ -2,9 +2,9 @@ import ApusBase
 import ApusClient
 import ApusGateway
 import ApusProtocol
-import FakeActors
 import Logging
 import Synchronization
+import TestSupport
 import Testing
 
 /// A verifier that accepts tokens of the form `a.b.NUMBER`. Token 2 expires after a second.

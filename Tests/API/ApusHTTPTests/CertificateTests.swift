@@ -5,7 +5,7 @@ import NIOHTTP1
 import NIOHTTP2
 import NIOPosix
 import NIOSSL
-import TestCertificates
+import TestSupport
 import Testing
 
 @testable import ApusHTTP

@@ -3,7 +3,7 @@ import NIOHPACK
 import NIOHTTP2
 import NIOPosix
 import NIOSSL
-import TestCertificates
+import TestSupport
 import Testing
 
 @testable import ApusHTTP

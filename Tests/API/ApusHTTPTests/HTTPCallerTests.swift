@@ -2,7 +2,7 @@ import ApusTransport
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import StubHTTPServer
+import TestSupport
 import Testing
 
 @Suite("Requests of the tools", .timeLimit(.minutes(2)))

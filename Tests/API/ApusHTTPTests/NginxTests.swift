@@ -1,7 +1,6 @@
 #if os(Linux)
 import Foundation
-import StubHTTPServer
-import TestCertificates
+import TestSupport
 import Testing
 
 @testable import ApusHTTP

@@ -3,13 +3,12 @@ import ApusNode
 import ApusTLS
 import AsyncHTTPClient
 import CApusOpenSSL
-import FakeActors
 import Foundation
 import Logging
 import NIOCore
 import NIOPosix
 import NIOSSL
-import TestCertificates
+import TestSupport
 import Testing
 
 @testable import ApusHTTP

@@ -1,7 +1,7 @@
 import Apus
 import ApusBase
 import ApusHTTP
-import StubHTTPServer
+import TestSupport
 import Testing
 
 @Suite("Streamed HTTP responses", .timeLimit(.minutes(2)))

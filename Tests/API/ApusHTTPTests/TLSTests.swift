@@ -3,7 +3,7 @@ import Foundation
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import TestCertificates
+import TestSupport
 import Testing
 
 @testable import ApusHTTP

@@ -1,7 +1,7 @@
 import Apus
 import Foundation
-import StubHTTPServer
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import ApusHTTP

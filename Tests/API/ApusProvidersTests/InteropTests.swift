@@ -1,10 +1,9 @@
 import ApusBase
 import ApusProviders
 import Foundation
-import PythonPrograms
 import ScriptedModelServer
-import StubHTTPServer
 import Synchronization
+import TestSupport
 import Testing
 
 @Suite("Third-party interoperability", .timeLimit(.minutes(10)))

@@ -1,7 +1,7 @@
 import Apus
 import ApusWorkflowCore
 import ScriptedModelServer
-import StubHTTPServer
+import TestSupport
 import Testing
 
 @testable import ApusProviders

@@ -5,6 +5,7 @@ import Dispatch
 import Foundation
 
 /// The `apus-probe` command.
+@main
 package struct ProbeCommand: AsyncParsableCommand {
     package static let configuration = CommandConfiguration(
         commandName: "apus-probe",

@@ -5,6 +5,7 @@ import Dispatch
 import Foundation
 
 /// The `apus-proxy` command.
+@main
 package struct ProxyCommand: AsyncParsableCommand {
     package static let configuration = CommandConfiguration(
         commandName: "apus-proxy",

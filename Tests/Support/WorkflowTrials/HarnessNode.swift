@@ -7,7 +7,7 @@ import ApusWorkflowCore
 import Foundation
 import Logging
 import Synchronization
-import TestAids
+import TestSupport
 
 /// The in-memory node that a `WorkflowHarness` script drives. It restarts transparently after injected
 /// crashes, and can be called from any task.

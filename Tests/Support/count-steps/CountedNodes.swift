@@ -7,7 +7,7 @@ import ApusRuntime
 import ApusServer
 import Foundation
 import Logging
-import TestAids
+import TestSupport
 
 /// One or two nodes in this process, with real stores. They run until the process exits.
 struct CountedNodes {

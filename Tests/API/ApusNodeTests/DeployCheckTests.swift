@@ -1,0 +1,109 @@
+import Apus
+import ApusBase
+import ApusCLI
+import ApusClient
+import ApusRuntime
+import ApusServer
+import ApusStorage
+import ArgumentParser
+import Foundation
+import Logging
+import TestSupport
+import Testing
+
+private struct Cursor: Defaulted { var page: Int = 1 }
+
+/// An actor whose key selects the type of data that it stores.
+private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop: Defaulted>: DurableActor {
+    struct State: DurableState { var value: Value? }
+    struct Queues: Declarations { let unread = Queue<Value>(), stop = Queue<Bool>() }
+    struct Actions: Declarations { let remind = Action<Value, NoOutput> { _, _ in } }
+
+    var migrations: [SQL] = ["CREATE TABLE books (title)"]
+
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws {
+        guard let value = Value("text") else { return }
+        switch turn.key.parts[0] {
+        case "state": turn.state.value = value
+        case "message": turn.send(value, to: \.unread)
+        case "schedule": turn.schedule(after: .days(1)) { $0.remind(value) }
+        // Send a message that ends the first iteration, so that the loop stores its state.
+        case "loop": turn.send(false, to: \.stop)
+        case "rows": try turn.db.execute("INSERT INTO books VALUES (1), (1)")
+        default: break
+        }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        if workflow.key.parts == ["loop"] {
+            _ = try await workflow.loop("pages", state: Loop()) { loop, _ -> LoopStep<Bool> in
+                try await loop.next("stop", from: \.stop).body ? .done(true) : .again
+            }
+        }
+        _ = try await workflow.next("stop", from: \.stop)
+    }
+}
+
+private struct Original: Registry { var shelf = Shelf<String, Cursor>() }
+private struct ChangedRegistry: Registry { var shelf = Shelf<Int, NoState>() }
+
+@Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
+struct DeployCheckTests {
+    @Test("The check reports exactly the actors whose data the new program cannot use")
+    func checkReportsIncompatibleActors() async throws {
+        let directory = NSTemporaryDirectory() + "apus-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let node = try await Node.start(
+            Original(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        let client = try Client(Original.self, node: "http://127.0.0.1:\(node.port)")
+        let expected: [String: String] = [
+            "state": #""value" must be an integer"#, "message": #"queue "unread""#,
+            "schedule": #"action "remind""#, "rows": "migration 2 of 2", "loop": #"not read "page""#,
+        ]
+        for key in expected.keys + ["healthy"] {
+            try await client.shelf(key).create()
+            #expect(try await eventually { try await client.shelf(key).snapshot().run?.status == "waiting" })
+        }
+        await client.close()
+        let (backups, copy) = ("\(directory)/backups", "\(directory)/copy")
+        // Save the umask to restore it later. Backup commands change it for every test in this process.
+        let mask = umask(0o077)
+        for arguments in [
+            ["create", "--to", backups, "--node", "127.0.0.1:\(node.port)"],
+            ["restore", backups, "--data", copy],
+        ] {
+            var command = try OperatorCommand.parseAsRoot(["backup"] + arguments) as? any AsyncParsableCommand
+            try await command?.run()
+        }
+        umask(mask)
+        try await node.stop()
+
+        func check(_ registry: some Registry) async throws -> DeployCheck {
+            var check = DeployCheck(cluster: "\(ClusterID(high: 1, low: 2))", kinds: [])
+            check.files = try FileManager.default.subpathsOfDirectory(atPath: copy)
+                .filter { $0.hasSuffix(".db") }.map { "\(copy)/\($0)" }
+            try await check.run(with: registry)
+            return check
+        }
+        #expect(try await check(Original()).hasPassed)
+        var edited = Original()
+        edited.shelf.migrations = ["CREATE TABLE books(title); -- reformatted"]
+        #expect(try await check(edited).hasPassed)
+        edited.shelf.migrations = ["CREATE TABLE books (title, author)"]
+        let edit: String = try await check(edited).problems.first?.reason ?? ""
+        try #require(edit.contains("migration 1 was edited"))
+        let accepted: String = "CREATE TABLE books (title, author) \(edit.split(separator: "`")[1])"
+        edited.shelf.migrations = [SQL(text: accepted, parameters: [])]
+        #expect(try await check(edited).hasPassed)
+        var changed = ChangedRegistry()
+        changed.shelf.migrations.append("CREATE UNIQUE INDEX titles ON books (title)")
+        let result = try await check(changed)
+        #expect(result.actorCount == 6 && result.incompatibleCount == 5)
+        for (key, text) in expected {
+            let reason = result.problems.first { $0.examples == ["shelf/\(key)"] }?.reason
+            #expect(reason?.contains(text) == true, "\(key): \(result.problems)")
+        }
+    }
+}

@@ -1,8 +1,0 @@
-import ArgumentParser
-import FaultProxy
-
-/// The entry point of `apus-proxy`.
-@main
-enum ApusProxy {
-    static func main() async { await ProxyCommand.main() }
-}

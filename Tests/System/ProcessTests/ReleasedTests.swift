@@ -1,0 +1,52 @@
+import Foundation
+import Testing
+
+extension ProcessTests {
+    /// Programs written against a release still compile unchanged and find their data; see Tests/Released.
+    @Suite("Released programs and their data", .timeLimit(.minutes(3)))
+    struct ReleasedTests {
+        /// The commit of each release, and the target that builds its program.
+        private static let releases = [
+            (commit: "6164b99", program: "ReleasedProgram"),
+            (commit: "36ae3b2", program: "SecondReleasedProgram"),
+            (commit: "c61d97e8", program: "ThirdReleasedProgram"),
+            (commit: "63f6237f", program: "FourthReleasedProgram"),
+        ]
+
+        private static func run(_ name: String, _ arguments: [String]) async throws -> String {
+            let program = try ChildProcess(try Programs.path(name), arguments)
+            #expect(
+                try await program.waitForExit(within: .seconds(60)) == .exited(0), "\(program.output.text)")
+            return program.output.text
+        }
+
+        @Test("Data stored by a released program is fully readable", arguments: releases)
+        func releasedDataIsReadable(commit: String, program: String) async throws {
+            try await ProcessFixture.with(program: program) { fixture in
+                let archive = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+                    .deletingLastPathComponent().deletingLastPathComponent()
+                    .appendingPathComponent("Released/\(commit)/data.tar.gz")
+                let tar = try ChildProcess("/bin/tar", ["-xzf", archive.path, "-C", fixture.directory])
+                try #require(try await tar.waitForExit() == .exited(0), "\(tar.output.text)")
+                try await fixture.startNode(data: fixture.directory + "/base-data")
+                let url = "http://127.0.0.1:\(try await fixture.port())"
+                let output = try await Self.run(program, ["check", url])
+                #expect(output.contains("ok: everything that was stored then is served"), "\(output)")
+                #expect(try await fixture.stopNode() == .exited(0))
+            }
+        }
+
+        @Test("The program compiles and works with data of its own", arguments: releases.map(\.program))
+        func releasedProgramWorks(name: String) async throws {
+            try await ProcessFixture.with(program: name) { fixture in
+                try await fixture.startNode()
+                _ = try await Self.run(name, ["fill", "http://127.0.0.1:\(try await fixture.port())"])
+                try await fixture.killNode()
+                try await fixture.startNode()
+                let url = "http://127.0.0.1:\(try await fixture.port())"
+                let output = try await Self.run(name, ["check", url])
+                #expect(output.contains("ok: "), "\(output)")
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+import ApusBackup
+import ApusRuntime
+import Foundation
+import TestSupport
+
+/// Tests `apus backup create`, continuous backup, `apus backup restore` and `apus actors restore`.
+struct Backups: Feature {
+    enum Operation: Codable {
+        case create, restoreAll
+        /// Creates a backup in S3. Later backups go there too.
+        case createInBucket
+        /// Flushes the continuous backup, and makes the current time the target of later point-in-time
+        /// restores.
+        case markTime
+        /// Restores one actor, selected by this index modulo the number of actors in the backup.
+        case restoreActor(Int)
+        /// Checks that `--keep 1` does not delete this cluster's backups when another cluster backs up to the
+        /// same folder.
+        case pruneFromOtherCluster
+    }
+
+    private struct Backup {
+        let folder: String
+        /// Extra command-line options: the S3 settings, or the target time and key file of a point-in-time
+        /// restore.
+        let options: [String]
+        let models: [String: ActorModel]
+        /// The keys of the actors that can be restored individually.
+        let actors: [String]
+
+        init(of world: World, in folder: String, options: [String]) {
+            (self.folder, self.options, models) = (folder, options, world.models)
+            actors = ActorKeys.all.filter { world.actor($0).exists && $0 != ActorKeys.child }
+        }
+    }
+
+    private var latest: Backup?
+    private var destination: (folder: String, options: [String])?
+
+    static var targets: [String] { [ActorKeys.deployment] }
+
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        if dice.oneIn(40) { return .pruneFromOtherCluster }
+        if dice.oneIn(20) { return .createInBucket }
+        let actor = Operation.restoreActor(dice.number(0...11))
+        return dice.pick([.create, .markTime, .restoreAll, actor, actor])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let (world, deployment) = (actor.world, actor.deployment)
+        if case .markTime = operation { return try await markTime(world) }
+        guard let backup = latest, !operation.isCreate else {
+            var (folder, options) = destination ?? (deployment.newPath(), [])
+            if case .createInBucket = operation, options.isEmpty, !world.isReference {
+                folder = "s3://backups/\(UUID())"
+                options = try await S3Server.shared.options(credentialsFile: deployment.newPath())
+            }
+            try await world.runCLI(
+                ["backup", "create", "--to", folder, "--keep", "2"] + options, port: deployment.ports[0])
+            (latest, destination) = (Backup(of: world, in: folder, options: options), (folder, options))
+            return
+        }
+        switch operation {
+        case .create, .createInBucket, .markTime: break
+        case .restoreAll:
+            let directory = deployment.newPath()
+            try await world.runCLI(
+                ["backup", "restore", backup.folder, "--data", directory] + backup.options, port: nil)
+            try await deployment.bootstrap(from: directory)
+            for (key, model) in backup.models { world.actor(key).restoreModel(from: model, .deployment) }
+        case .restoreActor(let index):
+            guard !backup.actors.isEmpty else { return }
+            let key = backup.actors[index % backup.actors.count]
+            try await world.runCLI(
+                ["actors", "restore", "subject", key, "--from", backup.folder, "--yes"] + backup.options,
+                port: deployment.ports[0])
+            if let model = backup.models[key] { world.actor(key).restoreModel(from: model, .actor) }
+        case .pruneFromOtherCluster where !world.isReference && backup.options.isEmpty:
+            try await prune(backup.folder, world)
+        case .pruneFromOtherCluster: break
+        }
+    }
+
+    private mutating func markTime(_ world: World) async throws {
+        let deployment = world.deployment
+        for backup in deployment.continuousBackups {
+            try verify(
+                await backup.flush(within: Deployment.timeout), "all changes are shipped",
+                "\(backup.metrics())")
+        }
+        let time = Timeline.formattedTime(deployment.clock.reading().wall.rawValue + 500_000)
+        let options = ["--at", time, "--backup-key-file", deployment.backupKeyFile]
+        latest = Backup(of: world, in: deployment.shippingFolder, options: options)
+        try await deployment.advance(by: .seconds(1))
+    }
+
+    private func prune(_ folder: String, _ world: World) async throws {
+        let copy = world.deployment.newPath()
+        try FileManager.default.copyItem(atPath: folder, toPath: copy)
+        let before = try FileManager.default.subpathsOfDirectory(atPath: copy)
+        let other = try Deployment(nodes: 1, idleTimeout: .seconds(1))
+        try await other.bootstrap()
+        // Wait so that the new backup gets a later name. Names are timestamps with a resolution of one
+        // second.
+        try await Task.sleep(for: .seconds(1))
+        // Ignore errors, because rejecting another cluster's folder is also acceptable.
+        try? await world.runCLI(["backup", "create", "--to", copy, "--keep", "1"], port: other.ports[0])
+        await other.remove()
+        let deleted = Set(before).subtracting(try FileManager.default.subpathsOfDirectory(atPath: copy))
+        try verify(
+            deleted.isEmpty, "--keep deletes no backup of another cluster", "deleted \(deleted.sorted())")
+    }
+}
+
+extension Backups.Operation {
+    fileprivate var isCreate: Bool {
+        switch self {
+        case .create, .createInBucket: true
+        case .markTime, .restoreAll, .restoreActor, .pruneFromOtherCluster: false
+        }
+    }
+}

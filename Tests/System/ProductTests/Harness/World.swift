@@ -1,0 +1,189 @@
+import ApusBase
+import ApusCLI
+import ApusProtocol
+import ApusRuntime
+import ApusTransport
+import ArgumentParser
+import Foundation
+import NIOHTTP1
+import TestSupport
+
+/// An HTTP response.
+struct Response: CustomStringConvertible {
+    let status: Int
+    let body: JSONValue
+
+    var isSuccess: Bool { 200..<300 ~= status }
+    var errorCode: String? { body["error"]?["code"]?.string }
+    /// Whether the management command changed anything.
+    var didChange: Bool { body["changed"]?.boolean == true }
+    var description: String { "\(status) \(body)" }
+}
+
+/// The expected state of one actor.
+struct ActorModel {
+    var isParked = false
+    /// The model of each feature in `Features.all`.
+    var features: [any Feature] = Features.all.map { $0.init() }
+}
+
+/// One execution of a script: the deployment, the client that calls it, and the model.
+final class World {
+    let deployment: Deployment
+    /// Whether this is the reference run: one node, no hibernation and no avoidable crashes.
+    let isReference: Bool
+    var models: [String: ActorModel] = [:]
+    /// The response to `GET /actors/subject/KEY` at the last check, for each actor that exists.
+    private(set) var descriptions: [String: JSONValue] = [:]
+    /// The calls to mock services before the current line of the script began.
+    private(set) var effectsBeforeLine: [MockServices.Effect] = []
+    /// The outcomes of the current line's requests, for the comparison with the reference run.
+    private(set) var outcomes: [String] = []
+    /// If set, all nodes crash this long after the next request is sent.
+    var crashDelay: Duration?
+    /// The `traceparent` header that `send` adds to requests, if any.
+    var traceparent: String?
+    /// Whether requests go to the TLS ports.
+    var usesTLS = false
+    private var requestCount = 0
+
+    init(_ deployment: Deployment, isReference: Bool) {
+        self.deployment = deployment
+        self.isReference = isReference
+        for key in ActorKeys.all + [ActorKeys.deployment] { models[key] = ActorModel() }
+    }
+
+    func actor(_ key: String) -> TestActor { TestActor(key: key, world: self) }
+
+    func beginLine() {
+        effectsBeforeLine = deployment.services.effects
+        outcomes = []
+    }
+
+    /// Reads the descriptions of the given actors without waking them.
+    func refreshDescriptions(of keys: [String]) async throws {
+        for key in keys {
+            let response = try await inspect(key, .describe, route: "")
+            try verify(response.isSuccess || response.status == 404, "an actor is readable", "\(response)")
+            descriptions[key] = response.isSuccess ? response.body : nil
+        }
+    }
+
+    /// Returns the history of an actor's current or previous execution as text.
+    func history(of key: String, previous: Bool) async throws -> String {
+        let route = previous ? "/history?run=previous" : "/history"
+        return try await inspect(key, previous ? .read(ReadPreviousHistory()) : .history, route: route)
+            .description
+    }
+
+    /// Sends a read-only request to an actor. On a single node it calls the host directly instead of using
+    /// HTTP, because checks read often.
+    private func inspect(
+        _ key: String, _ operation: ActorRequest.Operation, route: String
+    ) async throws -> Response {
+        guard !deployment.isCluster, let host = deployment.hosts.first,
+            let address = ActorAddress(path: "subject/\(key)")
+        else { return try await get(actor(key).path + route) }
+        let reply: ActorReply
+        do { reply = try await host.perform(ActorRequest(target: address, operation: operation)) } catch {
+            return Response(status: error.code == "not_found" ? 404 : 500, body: .string(error.message))
+        }
+        switch reply {
+        case .document(let json), .output(let json):
+            return Response(status: 200, body: try JSONValue(json.bytes))
+        default: throw Violation("an actor is readable", "\(reply)")
+        }
+    }
+
+    func get(_ path: String, token: String = Deployment.operatorToken) async throws -> Response {
+        try await exchange(.GET, path, body: "", headers: [], token: token)
+    }
+
+    /// Sends a request with an idempotency key, and retries it after a node failure.
+    func send(
+        _ method: HTTPMethod, _ path: String, _ body: String = "", idempotencyKey: String? = nil,
+        token: String = Deployment.operatorToken, headers: [(String, String)] = []
+    ) async throws -> Response {
+        let headers =
+            headers + [("Idempotency-Key", idempotencyKey ?? UUID().uuidString)]
+            + (traceparent.map { [("traceparent", $0)] } ?? [])
+        if ["/actors/", "/v2/", "/mcp", "/webhooks/"].contains(where: path.hasPrefix),
+            let delay = crashDelay.take()
+        {
+            let caller = nextClient(token)
+            let attempt = Task {
+                try? await caller.send(method, path, headers: headers, body: Array(body.utf8))
+            }
+            try await Task.sleep(for: delay)
+            await deployment.crash(deployment.nodes)
+            _ = await attempt.value
+            try await deployment.start(deployment.nodes)
+            try await deployment.settle()
+        }
+        let response = try await exchange(method, path, body: body, headers: headers, token: token)
+        outcomes.append("\(response.status) \(response.errorCode ?? (response.didChange ? "changed" : "ok"))")
+        return response
+    }
+
+    private func exchange(
+        _ method: HTTPMethod, _ path: String, body: String, headers: [(String, String)], token: String
+    ) async throws -> Response {
+        let deadline = ContinuousClock.now + Deployment.timeout
+        while true {
+            let reply: HTTPReply
+            do {
+                reply = try await nextClient(token)
+                    .send(method, path, headers: headers, body: Array(body.utf8), timeout: Deployment.timeout)
+            } catch { throw Violation("every request gets a response", "\(method) \(path): \(error)") }
+            let response = Response(status: reply.status, body: try JSONValue(reply.body))
+            guard response.body["error"]?["group"]?.string == "node" else { return response }
+            try verify(.now < deadline, "the deployment is available", "\(method) \(path): \(response)")
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    /// Creates an access token, and waits until all running nodes accept it.
+    func createToken(_ grant: String) async throws -> (id: String, secret: String) {
+        let response = try await send(.POST, "/access", grant)
+        guard let id = response.body["id"]?.string, let secret = response.body["token"]?.string else {
+            throw Violation("a token can be created", "\(response)")
+        }
+        let deadline = ContinuousClock.now + Deployment.timeout
+        var accepted = 0
+        while accepted < deployment.ports.count {
+            try verify(.now < deadline, "all nodes accept a new token", id)
+            accepted = try await get(actor("absent").path, token: secret).status == 401 ? 0 : accepted + 1
+        }
+        return (id, secret)
+    }
+
+    /// Returns a client for the next running node, in round-robin order.
+    private func nextClient(_ token: String) -> HTTPCaller {
+        requestCount += 1
+        let ports = usesTLS ? deployment.securePorts : deployment.ports
+        let address = NodeAddress(
+            host: "127.0.0.1", port: ports[requestCount % ports.count], isSecure: usesTLS)
+        return HTTPCaller(address, token: token, caFile: try? Deployment.certificate.get().file)
+    }
+
+    /// Runs the `apus` command in this process. `port` is the client port of the node to contact, or nil for
+    /// a command that only uses files.
+    func runCLI(_ arguments: [String], port: Int?) async throws {
+        let tokenFile = deployment.newPath()
+        try Deployment.operatorToken.write(toFile: tokenFile, atomically: false, encoding: .utf8)
+        let connection = port.map { ["--node", "127.0.0.1:\($0)", "--access-token-file", tokenFile] } ?? []
+        // Restore the umask afterward. Backup commands change it for every test in this process.
+        let mask = umask(0o077)
+        defer { umask(mask) }
+        do {
+            var command = try OperatorCommand.parseAsRoot(arguments + connection)
+            if var command = command as? any AsyncParsableCommand {
+                try await command.run()
+            } else {
+                try command.run()
+            }
+        } catch {
+            throw Violation("apus \(arguments.prefix(2).joined(separator: " ")) succeeds", "\(error)")
+        }
+    }
+}

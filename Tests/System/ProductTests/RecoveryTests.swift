@@ -1,0 +1,111 @@
+import ApusCLI
+import ApusMesh
+import ApusProtocol
+import ApusTransport
+import ArgumentParser
+import Foundation
+import NIOHTTP1
+import TestSupport
+import Testing
+
+@Suite("Recovery of a cluster", .timeLimit(.minutes(10)))
+struct RecoveryTests {
+    private let deployment: Deployment
+    private let paths: [String] = (0..<16).map { "/actors/subject/k\($0)" }
+
+    init() throws { deployment = try Deployment(nodes: 3, idleTimeout: .seconds(600)) }
+
+    private func send(
+        _ method: HTTPMethod, _ path: String, _ body: String = ""
+    ) async throws -> (status: Int, text: String) {
+        let reply = try await HTTPCaller(
+            host: "127.0.0.1", port: deployment.ports[0], token: Deployment.operatorToken
+        )
+        .send(method, path, body: Array(body.utf8), timeout: Deployment.timeout)
+        return (reply.status, String(decoding: reply.body, as: UTF8.self))
+    }
+
+    private func wait(_ what: String, _ condition: () async throws -> Bool) async throws {
+        let deadline = ContinuousClock.now + .seconds(120)
+        while try await !condition() {
+            try verify(.now < deadline, what, "timed out")
+            try await Task.sleep(for: .milliseconds(50))
+        }
+    }
+
+    private func fileCount(_ file: String) -> Int {
+        deployment.directories.flatMap { FileManager.default.subpaths(atPath: $0) ?? [] }.count {
+            $0.hasSuffix(file)
+        }
+    }
+
+    private func populate() async throws {
+        try await deployment.bootstrap()
+        for path in paths {
+            try await wait("an actor is created") { try await send(.PUT, path).status == 200 }
+        }
+        try await wait("all nodes vote and have the key") {
+            try await send(.GET, "/cluster").text.contains(#""voters":[1,2,3]"#)
+                && fileCount("authority.key") == 3
+        }
+    }
+
+    private func expectActors() async throws {
+        try await deployment.settle()
+        try await wait("the node is ready") { try await send(.GET, "/readyz").status == 200 }
+        for path in paths { #expect(try await send(.GET, path).status == 200) }
+    }
+
+    private func recover(_ arguments: [String]) throws {
+        var command = try OperatorCommand.parseAsRoot(["cluster", "recover"] + arguments)
+        try command.run()
+    }
+
+    @Test("Surplus replicas are deleted and can be rebuilt, and the first node can be replaced")
+    func surplusReplicasAreDeleted() async throws {
+        do {
+            try await populate()
+            try await wait("all replicas are applied") { fileCount("state.db") == 12 }
+            #expect(try await send(.POST, "/cluster/settings", #"{"replicationFactor":4}"#).status == 409)
+            #expect(try await send(.POST, "/cluster/settings", #"{"replicationFactor":1}"#).status == 200)
+            try await wait("surplus replicas are deleted") { fileCount("state.db") == 4 }
+            await deployment.crash(deployment.nodes)
+            let first = deployment.directories[0]
+            #expect(
+                try Set(ClusterRecovery(directories: [first]).choices.map(\.condition)) == [
+                    .complete, .missing,
+                ])
+            #expect(throws: ExitCode.self) { try recover([first, "--data", deployment.newPath()]) }
+            try await deployment.start(deployment.nodes)
+            try await deployment.settle()
+            let blocking = #"{"replicationFactor":3,"inSyncMin":2}"#
+            #expect(try await send(.POST, "/cluster/settings", blocking).status == 409)
+            try await wait("the factor is raised") {
+                try await send(.POST, "/cluster/settings", #"{"replicationFactor":3}"#).status == 200
+            }
+            try await deployment.awaitReplicas()
+            try await deployment.replace(0)
+            try await expectActors()
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
+    @Test("The only survivor reports an unknown state, and its directory becomes a new cluster")
+    func survivorBecomesNewCluster() async throws {
+        do {
+            try await populate()
+            #expect(try await send(.GET, "/metrics").text.contains("\napus_cluster_majority_reachable 1"))
+            await deployment.crash([2, 0, 1])
+            try await deployment.start([0])
+            try await wait("the survivor has started") {
+                try await send(.GET, "/metrics").text.contains("\napus_cluster_majority_reachable 0")
+            }
+            #expect(try await send(.GET, "/metrics").text.contains("\napus_partitions_at_risk NaN"))
+            let directory = deployment.newPath()
+            try recover([deployment.directories[2], "--data", directory])
+            try await deployment.bootstrap(from: directory)
+            try await expectActors()
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+}

@@ -1,0 +1,21 @@
+import Foundation
+import Testing
+
+/// Enforces the rules of CONTRIBUTING.md.
+@Suite("The repository follows its code rules")
+struct TidyTests {
+    @Test("Every file follows the style rules")
+    func everyFileKeepsTheStyleRules() throws {
+        let sources = try Repository.sources()
+        #expect(sources.contains { $0.path == "Package.swift" })
+        #expect(sources.contains { $0.path == "Sources/Base/ApusBase/ByteCoding/ByteReader.swift" })
+        for (name, check) in StyleRules.all {
+            for breach in sources.flatMap(check) { Issue.record("\(name): \(breach)") }
+        }
+    }
+
+    @Test("Targets import only lower layers")
+    func targetsImportOnlyLowerLayers() throws {
+        for breach in try Repository.sources().flatMap(Layers.violations) { Issue.record("\(breach)") }
+    }
+}
