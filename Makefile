@@ -15,7 +15,7 @@ PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusMo
 # The programs in Tests/Released must stay exactly as they were written for their releases.
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
 # Test targets that need no sockets, child processes or long simulations.
-FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
+FAST_TESTS = ^Apus(\w+Core|Base|Protocol|Transport)Tests\.
 # All debug goals share one folder and one set of flags, so each module is compiled once. The flags shorten the
 # build, and the separate folder keeps them from invalidating the output of a plain `swift build`.
 TEST_FOLDER ?= .build-test
@@ -85,13 +85,14 @@ ifdef FILTER
 	@$(MAKE) --no-print-directory build
 	$(TEST) --no-parallel --filter '$(value FILTER)'
 else
+	@echo "On two cores, a first run takes about 25 minutes: half to build and half to test."
 	@./Scripts/install-missing binutils curl nginx-light python3 python3-venv
 	@$(MAKE) --no-print-directory -j 2 lint build
 	./Scripts/run-tests $(TEST_FOLDER)/debug
 endif
 
 test-fast: build ## Run only the pure test suites, in parallel
-	$(TEST) --parallel --filter '$(FAST_TESTS)' --skip '^ConsensusCoreTests\.SimulationTests'
+	$(TEST) --parallel --filter '$(FAST_TESTS)' --skip '^ApusClusterCoreTests\.SimulationTests'
 
 lint: ## Check the Swift and Python sources without changing files
 	@./Scripts/install-missing python3 python3-venv
@@ -118,7 +119,7 @@ clean: ## Remove all build output
 
 test-seeds: build ## Run many more simulated clusters and random workflows than `make test` does
 	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 \
-		./Scripts/run-tests $(TEST_FOLDER)/debug SimulationTests RandomWorkflowsTests
+		./Scripts/run-tests $(TEST_FOLDER)/debug simulation random-workflows
 
 test-product: build ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \
@@ -204,7 +205,7 @@ docs: deps ## Build the API reference in .build/docs
 		--warnings-as-errors --output-path .build/docs
 
 reference: build ## Regenerate the CLI, configuration, limits and metrics pages in docs/reference
-	APUS_UPDATE_REFERENCE="$(CURDIR)/docs/reference" $(TEST) --filter ReferenceTests
+	APUS_UPDATE_REFERENCE="$(CURDIR)/docs/reference" $(TEST) --filter '^ProjectTests\.\w+PageTests'
 
 guide: deps ## Build, test and run a new project and the tutorial outside this repository
 	@./Scripts/install-missing curl
