@@ -10,6 +10,7 @@ import { Address } from "../../../clients/javascript/src/address.js"
 import { Routes } from "../../../clients/javascript/src/routes.js"
 
 const restartDelayMs = 5000
+const connectDeadlineMs = 120_000
 
 /** Three local nodes with temporary data. A node that exits is restarted, as a process manager would do. */
 export class Cluster {
@@ -60,7 +61,7 @@ export class Cluster {
     for (const { url } of nodes ?? this.nodes) {
       try {
         const method = body === undefined ? "GET" : "POST"
-        const response = await fetch(url + path,
+        const response = await fetchFromBusyNode(url + path,
           { method, body: JSON.stringify(body), headers: { "content-type": "application/json", ...headers } })
         const document = await response.json()
         if (response.ok) return document
@@ -114,6 +115,21 @@ export class Cluster {
         throw new Error(`the cluster did not start:\n${readFileSync(this.#log, "utf8")}`)
       }
       await pause(100)
+    }
+  }
+}
+
+/**
+ * Retries a connection attempt that timed out, which is safe because the request was not sent.
+ * @param {string} url @param {RequestInit} request @returns {Promise<Response>}
+ */
+async function fetchFromBusyNode(url, request) {
+  const deadline = performance.now() + connectDeadlineMs
+  for (;;) {
+    try {
+      return await fetch(url, request)
+    } catch (error) {
+      if (error.cause?.code !== "UND_ERR_CONNECT_TIMEOUT" || performance.now() > deadline) throw error
     }
   }
 }

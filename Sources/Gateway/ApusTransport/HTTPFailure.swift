@@ -45,7 +45,7 @@ package enum HTTPFailure: Error, Hashable, Sendable, CustomStringConvertible {
         case EHOSTUNREACH, ENETUNREACH: return "no route to host"
         default: break
         }
-        if let error = error as? ChannelError, case .connectTimeout = error { return "the request timed out" }
+        if let error = error as? ChannelError, case .connectTimeout = error { return "connection timed out" }
         if let error = error as? NIOConnectionError, error.dnsAError != nil || error.dnsAAAAError != nil {
             return "cannot resolve host \(error.host)"
         }

@@ -53,8 +53,9 @@ package final class NodeDialer: Sendable {
 
     /// Sends one request on a new connection.
     ///
-    /// The timeout covers connecting, sending and receiving. If the server responds before the whole body has
-    /// been sent, the upload stops and that response is returned.
+    /// The timeout covers connecting, sending and receiving. Connecting may take all of it, because a busy
+    /// node accepts connections late and the kernel retries the handshake. If the server responds before the
+    /// whole body has been sent, the upload stops and that response is returned.
     package func send(
         _ method: HTTPMethod, _ path: String, to address: NodeAddress, token: String? = nil,
         headers: [(String, String)] = [], json: [UInt8] = [], responseBytesMax: Int, timeout: Duration
@@ -64,10 +65,12 @@ package final class NodeDialer: Sendable {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let response = loop.makePromise(of: HTTPReply.self)
         let deadline = NIODeadline.now() + TimeAmount(timeout)
-        let timer = loop.scheduleTask(deadline: deadline) { response.fail(HTTPFailure.timedOut) }
-        defer { timer.cancel() }
-        connect(to: address, on: loop, within: min(timeout, .seconds(5))).flatMapThrowing { channel in
-            response.futureResult.whenComplete { _ in channel.close(promise: nil) }
+        connect(to: address, on: loop, within: timeout).flatMapThrowing { channel in
+            let timer = loop.scheduleTask(deadline: deadline) { response.fail(HTTPFailure.timedOut) }
+            response.futureResult.whenComplete { _ in
+                timer.cancel()
+                channel.close(promise: nil)
+            }
             guard NIODeadline.now() < deadline else { throw HTTPFailure.timedOut }
             let pipeline = channel.pipeline.syncOperations
             try pipeline.addHTTPClientHandlers()
