@@ -329,8 +329,8 @@ let package = Package(
         .executableTarget(
             name: "ApusDemo",
             dependencies: [
-                "Apus", "ApusBase", "ApusServer", "ApusTransport", "ExampleWorkflows", "OutsideWorldServer",
-                logging, nioHTTP1,
+                "Apus", "ApusBase", "ApusGateway", "ApusServer", "ApusTransport", "ExampleWorkflows",
+                "OutsideWorldServer", logging, nioHTTP1,
             ], path: "Examples/Demo", exclude: ["README.md"], swiftSettings: settings),
         .target(
             name: "OutsideWorldServer", dependencies: ["ApusBase", nioCore, nioHTTP1, nioPosix],

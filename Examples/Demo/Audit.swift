@@ -1,14 +1,18 @@
 import ApusBase
-import ApusTransport
-import NIOHTTP1
 
 /// A call that the mock services recorded.
 struct MockServiceCall: Decodable, Sendable {
     var path: String
     var body: String
     var idempotencyKey: String?
-    var at: Int64
     var status: Int
+
+    /// The process ID of the caller.
+    var node: String? { member("node") }
+    /// The time at which the node began the call, in seconds since 1970.
+    var startedAt: Int { member("startedAt").flatMap { Int($0) } ?? 0 }
+
+    func member(_ name: String) -> String? { (try? JSONValue(Array(body.utf8)))?[name]?.string }
 }
 
 /// The final results of one example.
@@ -34,47 +38,48 @@ struct Tally: Sendable {
 
 /// Compares the node's final state with its acknowledgements and with the calls to the mock services.
 struct Audit: Sendable {
-    let caller: HTTPCaller
-    let ledger: Ledger.TrafficCounts
+    /// Half of a step's default timeout. A process that repeats a call sooner cannot have timed out.
+    private static let retrySecondsMin: Int = 15
+
+    private let observer: Observer
+    private let ledger: Ledger.TrafficCounts
     /// The idempotency keys of steps that completed before the kill, and so must not run again.
-    let completedBefore: Set<String>
-    /// Milliseconds since 1970.
-    let restartedAt: Int64
-    /// The number of kills. Each one can repeat an effect that was in progress.
-    static let kills = 1
+    private let completedBefore: Set<String>
+    /// The process ID of the killed node.
+    private let killedNode: String
     private let byPath: [String: [MockServiceCall]]
     private let keysCalled: Set<String>
+    /// The number of steps that called a service both before and after the kill.
+    let interruptedSteps: Int
 
     init(
-        caller: HTTPCaller, ledger: Ledger.TrafficCounts, calls: [MockServiceCall],
-        completedBefore: Set<String>,
-        restartedAt: Int64
+        observer: Observer, ledger: Ledger.TrafficCounts, calls: [MockServiceCall],
+        completedBefore: Set<String>, killedNode: String
     ) {
-        self.caller = caller
+        self.observer = observer
         self.ledger = ledger
         self.completedBefore = completedBefore
-        self.restartedAt = restartedAt
+        self.killedNode = killedNode
         // A call with an injected failure had no effect.
         let successes = calls.filter { $0.status == 200 }
         byPath = Dictionary(grouping: successes, by: \.path)
         keysCalled = Set(successes.compactMap(\.idempotencyKey))
+        interruptedSteps = Dictionary(grouping: successes, by: \.idempotencyKey).values
+            .count { Set($0.map(\.node)).count > 1 }
     }
 
-    @concurrent
-    func tallies() async -> [Tally] {
-        [
-            await onboarding(), await order(), await counter(), await worker(), await emailDrip(),
-            await migration(), await auction(), await agent(), await orderProcessor(),
-        ]
+    /// One check for each example. A check throws if it cannot read the node.
+    var checks: [() async throws -> Tally] {
+        [onboarding, order, counter, worker, emailDrip, migration, auction, agent, orderProcessor]
     }
 
     // MARK: Examples
 
-    private func onboarding() async -> Tally {
+    private func onboarding() async throws -> Tally {
         var tally = Tally("onboarding")
-        let looks = await runs(&tally, steps: 3)
-        let emails = Dictionary(grouping: calls("/v3/mail/send")) { Self.member("customerId", $0) ?? "" }
-        let signups = Dictionary(grouping: calls("/capture")) { Self.member("distinct_id", $0) ?? "" }
+        let looks = try await runs(&tally, steps: 3)
+        let emails = Dictionary(grouping: calls("/v3/mail/send")) { $0.member("customerId") ?? "" }
+        let signups = Dictionary(grouping: calls("/capture")) { $0.member("distinct_id") ?? "" }
         effects(calls("/v1/customers"), expected: Plan.onboardings, "customers", &tally)
         for look in looks {
             let customer = look.history.entries.first { $0.path == "create-customer" }?.value?.string ?? "?"
@@ -85,9 +90,9 @@ struct Audit: Sendable {
         return tally
     }
 
-    private func order() async -> Tally {
+    private func order() async throws -> Tally {
         var tally = Tally("order")
-        let looks = await runs(&tally, steps: 2)
+        let looks = try await runs(&tally, steps: 2)
         for look in looks {
             let run = look.actor.name
             let key = look.actor.key.first ?? ""
@@ -105,11 +110,11 @@ struct Audit: Sendable {
     }
 
     /// Each change adds one, so a counter must have returned each of 1, 2, 3, … exactly once.
-    private func counter() async -> Tally {
+    private func counter() async throws -> Tally {
         var tally = Tally("counter")
         for key in Plan.keys("c", Plan.counters) {
             let all = 2 * Plan.changesOfCounter
-            let count = await actor("counter", key)?.state?["count"]?.integer ?? 0
+            let count = try await actor("counter", key)?.state?["count"]?.integer ?? 0
             let answered = Set(ledger.counts[key] ?? [])
             tally.runs += 1
             tally.work += count
@@ -122,10 +127,10 @@ struct Audit: Sendable {
         return tally
     }
 
-    private func worker() async -> Tally {
+    private func worker() async throws -> Tally {
         var tally = Tally("worker")
         for worker in 1...Plan.workers {
-            let done = await actor("worker", "w-\(worker)")?.state?["processed"]?.integer ?? 0
+            let done = try await actor("worker", "w-\(worker)")?.state?["processed"]?.integer ?? 0
             tally.runs += 1
             tally.work += done
             tally.expect(done, Plan.jobsOfWorker, "worker/w-\(worker) jobs")
@@ -136,22 +141,22 @@ struct Audit: Sendable {
         return tally
     }
 
-    private func emailDrip() async -> Tally {
+    private func emailDrip() async throws -> Tally {
         var tally = Tally("emailDrip")
-        for look in await runs(&tally, steps: 3) {
+        for look in try await runs(&tally, steps: 3) {
             let sent = look.actor.state?["emailsSent"]?.integer ?? 0
             tally.expect(sent, 3, "\(look.actor.name) emails")
         }
-        let emails = Dictionary(grouping: calls("/v3/mail/send")) { Self.member("template", $0) ?? "" }
+        let emails = Dictionary(grouping: calls("/v3/mail/send")) { $0.member("template") ?? "" }
         for template in ["welcome", "tips", "offer"] {
             effects(emails[template] ?? [], expected: Plan.drips, "emails of template \(template)", &tally)
         }
         return tally
     }
 
-    private func migration() async -> Tally {
+    private func migration() async throws -> Tally {
         var tally = Tally("migration")
-        for look in await runs(&tally, steps: 4) where look.actor.state?["completed"]?.boolean != true {
+        for look in try await runs(&tally, steps: 4) where look.actor.state?["completed"]?.boolean != true {
             tally.lost.append("\(look.actor.name) is not complete")
         }
         for path in ["/users/migrate", "/orders/migrate", "/products/migrate", "/migration/complete"] {
@@ -161,9 +166,9 @@ struct Audit: Sendable {
     }
 
     /// The demo places no bids, so every auction expires.
-    private func auction() async -> Tally {
+    private func auction() async throws -> Tally {
         var tally = Tally("auction")
-        for look in await runs(&tally, steps: 2) {
+        for look in try await runs(&tally, steps: 2) {
             let run = look.actor.name
             let path = "/auctions/\(look.actor.key.first ?? "")"
             effects(calls(path), expected: 1, "\(run) list-item", &tally)
@@ -173,11 +178,11 @@ struct Audit: Sendable {
         return tally
     }
 
-    private func agent() async -> Tally {
+    private func agent() async throws -> Tally {
         var tally = Tally("agent")
-        let answers = Dictionary(grouping: calls("/v1/chat/completions")) { Self.member("prompt", $0) ?? "" }
+        let answers = Dictionary(grouping: calls("/v1/chat/completions")) { $0.member("prompt") ?? "" }
         for agent in 1...Plan.agents {
-            let messages = await actor("agent", "a-\(agent)")?.state?["messages"]?.array ?? []
+            let messages = try await actor("agent", "a-\(agent)")?.state?["messages"]?.array ?? []
             let roles = messages.map { $0["role"]?.string ?? "?" }
             tally.runs += 1
             tally.work += messages.count
@@ -195,9 +200,9 @@ struct Audit: Sendable {
         return tally
     }
 
-    private func orderProcessor() async -> Tally {
+    private func orderProcessor() async throws -> Tally {
         var tally = Tally("orderProcessor")
-        for look in await runs(&tally, steps: 3)
+        for look in try await runs(&tally, steps: 3)
         where look.actor.state?["status"]?.string != "fulfilled" {
             tally.lost.append("\(look.actor.name) is not fulfilled")
         }
@@ -219,29 +224,33 @@ struct Audit: Sendable {
         tally.repeated += calls.count - keys.count
         tally.expect(keys.count, expected, what)
         for (key, calls) in keys {
-            if calls.count > 1 + Self.kills {
-                tally.doubled.append("\(what) was called \(calls.count) times with the key \(key)")
+            // Only the kill, or a timeout on a very slow machine, may cause a step to repeat its call.
+            for (earlier, later) in zip(calls, calls.dropFirst())
+            where earlier.node == later.node
+                && abs(later.startedAt - earlier.startedAt) < Self.retrySecondsMin
+            {
+                tally.doubled.append("\(what) was repeated without a failure, with the key \(key)")
             }
-            if completedBefore.contains(key), calls.contains(where: { $0.at >= restartedAt }) {
+            if completedBefore.contains(key), calls.contains(where: { $0.node != killedNode }) {
                 tally.doubled.append("\(what) was recorded before the kill, but was executed again")
             }
         }
     }
 
-    private func runs(_ tally: inout Tally, steps: Int) async -> [ObservedRun] {
+    private func runs(_ tally: inout Tally, steps: Int) async throws -> [ObservedRun] {
         var looks: [ObservedRun] = []
         for key in Plan.finite.first(where: { $0.kind == tally.program })?.keys ?? [] {
             let path = "/actors/\(tally.program)/\(key)"
             if !ledger.created.contains(path) { tally.lost.append("\(path) was never acknowledged") }
             tally.runs += 1
-            guard let actor = await actor(tally.program, key),
-                let history: HistoryDocument = try? await caller.json("\(path)/history")
+            guard let actor = try await actor(tally.program, key),
+                let history: HistoryDocument = try await observer.document("\(path)/history")
             else {
                 tally.lost.append("\(path) is missing")
                 continue
             }
             let look = ObservedRun(actor: actor, history: history)
-            let done = look.history.entries.filter { $0.kind == "step" && $0.status == "completed" }
+            let done = look.history.completedSteps
             tally.work += done.count
             tally.expect(done.count, steps, "\(look.actor.name) steps")
             for step in done where !keysCalled.contains(step.idempotencyKey ?? "") {
@@ -256,12 +265,8 @@ struct Audit: Sendable {
         return looks
     }
 
-    /// Returns `nil` if the actor cannot be read.
-    private func actor(_ kind: String, _ key: String) async -> ActorDocument? {
-        try? await caller.json("/actors/\(kind)/\(key)")
-    }
-
-    private static func member(_ name: String, _ call: MockServiceCall) -> String? {
-        (try? JSONValue(Array(call.body.utf8)))?[name]?.string
+    /// Returns `nil` if the actor does not exist.
+    private func actor(_ kind: String, _ key: String) async throws -> ActorDocument? {
+        try await observer.document("/actors/\(kind)/\(key)")
     }
 }

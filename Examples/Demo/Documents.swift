@@ -8,6 +8,17 @@ struct ActorDocument: Decodable, Sendable {
     var run: RunDocument?
 
     var name: String { ([kind] + key).joined(separator: "/") }
+
+    /// The number of messages that a loop has not processed yet, or 1 for another run that has not ended.
+    var remainingWork: Int {
+        if run?.hasEnded == true { return 0 }
+        return switch kind {
+        case "counter": 0
+        case "worker": Plan.jobsOfWorker - (state?["processed"]?.integer ?? 0)
+        case "agent": 2 * Plan.promptsOfAgent - (state?["messages"]?.array?.count ?? 0)
+        default: 1
+        }
+    }
 }
 
 struct RunDocument: Decodable, Sendable {
@@ -25,6 +36,8 @@ struct HistoryDocument: Decodable, Sendable {
     }
 
     var entries: [Entry]
+
+    var completedSteps: [Entry] { entries.filter { $0.kind == "step" && $0.status == "completed" } }
 }
 
 struct ObservedRun: Sendable {

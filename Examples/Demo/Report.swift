@@ -25,7 +25,9 @@ extension Show {
             screen.print([
                 "  "
                     + screen.style(
-                        .red, "FAILED: \(lost) results lost, \(doubled) operations duplicated.")
+                        .red,
+                        "FAILED, a guarantee is broken: \(lost) results lost, \(doubled) operations duplicated."
+                    )
             ])
         }
         return lost == 0 && doubled == 0

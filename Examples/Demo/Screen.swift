@@ -32,7 +32,8 @@ struct Screen {
     }
 
     /// Rewrites the progress line on a terminal. Otherwise prints at most one line per second.
-    mutating func progress(_ text: String) {
+    mutating func progress(_ done: Int, of all: Int, _ label: String) {
+        let text: String = "\(Self.bar(done, of: all)) \(done) of \(all) \(label)"
         if isTerminal {
             put("\r\u{1B}[K        " + text)
             isMidLine = true
@@ -55,7 +56,7 @@ struct Screen {
     }
 
     /// `[########............]`
-    static func bar(_ done: Int, of all: Int) -> String {
+    private static func bar(_ done: Int, of all: Int) -> String {
         let width = 24
         let full = all == 0 ? width : done * width / all
         return "[" + String(repeating: "#", count: full) + String(repeating: ".", count: width - full) + "]"

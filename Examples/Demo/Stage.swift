@@ -37,18 +37,16 @@ final class Stage: Sendable {
         let log = directory.appendingPathComponent("\(program)-\(UUID().uuidString.prefix(8)).log").path
         let pid = try Self.spawn(executable, [program] + arguments, environment, log: log)
         running.withLock { _ = $0.insert(pid) }
-        let clock = ContinuousClock()
-        let giveUp = clock.now + .seconds(20)
-        while clock.now < giveUp {
+        var watchdog = Watchdog()
+        while true {
             let said = (try? String(contentsOfFile: log, encoding: .utf8)) ?? ""
             if let port = Self.port(in: said) { return Child(name: program, pid: pid, port: port) }
             guard isRunning(pid) else {
                 throw StageFailure(
                     description: "\(program) exited during startup. Its output:\n\(said.suffix(2_000))")
             }
-            try await Task.sleep(for: .milliseconds(10))
+            try await watchdog.pause(.milliseconds(10), waitingFor: "the \(program) process to start")
         }
-        throw StageFailure(description: "\(program) did not start listening within 20 s")
     }
 
     /// Finds the port in a complete output line that contains `listening on HOST:PORT`.
@@ -57,11 +55,9 @@ final class Stage: Sendable {
         return Int(match.1)
     }
 
-    /// Sends SIGKILL and waits until the process has exited.
-    func kill(_ child: Child) async {
-        guard isRunning(child.pid) else { return }
-        Foundation.kill(child.pid, SIGKILL)
-        while isRunning(child.pid) { try? await Task.sleep(for: .milliseconds(2)) }
+    /// Sends SIGKILL, unless the child has already been reaped.
+    func kill(_ child: Child) {
+        running.withLock { if $0.contains(child.pid) { Foundation.kill(child.pid, SIGKILL) } }
     }
 
     /// Returns whether a child is running. An exited child is reaped, and its PID is never signalled again.

@@ -28,6 +28,13 @@ enum Plan {
         ("migration", keys("g", migrations)), ("auction", keys("a", auctions)),
     ]
 
+    /// The paths of all actors: those whose runs finish, and then those whose runs are loops.
+    static let runs: [String] =
+        (finite + [
+            ("counter", keys("c", counters)), ("worker", keys("w", workers)), ("agent", keys("a", agents)),
+        ])
+        .flatMap { kind, keys in keys.map { "/actors/\(kind)/\($0)" } }
+
     static func keys(_ letter: String, _ count: Int) -> [String] { (1...count).map { "\(letter)-\($0)" } }
 
     static func job(_ worker: Int, _ number: Int) -> String { "/jobs/w-\(worker)/\(number)" }
@@ -39,6 +46,7 @@ struct Ask: Sendable {
     enum Purpose: Hashable, Sendable {
         case create
         case send
+        case awaitRun
         /// Increments a counter, which returns its new value.
         case count(String)
     }
@@ -47,10 +55,16 @@ struct Ask: Sendable {
     var method: HTTPMethod
     var path: String
     var body: String
-    /// The send time, as a fraction of the traffic period.
+    /// The position in the sending order, from 0 to 1.
     var moment: Double
+    var idempotencyKey: String = ""
 
-    /// All requests, ordered by send time.
+    /// Requests that wait for the results of orders which are decided only after the kill.
+    static let awaitingOrders: [Ask] = stride(from: 1, to: 20, by: 2).map {
+        Ask(purpose: .awaitRun, method: .POST, path: "/v2/actors/order/o-\($0)/await", body: "", moment: 0)
+    }
+
+    /// All other requests, in sending order.
     static var all: [Ask] {
         var asks: [Ask] = []
         func spread(_ index: Int, of count: Int, from: Double, to: Double) -> Double {
@@ -87,7 +101,7 @@ struct Ask: Sendable {
                 Ask(
                     purpose: .count(counter), method: .POST,
                     path: "/actors/counter/\(counter)/queues/requests",
-                    body: #"{"body":{"delta":1},"wait":true,"timeoutMs":30000}"#, moment: moment))
+                    body: #"{"body":{"delta":1},"wait":true}"#, moment: moment))
         }
         for worker in 1...Plan.workers {
             for job in 1...Plan.jobsOfWorker {
@@ -105,6 +119,7 @@ struct Ask: Sendable {
                         at: moment))
             }
         }
+        for index in asks.indices { asks[index].idempotencyKey = "demo-\(index)" }
         return asks.sorted { $0.moment < $1.moment }
     }
 
@@ -120,74 +135,78 @@ struct Ask: Sendable {
 final class Ledger: Sendable {
     struct TrafficCounts: Sendable {
         var acknowledged = 0
-        var unanswered = 0
-        var repeated = 0
+        /// The number of requests whose connection closed before the response arrived.
+        var interrupted = 0
         /// The values that each counter returned.
         var counts: [String: [Int]] = [:]
         /// Paths of actors whose creation was acknowledged.
         var created: Set<String> = []
-        var refusals: [String] = []
+        var rejections: [String] = []
     }
 
     private let totals = Mutex(TrafficCounts())
 
     var now: TrafficCounts { totals.withLock { $0 } }
-    func change(_ body: (inout TrafficCounts) -> Void) { totals.withLock { body(&$0) } }
+
+    func change<Value: Sendable>(_ body: (inout TrafficCounts) -> Value) -> Value {
+        totals.withLock { body(&$0) }
+    }
 }
 
 /// Sends the requests, and retries each with the same idempotency key until it gets a final response.
 struct Traffic: Sendable {
+    /// Bounds the load, so that the demo sends only as fast as the node responds.
+    static let requestsInFlightMax: Int = 32
+
     let caller: HTTPCaller
     let ledger: Ledger
-    let duration: Duration
+    /// Called after each acknowledgement, with the total number so far.
+    let onAcknowledged: @Sendable (Int) -> Void
 
     @concurrent
-    func run(_ asks: [Ask]) async {
-        let begin = ContinuousClock.now
-        await withDiscardingTaskGroup { group in
-            for (number, ask) in asks.enumerated() {
-                try? await Task.sleep(until: begin + duration * ask.moment)
-                if Task.isCancelled { return }
-                group.addTask { await perform(ask, identity: "demo-\(number)") }
+    func run(_ asks: ArraySlice<Ask>) async {
+        await withTaskGroup(of: Void.self) { group in
+            for (index, ask) in asks.enumerated() {
+                if index >= Self.requestsInFlightMax { await group.next() }
+                group.addTask { await perform(ask) }
             }
         }
     }
 
-    private func perform(_ ask: Ask, identity: String) async {
-        ledger.change { $0.unanswered += 1 }
-        defer { ledger.change { $0.unanswered -= 1 } }
-        var isFirst = true
+    private func perform(_ ask: Ask) async {
+        let headers: [(String, String)] =
+            ask.purpose == .awaitRun ? [] : [("Idempotency-Key", ask.idempotencyKey)]
         while !Task.isCancelled {
-            if !isFirst { ledger.change { $0.repeated += 1 } }
-            isFirst = false
-            let reply = try? await caller.send(
-                ask.method, ask.path, headers: [("Idempotency-Key", identity)], body: Array(ask.body.utf8),
-                timeout: .seconds(40))
-            if let reply, reply.isSuccess { return acknowledge(ask, reply) }
-            // Client errors other than 429 are permanent. Retry everything else.
-            if let reply, 400..<500 ~= reply.status, reply.status != 429 {
-                let text = String(decoding: reply.body, as: UTF8.self)
-                return ledger.change { $0.refusals.append("\(ask.path): \(text)") }
+            do {
+                let reply: HTTPReply = try await caller.send(
+                    ask.method, ask.path, headers: headers, body: Array(ask.body.utf8), timeout: .seconds(600)
+                )
+                if !reply.isTransient { return record(reply, to: ask) }
+            } catch {
+                if case .brokenOff = error { ledger.change { $0.interrupted += 1 } }
             }
             try? await Task.sleep(for: .milliseconds(100))
         }
     }
 
-    private func acknowledge(_ ask: Ask, _ reply: HTTPReply) {
-        let json = try? JSONValue(reply.body)
-        ledger.change { totals in
-            totals.acknowledged += 1
+    private func record(_ reply: HTTPReply, to ask: Ask) {
+        let json: JSONValue? = try? JSONValue(reply.body)
+        guard reply.isSuccess else {
+            let text: String = String(decoding: reply.body, as: UTF8.self)
+            return ledger.change { $0.rejections.append("\(ask.path): \(text)") }
+        }
+        let acknowledged: Int = ledger.change { totals in
             switch ask.purpose {
             case .create: totals.created.insert(ask.path)
-            case .send: break
+            case .send, .awaitRun: break
             case .count(let counter):
-                let value = json?["output"]?.integer ?? json?["response"]?["count"]?.integer
-                if let value {
-                    totals.counts[counter, default: []].append(value)
-                } else {
-                    totals.refusals.append("\(ask.path): \(String(decoding: reply.body, as: UTF8.self))")
-                }
+                // The audit reports a response without a value as a lost count.
+                let value: Int? = json?["output"]?.integer ?? json?["response"]?["count"]?.integer
+                totals.counts[counter, default: []].append(value ?? 0)
             }
+            totals.acknowledged += 1
+            return totals.acknowledged
         }
+        onAcknowledged(acknowledged)
     }
 }

@@ -11,9 +11,13 @@ extension ProcessTests {
             defer { demo.send(SIGTERM) }
             let end = try await demo.waitForExit(within: .seconds(240))
             #expect(end == .exited(0), "\(demo.output.text)")
-            for text in ["killed the node", "all 550 runs completed", "Nothing was lost", "/demo node &"] {
+            for text in ["killed the node", "all 590 runs done", "Nothing was lost", "/demo node &"] {
                 #expect(demo.output.text.contains(text))
             }
+            let counts = try #require(
+                demo.output.text.firstMatch(of: /the kill interrupted (\d+) requests and (\d+) steps/))
+            #expect(Int(counts.1) ?? 0 >= 10 && Int(counts.2) ?? 0 >= 50, "\(counts.0)")
+            #expect(demo.output.text.contains(/\n  all +590\b/))
             let data = FileManager.default.temporaryDirectory.appendingPathComponent("apus-demo-\(demo.pid)")
             #expect(!FileManager.default.fileExists(atPath: data.path))
         }
