@@ -6,15 +6,32 @@ extension ProcessTests {
     @Suite("Released programs and their data", .timeLimit(.minutes(3)))
     struct ReleasedTests {
         /// The commit of each release, and the target that builds its program.
-        private static let releases = [
-            (commit: "6164b99", program: "ReleasedProgram"),
-            (commit: "36ae3b2", program: "SecondReleasedProgram"),
+        private static let releases =
+            [
+                (commit: "6164b99", program: "ReleasedProgram"),
+                (commit: "36ae3b2", program: "SecondReleasedProgram"),
+            ]
+            + linuxReleases
+
+        #if os(Linux)
+        private static let linuxReleases = [
             (commit: "c61d97e8", program: "ThirdReleasedProgram"),
             (commit: "63f6237f", program: "FourthReleasedProgram"),
         ]
+        #else
+        private static let linuxReleases: [(commit: String, program: String)] = []
+        #endif
 
-        private static func run(_ name: String, _ arguments: [String]) async throws -> String {
-            let program = try ChildProcess(try Programs.path(name), arguments)
+        /// The environment of each deploy that fills the data. The fourth program has two earlier deploys,
+        /// whose data its default deploy migrates.
+        private static func fillingDeploys(of program: String) -> [[String: String]] {
+            program == "FourthReleasedProgram" ? [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]] : [[:]]
+        }
+
+        private static func run(
+            _ name: String, _ arguments: [String], environment: [String: String] = [:]
+        ) async throws -> String {
+            let program = try ChildProcess(try Programs.path(name), arguments, environment: environment)
             #expect(
                 try await program.waitForExit(within: .seconds(60)) == .exited(0), "\(program.output.text)")
             return program.output.text
@@ -39,9 +56,12 @@ extension ProcessTests {
         @Test("The program compiles and works with data of its own", arguments: releases.map(\.program))
         func releasedProgramWorks(name: String) async throws {
             try await ProcessFixture.with(program: name) { fixture in
-                try await fixture.startNode()
-                _ = try await Self.run(name, ["fill", "http://127.0.0.1:\(try await fixture.port())"])
-                try await fixture.killNode()
+                for deploy in Self.fillingDeploys(of: name) {
+                    try await fixture.startNode(environment: deploy)
+                    let url = "http://127.0.0.1:\(try await fixture.port())"
+                    _ = try await Self.run(name, ["fill", url], environment: deploy)
+                    try await fixture.killNode()
+                }
                 try await fixture.startNode()
                 let url = "http://127.0.0.1:\(try await fixture.port())"
                 let output = try await Self.run(name, ["check", url])
