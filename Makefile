@@ -14,13 +14,15 @@ BRANCH =
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusModels ApusProviders
 # The programs in Tests/Released must stay exactly as they were written for their releases.
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
+# These scripts must also run on macOS, so they use only POSIX sh.
+POSIX_SCRIPTS = Scripts/build-quietly Scripts/install-missing Scripts/new-project Template/project/apus
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
 # All debug goals share one folder and one set of flags, so each module is compiled once. The flags shorten the
 # build, and the separate folder keeps them from invalidating the output of a plain `swift build`.
 TEST_FOLDER ?= .build-test
 TEST_BUILD = --scratch-path $(TEST_FOLDER) -debug-info-format none -Xswiftc -index-ignore-system-modules \
-	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld)),-Xswiftc -use-ld=lld) \
+	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld 2> /dev/null)),-Xswiftc -use-ld=lld) \
 	-Xswiftc -driver-batch-size-limit -Xswiftc 100
 # SwiftPM passes the traits to the compiler in hash order, and a different order recompiles every module. Tests
 # run in a separate command, so they keep random hashing.
@@ -67,6 +69,8 @@ new: deps ## Create the project NAME=shop beside this clone (options: APUS=URL, 
 deps: ## Install missing C libraries
 	@command -v swift > /dev/null || { echo "Swift 6.3 or newer is required: https://swift.org/install" >&2; exit 1; }
 	@./Scripts/install-missing $(DEBIAN_PACKAGES)
+	@[ "$$(uname)" != Darwin ] || pkg-config --exists libuv openssl 2> /dev/null || \
+		{ echo "C libraries are missing. Run: brew install libuv openssl@3 pkgconf" >&2; exit 1; }
 
 help: ## List the goals
 	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5) } \
@@ -93,8 +97,10 @@ endif
 test-fast: build ## Run only the pure test suites, in parallel
 	$(TEST) --parallel --filter '$(FAST_TESTS)' --skip '^ConsensusCoreTests\.SimulationTests'
 
-lint: ## Check the Swift and Python sources without changing files
-	@./Scripts/install-missing python3 python3-venv
+lint: ## Check the Swift, Python and shell sources without changing files
+	@./Scripts/install-missing dash python3 python3-venv shellcheck
+	shellcheck --shell sh $(POSIX_SCRIPTS)
+	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
@@ -126,7 +132,7 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
-	@for product in announced outside-world apus ThirdReleasedProgram; do \
+	@for product in announced outside-world apus ThirdReleasedProgram FourthReleasedProgram; do \
 		$(BUILD) --product $$product || exit 1; done
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
