@@ -103,9 +103,10 @@ struct TransportTests {
                 #expect(answer.text == expected)
             } catch { #expect(error is Unretryable && expected == nil) }
         }
-        guard status == 200, let expected, let decoder = ContentDecoder(coding: coding.lowercased()) else {
+        guard status == 200, let expected, ["gzip", "x-gzip", "deflate"].contains(coding.lowercased()) else {
             return
         }
+        let decoder = try #require(ContentDecoder(coding: coding.lowercased()))
         var output: [UInt8] = []
         for byte in body {
             decoder.append([byte])

@@ -363,7 +363,10 @@ final class ActorRestoreTests {
         let image = try await backUp()
         try await performRequest(.destroy)
         _ = try await restore.apply(image, from: "then")
-        guard case .document(let description) = try await performRequest(.describe) else { return }
+        guard case .document(let description) = try await performRequest(.describe) else {
+            Issue.record("expected the actor's description")
+            return
+        }
         #expect(description.text.contains(#""kept":true"#))
         try await node.stop()
     }

@@ -168,12 +168,14 @@ private struct BellRegistry: Registry {
         await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
         let (shard, address) = (node.host.shard(of: node.partition), try MovingNode.address("a"))
-        await shard.executor.run {
-            guard let actor = shard.partition(of: address)?.actors[address] else { return }
+        let wasLoaded = await shard.executor.run {
+            guard let actor = shard.partition(of: address)?.actors[address] else { return false }
             actor.deactivation.recordWaits()
             actor.run.close()
             actor.deactivation.unloadForHandover()
+            return true
         }
+        try #require(wasLoaded)
         await node.settle()
         let description = try await node.perform(.describe)
         #expect(description.contains(#""status":"waiting""#) && description.contains(#""awake":false"#))

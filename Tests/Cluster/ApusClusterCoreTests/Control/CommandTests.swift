@@ -121,7 +121,10 @@ import Testing
         #expect(client.handle(.gone(InMemoryVoterGroup.peer(0))) == [.unknown(token: 5)])
         // The next request is sent to another voter.
         let next = client.handle(.propose(token: 6, [nodeDownCommand(instance)]))
-        guard case .send(_, let peer) = try #require(next.first) else { return }
+        guard case .send(_, let peer) = try #require(next.first) else {
+            Issue.record("expected a request, but got \(next)")
+            return
+        }
         #expect(peer != InMemoryVoterGroup.peer(0))
     }
 
@@ -173,7 +176,10 @@ import Testing
         let drop = Command.changeInSync(
             PartitionID(0), Epoch(rawValue: 0), Revision(rawValue: 1), .drop(replica))
         let first = client.handle(.propose(token: 3, [drop]))
-        guard case .send(let request, _) = try #require(first.first) else { return }
+        guard case .send(let request, _) = try #require(first.first) else {
+            Issue.record("expected a request, but got \(first)")
+            return
+        }
         #expect(request.body == .commands([]))
         #expect(client.isProposing)
         // A client that gets no response never sends the drop, and reports an unknown outcome.

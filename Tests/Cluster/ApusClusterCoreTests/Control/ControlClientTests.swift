@@ -34,7 +34,10 @@ import Testing
         let effect = voterGroup.wait(for: &client, at: Self.peer) {
             if case .persistIncarnation = $0 { true } else { false }
         }
-        guard case .persistIncarnation(let instance) = try #require(effect) else { return }
+        guard case .persistIncarnation(let instance) = try #require(effect) else {
+            Issue.record("expected the incarnation to be stored")
+            return
+        }
         #expect(instance.incarnation == Incarnation(rawValue: 2))
         #expect(client.instance == nil)
         // Registration does not proceed until the incarnation is durable.
@@ -174,9 +177,15 @@ import Testing
         let effect = voterGroup.wait(for: &client, at: Self.peer) {
             if case .persistIncarnation = $0 { true } else { false }
         }
-        guard case .persistIncarnation(let instance) = try #require(effect) else { return }
+        guard case .persistIncarnation(let instance) = try #require(effect) else {
+            Issue.record("expected the incarnation to be stored")
+            return
+        }
         let confirm = client.handle(.incarnationPersisted)
-        guard case .send(let request, let voter) = try #require(confirm.first) else { return }
+        guard case .send(let request, let voter) = try #require(confirm.first) else {
+            Issue.record("expected a request, but got \(confirm)")
+            return
+        }
         let leader = voterGroup.elect()
         voterGroup.handle(.request(request, from: Self.peer), at: leader)
         let late = voterGroup.takeReplies().filter { $0.reply.id == request.id }

@@ -1,5 +1,6 @@
 import ApusBase
 import ApusClusterCore
+import Testing
 
 /// Three in-memory voters whose writes and messages complete immediately, unless a voter is isolated.
 struct InMemoryVoterGroup {
@@ -27,7 +28,7 @@ struct InMemoryVoterGroup {
     /// Registers nodes 1 to 3 with stores 1 to 3. No node is up yet.
     init() throws {
         var state = ClusterState()
-        guard let ring = HashRing(partitionCount: 4, seed: (3, 4)) else { return }
+        let ring = try #require(HashRing(partitionCount: 4, seed: (3, 4)))
         let constants = ClusterConstants(cluster: Self.cluster, ring: ring, formats: Self.formats)
         let profile = NodeProfile(meshAddress: "m", clientAddress: "c")
         let commands: [Command] =
@@ -35,7 +36,7 @@ struct InMemoryVoterGroup {
             + [2, 3].map { .register(Self.registration(node: nil, store: $0)) }
         _ = state.apply(ClusterEntry(time: Self.time, commands: commands), at: 1)
         let ids = (0..<3).map { ReplicaID(node: Self.node($0), store: Self.store($0 + 1)) }
-        guard let voters = Raft.Configuration(voters: ids) else { return }
+        let voters = try #require(Raft.Configuration(voters: ids))
         let disk = Raft.PersistentState(founding: voters, state: state.encoded())
         servers = try ids.enumerated().map { index, id in
             try ControlServer(id: id, state: disk, seed: UInt64(index + 1))

@@ -339,12 +339,12 @@ import Testing
     }
 
     @Test("A71: malformed input closes only the affected connection")
-    func malformedInputClosesOneLink() {
+    func malformedInputClosesOneLink() throws {
         var mesh = VirtualMesh(count: 3)
         mesh.connect(0, to: 1)
         mesh.connect(0, to: 2)
         mesh.run()
-        guard let wire = mesh.wire(0, 1) else { return }
+        let wire = try #require(mesh.wire(0, 1))
         mesh.wires[wire]?.bytes[1] += [UInt8](repeating: 0xEE, count: 50)
         mesh.run()
         guard case .disconnected(let peer, .malformed)? = mesh.events[1].last,
@@ -360,10 +360,10 @@ import Testing
     @Test(
         "An unknown or unexpected frame kind closes the connection"
     )
-    func unexpectedFrameKindClosesConnection() {
+    func unexpectedFrameKindClosesConnection() throws {
         for frame in [Frame(FrameKind(rawValue: 77)), Frame(.hello), Frame(FrameKind(rawValue: 9))] {
             var mesh = connectedPair()
-            guard let wire = mesh.wire(0, 1) else { return }
+            let wire = try #require(mesh.wire(0, 1))
             mesh.wires[wire]?.bytes[1] += frame.encoded(on: .data)
             mesh.run()
             guard case .disconnected(_, .malformed)? = mesh.events[1].last else {
