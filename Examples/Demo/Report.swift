@@ -26,7 +26,7 @@ extension Show {
                 "  "
                     + screen.style(
                         .red,
-                        "FAILED, a guarantee is broken: \(lost) results lost, \(doubled) operations duplicated."
+                        "A guarantee is broken: \(lost) results lost, \(doubled) done twice."
                     )
             ])
         }

@@ -97,7 +97,8 @@ struct Show {
         while stage.isRunning(node.pid) { try await Task.sleep(for: .milliseconds(2)) }
         screen.printLine(screen.style(.red, "killed the node (pid \(node.pid), SIGKILL)"))
         screen.print([
-            "        before the kill: \(target) requests acknowledged, at least \(recordedSteps) steps recorded",
+            "        before the kill: \(target) requests acknowledged",
+            "        at least \(recordedSteps) steps were recorded, and must not run again",
             "        clients retry unanswered requests with the same idempotency key",
         ])
     }
