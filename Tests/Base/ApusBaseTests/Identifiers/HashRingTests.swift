@@ -1,4 +1,5 @@
 import ApusBase
+import Foundation
 import Testing
 
 @Suite("The hash ring")
@@ -69,17 +70,19 @@ struct HashRingTests {
     /// These values must never change; otherwise existing actors would be looked up in the wrong partition.
     @Test("Known addresses map to fixed partitions")
     func partitionsAreGolden() throws {
-        let seed: (UInt64, UInt64) = (0x0706_0504_0302_0100, 0x0f0e_0d0c_0b0a_0908)
-        let ring = try #require(HashRing(partitionCount: 256, seed: seed))
-        let found = try Self.golden.map { ring.partition(of: try address($0.kind, $0.parts)).rawValue }
-        #expect(found == Self.golden.map(\.partition))
+        let file = URL(filePath: #filePath).appending(path: "../../../../../clients/routing-vectors.json")
+        let vectors = try JSONDecoder().decode(RoutingVectors.self, from: Data(contentsOf: file.standardized))
+        let seed = try vectors.seed.map { try #require(UInt64($0, radix: 16)) }
+        let ring = try #require(HashRing(partitionCount: .init(vectors.partitions), seed: (seed[0], seed[1])))
+        let found = try vectors.actors.map { ring.partition(of: try address($0.kind, $0.key)).rawValue }
+        #expect(!found.isEmpty && found == vectors.actors.map(\.partition))
     }
 
-    static let golden: [(kind: String, parts: [String], partition: UInt32)] = [
-        ("counter", ["a"], 144), ("counter", ["b"], 9), ("order", ["2024", "17"], 140), ("order", [""], 93),
-        ("order", ["", ""], 167), ("agent", ["a/b"], 53), ("agent", ["🛒", "é"], 124),
-        ("orderProcessor", Array(repeating: "x", count: 8), 12),
-    ]
+    /// The values that the tests of the JavaScript and Python clients also check.
+    private struct RoutingVectors: Decodable {
+        struct Actor: Decodable { var kind: String, key: [String], partition: UInt32 }
+        var seed: [String], partitions: Int, actors: [Actor]
+    }
 
     private func address(_ kind: String, _ parts: String...) throws -> ActorAddress {
         try address(kind, parts)

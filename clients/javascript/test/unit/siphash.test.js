@@ -1,4 +1,5 @@
 import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { Address } from "../../src/address.js"
 import { Routes } from "../../src/routes.js"
@@ -20,17 +21,13 @@ test("SipHash-2-4 yields the vectors of the reference implementation", () => {
 })
 
 test("actors are looked for in the partitions where nodes have them", () => {
+  const vectors = JSON.parse(readFileSync(new URL("../../../routing-vectors.json", import.meta.url), "utf8"))
   const routes = partitions => new Routes({
-    cluster: "c", node: 1, version: 1, partitions, nodes: [], entries: [],
-    seed: ["0706050403020100", "0f0e0d0c0b0a0908"],
+    cluster: "c", node: 1, version: 1, partitions, nodes: [], entries: [], seed: vectors.seed,
   })
-  const golden = [
-    ["counter", ["a"], 144], ["counter", ["b"], 9], ["order", ["2024", "17"], 140], ["order", [""], 93],
-    ["order", ["", ""], 167], ["agent", ["a/b"], 53], ["agent", ["🛒", "é"], 124],
-    ["orderProcessor", Array(8).fill("x"), 12],
-  ]
-  for (const [kind, key, partition] of golden) {
-    assert.equal(routes(256).partition(new Address(kind, key)), partition, `${kind} ${key}`)
+  assert.ok(vectors.actors.length > 0)
+  for (const { kind, key, partition } of vectors.actors) {
+    assert.equal(routes(vectors.partitions).partition(new Address(kind, key)), partition, `${kind} ${key}`)
     assert.equal(routes(1).partition(new Address(kind, key)), 0)
   }
 })

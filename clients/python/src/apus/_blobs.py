@@ -1,0 +1,120 @@
+"""Transfers blobs in parts, each of which can be repeated after a failover."""
+
+import base64
+import secrets
+from collections.abc import AsyncGenerator, AsyncIterable, Iterable
+from contextlib import aclosing, suppress
+from typing import IO, Any, TypeAlias
+
+from ._address import Address, path_segment
+from ._codec import decode, encode
+from ._documents import Blob
+from ._errors import ApusError
+from ._session import Request, Session
+from ._streams import AsyncStream, Opened
+
+PART_BYTES: int = 256 << 10
+
+Content: TypeAlias = bytes | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes]
+
+
+class AsyncBlobs:
+    """The blobs of one actor. The client's timeout applies to each part, not to a whole transfer."""
+
+    def __init__(self, session: Session, address: Address) -> None:
+        self._session: Session = session
+        self._address: Address = address
+
+    async def store(
+        self, content: Content, *, name: str | None = None, content_type: str | None = None
+    ) -> Blob:
+        """Uploads bytes, a binary file or an iterable of bytes. The kind must set `uploadBytesMax`."""
+        upload = {"id": secrets.token_hex(16), "name": name, "contentType": content_type}
+        offset, pending = 0, bytearray()
+
+        async def write(part: bytearray, size: int | None) -> Any:
+            members = {**upload, "offset": offset, "bytes": part, "size": size}
+            return await self._call(self._address, "write", members)
+
+        try:
+            async with aclosing(_pieces(content)) as pieces:
+                async for piece in pieces:
+                    pending += piece
+                    # Keep a full part back, because the last part must state the size.
+                    while len(pending) > PART_BYTES:
+                        await write(pending[:PART_BYTES], None)
+                        del pending[:PART_BYTES]
+                        offset += PART_BYTES
+            return decode(await write(pending, offset + len(pending)), Blob)
+        except Exception:
+            # The node deletes an abandoned upload only after an hour.
+            if offset > 0:
+                with suppress(ApusError):
+                    await self._call(self._address, "abort", {"id": upload["id"]}, timeout=2)
+            raise
+
+    async def read(self, blob: Blob | str) -> bytes:
+        """Downloads a whole blob, given its reference or the ID of one of this actor's blobs."""
+        async with self.read_parts(blob) as parts:
+            return b"".join([part async for part in parts])
+
+    def read_parts(self, blob: Blob | str, *, offset: int = 0) -> AsyncStream[bytes]:
+        """Downloads a blob from a byte offset, in parts of up to 256 KiB."""
+        address, blob_id = self._locate(blob)
+
+        async def parts(offset: int) -> AsyncGenerator[bytes | Opened, None]:
+            yield Opened()
+            while part := await self._call(address, "read", {"id": blob_id, "offset": offset}):
+                content = base64.b64decode(part)
+                offset += len(content)
+                yield content
+
+        return AsyncStream(parts(offset))
+
+    def list(self) -> AsyncStream[Blob]:
+        """Lists the actor's blobs."""
+
+        async def blobs() -> AsyncGenerator[Blob | Opened, None]:
+            yield Opened()
+            page: dict[str, Any] = {"blobs": [], "more": True}
+            while page["more"]:
+                after = page["blobs"][-1]["id"] if page["blobs"] else None
+                page = await self._call(self._address, "list", {"after": after})
+                for document in page["blobs"]:
+                    yield decode(document, Blob)
+
+        return AsyncStream(blobs())
+
+    async def delete(self, blob: Blob | str) -> None:
+        """Deletes a blob. It is not an error if the blob does not exist."""
+        address, blob_id = self._locate(blob)
+        await self._session.fetch(Request("DELETE", f"{address.path}/blobs/{path_segment(blob_id)}", address))
+
+    def _locate(self, blob: Blob | str) -> tuple[Address, str]:
+        return (self._address, blob) if isinstance(blob, str) else (Address.of(blob.kind, blob.key), blob.id)
+
+    async def _call(
+        self, address: Address, operation: str, members: dict[str, Any], timeout: float | None = None
+    ) -> Any:
+        body = encode({name: value for name, value in members.items() if value is not None})
+        path = f"{address.path}/actions/apus:blob-{operation}"
+        return (await self._session.fetch(Request("POST", path, address, body, timeout=timeout)))["output"]
+
+
+async def _pieces(content: Content) -> AsyncGenerator[bytes, None]:
+    if isinstance(content, str):
+        raise TypeError("a blob's content must be bytes or a binary file; encode the text, or open the path")
+    if isinstance(content, bytes | bytearray | memoryview):
+        for start in range(0, len(content), PART_BYTES):
+            yield bytes(content[start : start + PART_BYTES])
+    elif isinstance(content, AsyncIterable):
+        async for piece in content:
+            yield piece
+    elif hasattr(content, "read"):
+        while piece := content.read(PART_BYTES):
+            if isinstance(piece, str):
+                raise TypeError("the file is open in text mode; open it with mode 'rb'")
+            yield piece
+    else:
+        for piece in content:
+            yield piece

@@ -1,0 +1,150 @@
+"""The synchronous interface. Its methods take their code and signatures from the asyncio classes."""
+
+import ssl
+from collections.abc import Awaitable, Callable, Sequence
+from functools import wraps
+from typing import Concatenate, Generic, ParamSpec, Self, TypeVar, cast
+
+from ._actor import AsyncActor
+from ._blobs import AsyncBlobs
+from ._client import AsyncClient
+from ._codec import Result
+from ._streams import AsyncStream
+from ._transport import BlockingTransport
+
+Inner = TypeVar("Inner")
+Item = TypeVar("Item")
+Parameters = ParamSpec("Parameters")
+
+
+def complete(operation: Awaitable[Item]) -> Item:
+    """Runs a coroutine that uses `BlockingTransport`, and therefore never suspends."""
+    steps = operation.__await__()
+    try:
+        next(steps)
+    except StopIteration as end:
+        return cast(Item, end.value)
+    steps.close()
+    raise TypeError("an asynchronous argument requires AsyncClient")
+
+
+class _Wrapper(Generic[Inner]):
+    def __init__(self, inner: Inner) -> None:
+        self._inner: Inner = inner
+
+
+class Stream(_Wrapper[AsyncStream[Item]]):
+    """An iterator that may hold a connection.
+
+    `with` opens it immediately and closes it at the end of the block. Otherwise, the first iteration opens
+    it.
+    """
+
+    def __enter__(self) -> Self:
+        complete(self._inner.__aenter__())
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Item:
+        try:
+            return complete(anext(self._inner))
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+    def close(self) -> None:
+        complete(self._inner.close())
+
+
+def _blocking(
+    method: Callable[Concatenate[Inner, Parameters], Awaitable[Result]],
+) -> Callable[Concatenate[_Wrapper[Inner], Parameters], Result]:
+    @wraps(method)
+    def call(self: _Wrapper[Inner], /, *arguments: Parameters.args, **keywords: Parameters.kwargs) -> Result:
+        return complete(method(self._inner, *arguments, **keywords))
+
+    return call
+
+
+def _streaming(
+    method: Callable[Concatenate[Inner, Parameters], AsyncStream[Result]],
+) -> Callable[Concatenate[_Wrapper[Inner], Parameters], Stream[Result]]:
+    @wraps(method)
+    def call(
+        self: _Wrapper[Inner], /, *arguments: Parameters.args, **keywords: Parameters.kwargs
+    ) -> Stream[Result]:
+        return Stream(method(self._inner, *arguments, **keywords))
+
+    return call
+
+
+class Blobs(_Wrapper[AsyncBlobs]):
+    """The synchronous form of `AsyncBlobs`."""
+
+    store = _blocking(AsyncBlobs.store)
+    read = _blocking(AsyncBlobs.read)
+    read_parts = _streaming(AsyncBlobs.read_parts)
+    list = _streaming(AsyncBlobs.list)
+    delete = _blocking(AsyncBlobs.delete)
+
+
+class Actor(_Wrapper[AsyncActor]):
+    """The synchronous form of `AsyncActor`."""
+
+    def __init__(self, inner: AsyncActor) -> None:
+        super().__init__(inner)
+        self.kind: str = inner.kind
+        self.key: tuple[str, ...] = inner.key
+        self.blobs: Blobs = Blobs(inner.blobs)
+
+    def __repr__(self) -> str:
+        return repr(self._inner)
+
+    create = _blocking(AsyncActor.create)
+    describe = _blocking(AsyncActor.describe)
+    destroy = _blocking(AsyncActor.destroy)
+    call = _blocking(AsyncActor.call)
+    call_stream = _streaming(AsyncActor.call_stream)
+    send = _blocking(AsyncActor.send)
+    request = _blocking(AsyncActor.request)
+    result = _blocking(AsyncActor.result)
+    cancel = _blocking(AsyncActor.cancel)
+    events = _streaming(AsyncActor.events)
+    stream = _streaming(AsyncActor.stream)
+
+
+class _BlockingClient(AsyncClient):
+    _transport = BlockingTransport
+
+
+class Client(_Wrapper[AsyncClient]):
+    """The synchronous form of `AsyncClient`. Create one for each process, and share it between threads."""
+
+    def __init__(
+        self,
+        nodes: str | Sequence[str],
+        *,
+        token: str | Callable[[], str] | None = None,
+        timeout: float = 30,
+        routing: bool = True,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        super().__init__(_BlockingClient(nodes, token=token, timeout=timeout, routing=routing, tls=tls))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def actor(self, kind: str, key: str | Sequence[str]) -> Actor:
+        """Returns a reference to an actor. A key is one string, or a sequence of up to eight."""
+        return Actor(self._inner.actor(kind, key))
+
+    search = _streaming(AsyncClient.search)
+    count = _blocking(AsyncClient.count)
+    close = _blocking(AsyncClient.close)

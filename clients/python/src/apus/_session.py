@@ -1,0 +1,236 @@
+"""Sends requests, and retries each with one idempotency key until it has an outcome or times out."""
+
+import json
+import math
+import random
+import ssl
+import time
+import uuid
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from ._address import Address
+from ._errors import (
+    ApusError,
+    RequestTimeoutError,
+    UnreachableError,
+    error_from,
+    needs_backoff,
+    needs_failover,
+    unexpected_response,
+)
+from ._routing import PartitionMap, Router
+from ._transport import Transport
+
+MAP_TIMEOUT_SECONDS: float = 2
+# An unanswered attempt is repeated at another node, in case its node is frozen. The limit doubles each time.
+FIRST_ATTEMPT_SECONDS: float = 5
+LONGEST_ATTEMPT_SECONDS: float = 60
+# Nodes send a comment on a silent stream every 20 seconds.
+STREAM_SILENCE_SECONDS: float = 45
+
+
+@dataclass(frozen=True)
+class Request:
+    """A request that is safe to repeat, either by its nature or because it has an idempotency key."""
+
+    method: str
+    path: str
+    # The actor whose owner should receive the request.
+    address: Address | None = None
+    body: bytes | None = None
+    idempotency_key: str | None = None
+    # `None` selects the client's timeout.
+    timeout: float | None = None
+    is_stream: bool = False
+    last_event_id: str | None = None
+
+
+@dataclass(frozen=True)
+class Reply:
+    url: str
+    response: httpx.Response
+    # The decoded body. It is `None` for an event stream, whose response is still open.
+    document: Any
+
+
+class _ProxyError(Exception):
+    """A proxy reported that it has no working node."""
+
+
+def idempotency_key(chosen: str | None) -> str:
+    if chosen is None:
+        return uuid.uuid4().hex
+    if not 1 <= len(chosen.encode()) <= 255 or not chosen.isprintable() or chosen != chosen.strip():
+        raise ValueError(
+            f"{chosen!r} is not a valid idempotency key; use 1 to 255 printable bytes without outer spaces"
+        )
+    return chosen
+
+
+def is_event_stream(response: httpx.Response) -> bool:
+    return bool(response.headers.get("content-type", "").startswith("text/event-stream"))
+
+
+class Session:
+    """The connections and the routing state that a client shares with its actors."""
+
+    def __init__(
+        self, transport: Transport, router: Router, token: str | Callable[[], str] | None, timeout: float
+    ) -> None:
+        self.transport: Transport = transport
+        self.router: Router = router
+        self._token: str | Callable[[], str] | None = token
+        self._timeout: float = timeout
+        self._has_connected: bool = False
+        self._is_closed: bool = False
+
+    async def close(self) -> None:
+        self._is_closed = True
+        await self.transport.close()
+
+    async def fetch(self, request: Request) -> Any:
+        return (await self.send(request)).document
+
+    async def send(self, request: Request) -> Reply:
+        started = time.monotonic()
+        timeout = self._timeout if request.timeout is None else request.timeout
+        attempt_seconds, pause = FIRST_ATTEMPT_SECONDS, 0.025
+        was_sent = False
+        rejected_certificates: set[str] = set()
+        while True:
+            # An unlimited wait must still report a wrong URL.
+            deadline = started + (
+                self._timeout if timeout == math.inf and not self._has_connected else timeout
+            )
+            url = await self._route(request.address, deadline)
+            delay = random.uniform(pause, 2 * pause)
+            try:
+                return await self._attempt(url, request, min(deadline - time.monotonic(), attempt_seconds))
+            except ApusError as error:
+                problem: Exception = error
+                was_sent = True
+                if needs_backoff(error):
+                    delay += 1
+                elif needs_failover(error):
+                    self.router.node_failed(url, time.monotonic())
+                else:
+                    raise
+            except (httpx.TransportError, _ProxyError) as error:
+                problem = error
+                was_sent |= not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+                self.router.node_failed(url, time.monotonic())
+                if isinstance(error, httpx.TimeoutException):
+                    attempt_seconds = min(2 * attempt_seconds, LONGEST_ATTEMPT_SECONDS)
+                if _is_certificate_error(error):
+                    rejected_certificates.add(url)
+            if was_sent and timeout == math.inf:
+                deadline = math.inf
+            left = deadline - time.monotonic()
+            is_hopeless = not was_sent and rejected_certificates.issuperset(self.router.seeds)
+            if not is_hopeless:
+                await self.transport.sleep(max(0, min(delay, left)))
+            if is_hopeless or left <= delay:
+                raise _final_error(request, url, problem, was_sent, timeout) from problem
+            pause = min(2 * pause, 0.5)
+
+    async def _route(self, address: Address | None, deadline: float) -> str:
+        """Returns a trusted node, after reading its map if the node is new or the map is due."""
+        asked: set[str] = set()
+        while True:
+            now = time.monotonic()
+            url = self.router.choose(address, now)
+            if self.router.is_trusted(url) and (asked or not self.router.begin_refresh(now)):
+                return url
+            if url in asked or now >= deadline:
+                return self.router.seeds[0]
+            asked.add(url)
+            received: PartitionMap | None = None
+            try:
+                seconds = min(MAP_TIMEOUT_SECONDS, (deadline - now) / 2)
+                reply = await self._attempt(url, Request("GET", "/cluster/map"), seconds)
+                received = PartitionMap.parse(reply.document)
+            except (httpx.TransportError, _ProxyError):
+                self.router.node_failed(url, time.monotonic())
+            except (ApusError, LookupError, TypeError, ValueError):
+                # A single node has no map. The request itself reports any other problem.
+                pass
+            self.router.map_received(url, received, time.monotonic())
+
+    async def _attempt(self, url: str, request: Request, seconds: float) -> Reply:
+        if self._is_closed:
+            raise ApusError("client", "closed", "the client is closed")
+        timeouts = httpx.Timeout(max(seconds, 0.001)).as_dict()
+        response = await self.transport.open(
+            httpx.Request(
+                request.method,
+                url + request.path,
+                headers=self._headers(request, seconds),
+                content=request.body,
+                extensions={"timeout": timeouts},
+            )
+        )
+        self._has_connected = True
+        if request.is_stream and response.is_success and is_event_stream(response):
+            # httpx reads this value again when it begins to receive the body.
+            timeouts["read"] = STREAM_SILENCE_SECONDS
+            return Reply(url, response, None)
+        try:
+            if is_event_stream(response):
+                raise ApusError("stream", "required", "the action returns a stream; use call_stream")
+            body = b"".join([chunk async for chunk in self.transport.chunks(response)])
+        finally:
+            await self.transport.release(response)
+        return Reply(url, response, _document(response, body))
+
+    def _headers(self, request: Request, seconds: float) -> dict[bytes, bytes]:
+        token = (self._token() if callable(self._token) else self._token or "").strip()
+        headers = {
+            "Authorization": token and f"Bearer {token}",
+            "Content-Type": request.body and "application/json",
+            "Idempotency-Key": request.idempotency_key,
+            "Last-Event-ID": request.last_event_id,
+            "X-Time-Left-Ms": str(max(1, int(seconds * 1000))),
+        }
+        for name, value in headers.items():
+            if value and not str(value).isprintable():
+                raise ValueError(f"the value for the header {name} contains a control character")
+        return {name.encode(): str(value).encode() for name, value in headers.items() if value}
+
+
+def _document(response: httpx.Response, body: bytes) -> Any:
+    """Returns the JSON of a successful response, and raises the error of any other."""
+    if response.status_code == 204:
+        return None
+    with suppress(KeyError, TypeError, ValueError):
+        document = json.loads(body)
+        if not response.is_success:
+            raise error_from(document["error"])
+        if isinstance(document, dict):
+            return document
+    summary = f"{response.url} returned status {response.status_code}: {body[:200].decode(errors='replace')}"
+    if response.status_code in (429, 502, 503, 504):
+        raise _ProxyError(summary)
+    raise unexpected_response(f"the response is not from an Apus node; {summary}")
+
+
+def _is_certificate_error(error: BaseException | None) -> bool:
+    while error and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return error is not None
+
+
+def _final_error(request: Request, url: str, problem: Exception, was_sent: bool, timeout: float) -> ApusError:
+    reason = str(problem) or type(problem).__name__
+    if not was_sent:
+        return UnreachableError("client", "unreachable", f"cannot connect to {url}: {reason}")
+    return RequestTimeoutError(
+        "client",
+        "timed_out",
+        f"{request.method} {request.path} did not complete within {timeout:g} s ({reason})",
+        {"idempotency_key": request.idempotency_key} if request.idempotency_key else None,
+    )

@@ -1,0 +1,138 @@
+"""Reads server-sent events, and resumes them after a lost connection or a failover."""
+
+import json
+import math
+import time
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from typing import Any, Generic, Self, TypeVar
+
+import httpx
+
+from ._errors import StreamInterruptedError, error_from, needs_backoff, needs_failover
+from ._session import Request, Session, is_event_stream
+
+Item = TypeVar("Item")
+
+
+class Opened:
+    """The first item of a stream's source, which marks that the node has accepted the request."""
+
+
+class AsyncStream(Generic[Item]):
+    """An iterator that may hold a connection.
+
+    `async with` opens it immediately and closes it at the end of the block. Otherwise, the first iteration
+    opens it.
+    """
+
+    def __init__(self, source: AsyncGenerator[Item | Opened, None]) -> None:
+        self._source: AsyncGenerator[Item | Opened, None] = source
+        self._is_started: bool = False
+
+    async def __aenter__(self) -> Self:
+        if not self._is_started:
+            self._is_started = True
+            await anext(self._source)
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Item:
+        self._is_started = True
+        while isinstance(item := await anext(self._source), Opened):
+            pass
+        return item
+
+    async def close(self) -> None:
+        await self._source.aclose()
+
+
+@dataclass(frozen=True)
+class ServerEvent:
+    name: str
+    id: str | None
+    data: Any
+
+
+class EventParser:
+    """Splits bytes into events. Only a line feed ends a line; JSON can contain other Unicode line breaks."""
+
+    def __init__(self) -> None:
+        self._partial: bytes = b""
+        self._fields: dict[bytes, list[bytes]] = {}
+
+    def feed(self, chunk: bytes) -> Iterator[ServerEvent]:
+        *lines, self._partial = (self._partial + chunk).split(b"\n")
+        for line in lines:
+            if line := line.removesuffix(b"\r"):
+                name, _, value = line.partition(b":")
+                self._fields.setdefault(name, []).append(value.removeprefix(b" "))
+                continue
+            fields, self._fields = self._fields, {}
+            if b"data" in fields:
+                yield ServerEvent(
+                    name=fields.get(b"event", [b"message"])[-1].decode(),
+                    id=fields.get(b"id", [b""])[-1].decode() or None,
+                    data=json.loads(b"\n".join(fields[b"data"])),
+                )
+
+
+async def follow(
+    session: Session, request: Request, convert: Callable[[ServerEvent], Item], *, allows_gaps: bool = False
+) -> AsyncGenerator[Item | Opened, None]:
+    """Yields the events of a streamed reply until its `end` event.
+
+    Unless `allows_gaps` is set, the stream fails if it is cut off after an event without a position.
+    """
+    request = replace(request, is_stream=True)
+    can_resume = True
+    while True:
+        reply = await session.send(request)
+        try:
+            yield Opened()
+            if not is_event_stream(reply.response):
+                # An ordinary action has one value, and a durable stream that has already ended has none.
+                if reply.document:
+                    yield convert(ServerEvent("message", None, reply.document.get("output")))
+                return
+            async with aclosing(_events(session, reply.response)) as events:
+                async for event in events:
+                    if event.name == "end":
+                        return
+                    if event.name == "error":
+                        _raise_unless_temporary(event.data)
+                        break
+                    can_resume = allows_gaps or event.id is not None
+                    if event.id is not None:
+                        request = replace(request, last_event_id=event.id, idempotency_key=None)
+                    yield convert(event)
+        except httpx.TransportError:
+            session.router.node_failed(reply.url, time.monotonic())
+        finally:
+            await session.transport.release(reply.response)
+        if not can_resume:
+            raise StreamInterruptedError(
+                "stream", "interrupted", "the stream was cut off after a value without a position"
+            )
+        request = replace(request, timeout=math.inf)
+        await session.transport.sleep(0.25)
+
+
+async def _events(session: Session, response: httpx.Response) -> AsyncGenerator[ServerEvent, None]:
+    parser = EventParser()
+    async with aclosing(session.transport.chunks(response)) as chunks:
+        async for chunk in chunks:
+            for event in parser.feed(chunk):
+                yield event
+
+
+def _raise_unless_temporary(document: Any) -> None:
+    error = error_from(document)
+    if not (needs_failover(error) or needs_backoff(error) or isinstance(error, StreamInterruptedError)):
+        raise error
