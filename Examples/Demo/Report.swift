@@ -25,7 +25,9 @@ extension Show {
             screen.print([
                 "  "
                     + screen.style(
-                        .red, "FAILED: \(lost) results lost, \(doubled) operations duplicated.")
+                        .red,
+                        "A guarantee is broken: \(lost) results lost, \(doubled) done twice."
+                    )
             ])
         }
         return lost == 0 && doubled == 0
