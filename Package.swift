@@ -173,7 +173,7 @@ let package = Package(
             [
                 "Apus", "ApusBackup", "ApusBase", "ApusClientTLS", "ApusClusterCore", "ApusGateway",
                 "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3", "ApusServer", "ApusTransport",
-                "CApusTraps", argumentParser, lifecycle, logging, metrics, nioCore, nioTLS,
+                "CApusTraps", argumentParser, lifecycle, logging, metrics, nioCore, nioPosix, nioTLS,
                 optional("ApusHTTP", trait: "JWT"), optional("ApusTLS", trait: "TLS"),
             ]),
         module("ApusProviders", in: "API", ["Apus", "ApusBase", "ApusHTTP", "ApusModels"]),

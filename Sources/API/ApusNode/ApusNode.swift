@@ -6,6 +6,8 @@ import ApusServer
 import ArgumentParser
 import CApusTraps
 import Logging
+import NIOCore
+import NIOPosix
 
 #if canImport(Glibc)
 import Glibc
@@ -60,10 +62,15 @@ public enum ApusNode {
             command.logFormat == .json
             ? Logger(label: "apus") { JSONLogHandler(label: $0) } : Logger(label: "apus")
         logger.logLevel = command.logLevel
+        logger = logger.queued
+        // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread that
+        // makes the first call (D57).
+        if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
         let listen = try command.mainAddress
         var configuration = NodeConfiguration(
             dataDirectory: command.data, host: listen.host, port: listen.port,
             cluster: command.membership.configuration)
+        configuration.ownsProcess = true
         try command.threads.apply(to: &configuration)
         try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion
@@ -124,17 +131,22 @@ public enum ApusNode {
         return (node.port, node.securePort, node.stop)
     }
 
-    /// Writes a line to the standard output at once. Unlike `print`, this does not wait for the stream's
-    /// lock, which user code may hold indefinitely.
-    private static func printLine(_ text: String) {
-        apus_process_flush_output()
-        let line = Array("\(text)\n".utf8)
-        _ = line.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
+    /// Writes a line to the standard output. Unlike `print`, this waits neither for the stream's reader nor
+    /// for its lock, which user code may hold indefinitely.
+    private static func printLine(_ text: String) { queueLine(text, to: STDOUT_FILENO) }
+
+    /// Writes the last line before an exit.
+    private static func printError(_ text: String) {
+        queueLine("apus: \(text)", to: STDERR_FILENO)
+        LogQueue.shared.flush()
     }
 
-    private static func printError(_ text: String) {
-        let line = Array("apus: \(text)\n".utf8)
-        _ = line.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
+    private static func queueLine(_ text: String, to descriptor: Int32) {
+        let writeLine: @Sendable (String) -> Void = { text in
+            apus_process_flush_output()
+            _ = Array("\(text)\n".utf8).withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
+        }
+        LogQueue.shared.add(byteCount: text.utf8.count, write: { writeLine(text) }, reportDrops: writeLine)
     }
 }
 

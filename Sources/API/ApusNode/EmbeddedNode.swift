@@ -122,7 +122,8 @@ extension ApusNode {
             node.gateway.latencyObserver = node.settings.latencyObserver
         }
         let (failures, failure) = AsyncStream<any Error>.makeStream(bufferingPolicy: .bufferingOldest(1))
-        let running = try await Node.start(registry, configuration: node, logger: configuration.logger) {
+        let logger = configuration.logger.queued
+        let running = try await Node.start(registry, configuration: node, logger: logger) {
             failure.yield($0)
         }
         let reporting = metrics.map {

@@ -1,5 +1,6 @@
 import Apus
 import ApusProtocol
+import ApusRuntime
 import Logging
 
 #if canImport(Glibc)
@@ -9,6 +10,9 @@ import Darwin
 #endif
 
 /// A log handler that writes one JSON object per line to standard error.
+///
+/// A background thread writes the lines, so logging never blocks. If the reader of standard error falls too
+/// far behind, lines are dropped and a warning gives their number.
 public struct JSONLogHandler: LogHandler {
     private let label: String
     public var logLevel = Logger.Level.notice
@@ -28,6 +32,12 @@ public struct JSONLogHandler: LogHandler {
 
     public func log(event: LogEvent) {
         let line = self.line(event, at: Self.now)
+        LogQueue.shared.add(
+            byteCount: line.count, write: { Self.writeLine(line) },
+            reportDrops: { Self.writeLine(self.line(LogEvent(warning: $0), at: Self.now)) })
+    }
+
+    private static func writeLine(_ line: [UInt8]) {
         // Use a single write, so that lines from different threads do not interleave.
         _ = line.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     }

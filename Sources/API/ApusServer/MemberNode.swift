@@ -188,7 +188,8 @@ package final class MemberNode: Sendable {
                 let host = ActorHost(
                     kinds: settings.kinds, store: TappedStore.wrapping(driver, for: backup),
                     clock: settings.configuration.clock,
-                    settings: settings.configuration.settings, carrier: carrier, logger: settings.logger,
+                    settings: settings.configuration.settingsWithExitLedger(settings.logger),
+                    carrier: carrier, logger: settings.logger,
                     onFailure: { settings.onFailure(.member(.store($0))) })
                 startedHost.withLock { $0 = host }
                 backups.attach(

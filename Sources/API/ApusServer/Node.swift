@@ -31,6 +31,8 @@ package struct NodeConfiguration: Sendable {
     package var backup: ContinuousBackup.Settings?
     /// The kinds whose operations the node serves as MCP tools at `/mcp`. `*` selects all kinds.
     package var mcpKinds: [String] = []
+    /// Whether the process runs nothing but this node.
+    package var ownsProcess: Bool = false
     /// The clock of actors and their timers. Tests replace it to control time.
     package var clock: any HostClock = SystemClock()
 
@@ -54,6 +56,13 @@ extension NodeConfiguration {
         var configuration = self
         configuration.gateway.mcp = try await MCPCatalogue.server(for: mcpKinds, of: kinds, in: registry)
         return configuration
+    }
+
+    /// Returns the host's settings with a new `ExitLedger`. The data directory must be locked.
+    func settingsWithExitLedger(_ logger: Logger) -> HostSettings {
+        var settings = settings
+        settings.exits = ExitLedger(directory: dataDirectory, ownsProcess: ownsProcess, logger: logger)
+        return settings
     }
 
     /// Returns a copy in which the gateway and the actors share one audit log.
@@ -152,8 +161,9 @@ package final class Node: Sendable {
             kinds: kinds,
             store: TappedStore.wrapping(
                 SingleNodeStore(store, unmarkedVersion: configuration.formatVersion), for: backup),
-            clock: configuration.clock, settings: configuration.settings, logger: logger, onFailure: onFailure
-        )
+            clock: configuration.clock, settings: configuration.settingsWithExitLedger(logger),
+            logger: logger,
+            onFailure: onFailure)
         do {
             await host.waitUntilReady()
             let access = try AccessFile(directory: configuration.dataDirectory)

@@ -100,8 +100,12 @@ extension ActorHost {
             ("apus_dead_letters_total", "Messages moved to a dead-letter queue.", total.deadLetters),
             (
                 "apus_actors_quarantined_total",
-                "Actors quarantined because their code repeatedly trapped or blocked a thread.",
+                "Actors quarantined because their code repeatedly trapped, blocked a thread or ended the process.",
                 total.quarantines
+            ),
+            (
+                "apus_log_lines_dropped_total", "Log lines dropped because the log's reader was too slow.",
+                UInt64(LogQueue.shared.droppedCount)
             ),
             ("apus_actors_created_total", "Actors created.", total.creations),
             ("apus_actors_expired_total", "Actors deleted by a retention policy.", total.expirations),

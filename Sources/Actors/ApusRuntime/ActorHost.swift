@@ -49,6 +49,8 @@ package final class ActorHost: ActorService {
     ) {
         if settings.tunesAllocator { apus_allocator_configure() }
         apus_guests_allow_handlers(settings.handlesTraps)
+        var settings = settings
+        if clock.isRealTime, settings.steppedSeed == nil { settings.runningClock = .shared }
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store
         self.logger = logger
@@ -307,6 +309,7 @@ package final class ActorHost: ActorService {
             }
         }
         defer { for shard in shards { shard.executor.stop() } }
+        shards[0].settings.exits?.close()
         try store.close()
     }
 }

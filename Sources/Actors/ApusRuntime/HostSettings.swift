@@ -27,6 +27,10 @@ package struct HostSettings: Sendable {
     package var followsMemoryLimit: Bool = false
     /// The source of memory measurements, which tests replace.
     package var memory = ProcessMemory()
+    /// Attributes exits of the process to actors; nil for a host without a data directory.
+    package var exits: ExitLedger?
+    /// The clock whose pauses extend the timeouts of user code. `ActorHost` sets it if time is real.
+    var runningClock: RunningClock?
     /// Overrides every kind's idle time before hibernation.
     package var idleOverride: Duration?
 

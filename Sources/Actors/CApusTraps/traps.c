@@ -181,11 +181,15 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
             apus_process_set_deadline(fatal_seconds);
         }
         apus_guest_note_trap(thread);
+        // The watchdog attributes this trap, and the thread never runs again.
+        if (thread->marker != NULL) *thread->marker = 0;
         thread->signal = signal;
         apus_guests_ring();
         if (!is_sound) apus_process_await_deadline();
         for (;;) pause();
     }
+    // A signal from another process, such as a supervisor's SIGABRT, is not a trap.
+    if (thread == NULL && (info->si_code > 0 || info->si_pid == getpid())) apus_ledger_note_foreign_trap();
     for (int index = 0; index < trap_count; index++) {
         if (traps[index] == signal) sigaction(signal, &earlier[index], NULL);
     }
@@ -302,6 +306,8 @@ void apus_guest_keep_reserve(struct apus_guest_thread *thread) {
 
 void apus_guest_retire(struct apus_guest_thread *thread) {
     apus_guest_here = NULL;
+    if (thread->marker != NULL) *thread->marker = 0;
+    thread->marker = NULL;
     if (thread->signal_stack != NULL) {
         stack_t none = {.ss_flags = SS_DISABLE};
         sigaltstack(&none, NULL);

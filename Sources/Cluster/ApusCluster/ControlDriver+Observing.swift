@@ -6,19 +6,19 @@ import Logging
 extension ControlDriver {
     /// Records the health of this process's disk and event loop.
     func recordHealth(_ meter: HealthMeter) {
-        if client.isStalled != meter.isStalled {
-            setup.logger.log(
-                level: meter.isStalled ? .critical : .notice,
+        let isStalled = meter.isStalled || isHostBlocked
+        if client.isStalled != isStalled {
+            let cause =
                 meter.isStalled
-                    ? """
-                    the disk has not responded for \(HealthMeter.stallThreshold); this node stops \
-                    sending heartbeats
-                    """
-                    : "the disk is responding again")
+                ? "the disk has not responded for \(HealthMeter.stallThreshold)" : "a shard is blocked"
+            setup.logger.log(
+                level: isStalled ? .critical : .notice,
+                isStalled
+                    ? "\(cause); this node stops sending heartbeats" : "this node sends heartbeats again")
         }
-        client.isStalled = meter.isStalled
+        client.isStalled = isStalled
         // Only the leader declares nodes down, so a stalled leader must step down.
-        if meter.isStalled { _ = stopLeading() }
+        if isStalled { _ = stopLeading() }
         client.condition.health = meter.health
         gossip?.assumeIsolated { gossip in
             gossip.health = meter.health

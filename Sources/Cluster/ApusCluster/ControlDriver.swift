@@ -83,6 +83,8 @@ package actor ControlDriver: ControlPlane {
     /// Whether the process is shutting down, in which case being declared down is not a failure.
     var isLeaving = false
     var announcesShutdown = false
+    /// Whether a thread that runs this node's actors is blocked.
+    var isHostBlocked: Bool = false
     var failovers: FailoverTracker
 
     /// Creates a driver. `store` must be the store from which `setup.state` was read.

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusClusterCore
 import ApusMesh
+import ApusProtocol
 import ApusRuntime
 import Logging
 import Synchronization
@@ -163,6 +164,8 @@ final class MeshEventRouter: Sendable {
         guard let drivers = currentDrivers else { return }
         drivers.exchange.assumeIsolated { $0.retryUnsent() }
         drivers.service.retry()
+        let isBlocked = drivers.host.actors.healthProblem?.is(.nodeStandstill) == true
+        drivers.control.assumeIsolated { $0.isHostBlocked = isBlocked }
     }
 
     /// Forwards a stage of a partition handover to the host.

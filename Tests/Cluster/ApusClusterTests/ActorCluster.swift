@@ -68,6 +68,7 @@ final class ActorCluster {
     /// Whether owners may finish their current work before a planned move.
     let usesGracefulHandover: Bool
     var members: [Int: ClusterMember] = [:]
+    private(set) var hosts: [Int: ActorHost] = [:]
 
     init(detects: Bool = false, asksOwners: Bool = true) throws {
         lab = try ClusterLab(partitions: 8)
@@ -81,8 +82,10 @@ final class ActorCluster {
             number, detects: detectsFailures, asksOwners: usesGracefulHandover
         ) {
             store, carrier in
-            ActorHost(
+            let host = ActorHost(
                 kinds: kinds, store: store, carrier: carrier, logger: ClusterLab.logger, onFailure: { _ in })
+            hosts[number] = host
+            return host
         }
     }
 

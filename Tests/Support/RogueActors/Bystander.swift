@@ -47,6 +47,7 @@ public struct RogueRegistry: Registry {
     public let rogue: Rogue
     public let bystander: Bystander
     public let hazard = Hazard()
+    public let poison = Poison()
 
     public init() { self.init(Rogue(bugFix: Rogue.BugFix()), gate: "") }
     public init(_ rogue: Rogue, gate: String) {

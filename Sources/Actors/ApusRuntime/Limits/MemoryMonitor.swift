@@ -21,6 +21,12 @@ enum MemoryMonitor {
                     limit = settings.memory.limitBytes
                 }
                 round += 1
+                // Use a lower threshold here, because the process may be killed before the next reading.
+                if resident > limit / 4 * 3 {
+                    settings.exits?.note(.lowMemory)
+                } else {
+                    settings.exits?.withdraw(.lowMemory)
+                }
                 // Memory pressure starts at 90% and ends at 85%, to prevent flapping.
                 let isShort = resident > limit / 100 * (wasShort ? 85 : 90)
                 if isShort != wasShort {

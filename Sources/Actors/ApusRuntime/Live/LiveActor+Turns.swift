@@ -87,6 +87,7 @@ extension LiveActor {
 /// Makes the actor the task executor for its workflow code.
 extension LiveActor: UserCode {
     var blamedActor: any UserCode { self }
+    var exitMark: ExitMark { slot.exitMark }
 
     func enqueue(_ job: consuming ExecutorJob) { shard.executor.enqueue(UnownedJob(job), of: self) }
 

@@ -112,7 +112,7 @@ final class Inbox {
             return message.isResponse
                 ? try receiveResponse(message, place) : try receiveRequest(message, place)
         } catch let error as ActorError {
-            if error == .storeUnavailable { return .failed }
+            if error == .storeUnavailable || error == .heldAfterExit { return .failed }
             // If `onCreate` failed because the outbox is full, leave a one-way call with its sender for
             // redelivery. No caller is waiting that could retry it.
             if message.isOneWay, error.is(.outboxFull), mayBlock(place) { return .held }

@@ -174,7 +174,7 @@ final class ActionPart: ActorPart, ActionOwner {
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         for (call, due) in callTimeouts where due <= time { call.resume(.success(.timedOut)) }
         callTimeouts.removeAll { $0.at <= time }
-        for action in runningActions where action.deadline <= time {
+        for action in runningActions where action.isOverdue(at: time, host) {
             let task = action.task
             fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)
             task?.abandon()

@@ -29,7 +29,11 @@ final class RunningAction: @unchecked Sendable {
     /// The identity for deduplication; nil if a retry of the request cannot be recognized.
     let identity: RequestIdentityID?
     let scheduledAt: Timestamp?
-    let deadline: Timestamp
+    private(set) var deadline: Timestamp
+    /// The pauses of the process that `deadline` already includes (`RunningClock.pauseBaseline`).
+    private var pauseBaseline: UInt64
+    /// Shows in the `ExitLedger` that the action is in progress.
+    var marker: ExitLedger.Marker?
     let caller: RequestContext?
     /// The initial position and credit of a streamed reply, or nil if the reply is not streamed.
     let stream: StreamStart?
@@ -51,6 +55,7 @@ final class RunningAction: @unchecked Sendable {
     ) {
         (self.name, self.number, self.stream) = (name, number, stream)
         deadline = host.now + host.kind.options.actionTimeout
+        pauseBaseline = host.settings.runningClock?.pauseBaseline ?? 0
         caller = request.request.context
         httpRequest = if case .http(let raw) = request.request.operation { raw } else { nil }
         // Disable deduplication when a client resumes a streamed reply. The handler then skips earlier turns,
@@ -66,6 +71,14 @@ final class RunningAction: @unchecked Sendable {
     var trace: TraceContext? { span?.trace }
     var hasTurns: Bool { unnamedTurnCount > 0 || !turnNames.isEmpty }
 
+    /// Returns whether the action has timed out, after extending its deadline by any pause of the process.
+    func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {
+        guard deadline <= time else { return false }
+        let paused = host.settings.runningClock?.pausedMicros(since: pauseBaseline) ?? 0
+        (deadline, pauseBaseline) = (deadline + .microseconds(paused), pauseBaseline + paused)
+        return deadline <= time
+    }
+
     /// Assigns an identifier to the next turn. Returns nil if the action has already used `name`.
     func nextTurn(_ name: String?) -> ActionTurn.Name? {
         guard let name else {
@@ -78,6 +91,7 @@ final class RunningAction: @unchecked Sendable {
     /// Ends the action and releases its task, which breaks their retain cycle.
     func close(cancelling: Bool) {
         hasEnded = true
+        marker.take()?.pointee = 0
         span.take()?.end(error: cancelling ? "cancelled" : nil)
         if cancelling { task?.cancel() }
         task = nil

@@ -169,7 +169,7 @@ final class StreamingPart: ActorPart, ActionOwner {
     var deadline: Timestamp? { unstartedStreams.first?.action.deadline }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
-        while let action = unstartedStreams.first?.action, action.deadline <= time {
+        while let action = unstartedStreams.first?.action, action.isOverdue(at: time, host) {
             let task = action.task
             fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)
             task?.abandon()

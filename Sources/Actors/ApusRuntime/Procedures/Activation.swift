@@ -146,6 +146,9 @@ struct Activation: ActorProcedure {
         if let rejection = actor.lifecycle.rejection {
             return installParkedInstance(rejection, state: stored.state)
         }
+        if ExitReview(actor: actor).holdsCode() {
+            return installParkedInstance(.heldAfterExit, state: stored.state)
+        }
         do { try requireFormatOfMigrations() } catch {
             actor.deferUntilUpgrade(after: error)
             return installParkedInstance(error, state: stored.state)
@@ -211,7 +214,8 @@ struct Activation: ActorProcedure {
     private func wake() {
         guard !actor.isParked else {
             actor.replayCheck?.finish(actor.parking?.reason ?? actor.lifecycle.rejection?.message)
-            return actor.armTimer()
+            if !ExitReview(actor: actor).recordStrikes() { actor.armTimer() }
+            return
         }
         run.wake(hasStalledHere: partition.actors.stalledRuns.contains(actor.id)) {
             if !actor.isParked { parts.schedules.applyTimeZoneChanges(actor) }

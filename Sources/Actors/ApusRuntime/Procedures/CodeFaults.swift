@@ -19,6 +19,10 @@ struct CodeFaults: ActorProcedure {
         let reason = "\(actor.describe(isTurn: isTurn)) \(loss.description)"
         shard.logger.critical("\(reason)")
         actor.replayCheck?.finish(reason)
+        // An actor that is being created has no record for the strike.
+        if case .trapped(let trap) = loss, trap.isFatal, !actor.isCreated {
+            shard.settings.exits?.note(.exitCall, actor.exitMark, reason: reason)
+        }
         if isTurn {
             parts.database.connection.close()
             parts.traces.turnTrapped()

@@ -29,8 +29,13 @@ final class StepExecution: @unchecked Sendable {
     var effectStart: UInt64?
     /// The tracing span of the running attempt.
     var span: TraceSpan?
-    /// Whether the running attempt has sent a heartbeat.
-    var hasHeartbeat = false
+    /// When the running attempt last sent a heartbeat.
+    var lastHeartbeat: Timestamp?
+    /// The value of `RunningClock.pauseBaseline` at the attempt's start or last heartbeat.
+    var pauseBaseline: UInt64 = 0
+    /// Shows in the `ExitLedger` that the attempt is suspended.
+    var marker: ExitLedger.Marker?
+    let exitMark: ExitMark
     /// How long a partition handover may wait for the running attempt to finish.
     var handoverDelay = Duration.zero
     /// Whether an attempt counts against the node's capacity.
@@ -58,12 +63,21 @@ final class StepExecution: @unchecked Sendable {
         self.request = request
         self.node = node
         self.ticket = ticket
+        exitMark = runner.run.host.exitMark
         call = OpenOperation(continuation, of: runner.run.host)
+    }
+
+    /// Extends the running attempt's timeout by the time for which the process was paused (D56).
+    func discountPauses() {
+        guard let timeout = request.timeout, let clock = runner.run.host.settings.runningClock else { return }
+        let paused = Duration.microseconds(clock.pausedMicros(since: pauseBaseline))
+        runner.run.state.core.setAttemptTimeout(ticket, to: timeout + paused, since: lastHeartbeat)
     }
 
     /// Ends the running attempt and reports its duration. `error`, if set, is recorded on the attempt's span.
     func endAttempt(error: String? = nil) {
         span.take()?.end(error: error)
+        marker.take()?.pointee = 0
         (task, isRunning) = (nil, false)
         if let start = effectStart.take() {
             runner.run.host.report(.attemptEnded(micros: SystemClock.uptimeMicros - start))

@@ -142,6 +142,11 @@ struct StepRunner {
             // Store the step as due, in case the node crashes before the handover completes.
             if entry != nil || !host.durability.wake.isNow { host.recordWake(isLeaving: false) {} }
         case .fail(let failure, let timedOut): fail(step, failure, timedOut: timedOut)
+        case .quarantine(_, let entry)
+        where host.settings.exits?.history.culprit ?? step.exitMark != step.exitMark:
+            // Another actor is ending the processes, so retry the step (D55).
+            host.record([run.put(entry, at: step.node)])
+            run.permits.request(for: step)
         case .quarantine(let reason, let entry):
             host.addToCommit([run.put(entry, at: step.node)])
             run.execution.stall(reason, isQuarantined: true)
@@ -177,7 +182,8 @@ struct StepRunner {
     /// Starts an attempt, using `post` to run its body after the current job.
     private func schedule(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
         let number = run.state.core.beginAttempt(step.ticket, at: run.now)
-        (step.attempt, step.isRunning, step.hasHeartbeat, step.handoverDelay) = (number, true, false, .zero)
+        (step.attempt, step.isRunning, step.lastHeartbeat, step.handoverDelay) = (number, true, nil, .zero)
+        step.pauseBaseline = run.host.executor.runningClock.pauseBaseline
         run.host.report(.attemptStarted)
         // Post the body instead of calling it, because it may block the thread.
         post { step.runner.begin(step, number) }
@@ -193,7 +199,7 @@ struct StepRunner {
         (step.unsuspendedAttempt, step.effectStart) = (number, SystemClock.uptimeMicros)
         let span = run.traces.startSpan(of: step)
         step.span = span
-        let task = run.host.executor.runContained(step) {
+        let (task, ownsExecutor) = run.host.executor.runFirstJob(of: step) {
             StepAttempt.run(attempt) {
                 Task.immediate(executorPreference: step) {
                     let result: Result<RecordedValue, any Error>
@@ -205,11 +211,13 @@ struct StepRunner {
                 }
             }
         }
+        guard ownsExecutor else { return Canceller.shared.cancel(task) }
         if step.unsuspendedAttempt == number { step.unsuspendedAttempt = 0 }
         // Cancel the task if the attempt was abandoned before `step.task` could be set.
         guard step.lastAbandonedAttempt < number else { return run.host.cancel(task) }
         guard isRunning(step, number) else { return }
         step.task = task
+        step.marker = run.host.settings.exits?.markSuspended(step.exitMark)
         run.host.report(.descriptionChanged)
         startTimeout(of: step)
     }
@@ -236,7 +244,7 @@ struct StepRunner {
     /// Restarts an attempt's timeout. The actor's timer keeps the old deadline, and is rearmed when it fires.
     func heartbeat(of step: StepExecution, _ number: UInt64) {
         guard let timeout = step.request.timeout, isRunning(step, number) else { return }
-        step.hasHeartbeat = true
+        (step.lastHeartbeat, step.pauseBaseline) = (run.now, run.host.executor.runningClock.pauseBaseline)
         run.state.core.setAttemptTimeout(step.ticket, to: timeout, since: run.now)
     }
 
@@ -365,11 +373,14 @@ struct StepRunner {
     func timeOut(at time: Timestamp) {
         if run.attempts.deadline <= time.rawValue { run.attempts.record() }
         for ticket in run.state.core.overdueSteps(at: time) {
+            run.state.steps.activeSteps[ticket]?.discountPauses()
+        }
+        for ticket in run.state.core.overdueSteps(at: time) {
             guard let step = run.state.steps.activeSteps[ticket], step.isRunning else { continue }
             abandonAttempt(of: step, "timeout")
             let message =
                 "the attempt timed out after \(step.request.timeout.map { "\($0)" } ?? "")"
-                + (step.hasHeartbeat ? " without progress" : "")
+                + (step.lastHeartbeat == nil ? "" : " without progress")
             attemptFailed(
                 step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
             run.host.report(.attemptAbandoned(step))
@@ -468,6 +479,7 @@ struct StepRunner {
             run.permits.release(step)
             guard cancelsEffects else {
                 step.span?.end(error: "abandoned")
+                step.marker.take()?.pointee = 0
                 continue
             }
             abandonAttempt(of: step, "cancelled")

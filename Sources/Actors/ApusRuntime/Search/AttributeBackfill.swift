@@ -36,6 +36,7 @@ struct AttributeBackfill {
     private var trapCounts: [String: Int] = [:]
     private var repeatedTrapCounts: [String: Int] = [:]
     private var store: any HostStore { shards[0].store }
+    private var exits: ExitLedger? { shards[0].settings.exits }
     private var logger: Logger { shards[0].logger }
 
     /// Starts the backfill task. Yield a partition to the returned continuation to backfill it.
@@ -142,14 +143,18 @@ struct AttributeBackfill {
             count += 1
             // Skip parked actors, whose code must not run. They are indexed when they are released.
             guard let actor = try store.actor(id, in: partition), !actor.isTombstone,
-                (try? actor.runRecord())?.parking == nil
+                (try? actor.runRecord())?.parking == nil, !ExitReview.isPaused(actor.address, on: shards[0]),
+                exits?.strikes(of: actor.address.exitMark).count ?? 0 < ExitSuspects.strikesMax
             else { continue }
             loaded.append((actor, count))
             bytes += actor.state?.count ?? 0
         }
         let progress = Progress()
-        let work: @Sendable () -> Bool = { [loaded] in
+        let work: @Sendable () -> Bool = { [loaded, exits] in
+            let thread = apus_guest_current()
+            if let thread { exits?.attach(thread) }
             for (actor, _) in loaded {
+                if let thread { apus_marker_begin(thread, actor.address.exitMark) }
                 // Skip a state that cannot be decoded. Its actor is parked when it is next loaded.
                 let derived = try? DerivedAttributes(
                     actor: actor, record: kind.attributes(ofState: actor.state))

@@ -68,6 +68,7 @@ final class Shard: @unchecked Sendable {
             blockedWarningMicros: UInt64(clamping: settings.blockedThreadThreshold.wholeMicroseconds),
             warn: { [logger] in logger.warning("\($0)") },
             whenCommitted: { [self] done in whenAllCommitted(done) })
+        (executor.exits, executor.runningClock) = (settings.exits, settings.runningClock ?? .shared)
         if let seed = settings.steppedSeed {
             let trapHooks = settings.steppedTraps
             if let trapHooks { reports.endProcess = { _ in trapHooks.endProcess() } }

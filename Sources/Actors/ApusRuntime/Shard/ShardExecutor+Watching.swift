@@ -16,7 +16,9 @@ struct WatchdogHooks: Sendable {
     /// Calls back with true once all appended records are committed, or with false if an epoch ends first.
     var whenCommitted: @Sendable (@escaping @Sendable (Bool) -> Void) -> Void
     /// Terminates the process with the signal of a fatal trap.
-    var endProcess: @Sendable (Int32) -> Void = { apus_guest_end_process($0) }
+    var endProcess: @Sendable (Int32) -> Void = { ShardWatchdog.endProcess($0) }
+    /// How long the whole shard may be blocked before the process aborts, in microseconds.
+    var blockedMicrosMax: UInt64 = 60_000_000
 }
 
 /// The watchdog's last observation of a shard. Only the watchdog thread accesses it.
@@ -29,6 +31,8 @@ struct WatchedShard {
     var trapCount = 0
     /// Deadlock detection for the owning thread while it is blocked in runtime code.
     var deadlockCheck = SuspectedDeadlock()
+    /// When this shard's evidence of memory growth expires, if there is any.
+    var growthExpiry: UInt64?
 }
 
 /// Detects trapped and blocked threads. `ShardWatchdog` polls each executor from the watchdog thread.
@@ -45,17 +49,14 @@ extension ShardExecutor {
         the process is exiting with uncommitted records; this failure may not count toward the actor's \
         quarantine
         """
-    /// How long user code may block the whole shard before the process aborts, in microseconds.
-    private static let blockedMicrosMax: UInt64 = 60_000_000
     /// How long runtime code may block after a trap before a deadlock is suspected, in microseconds.
     private static let blockedAfterTrapMax: UInt64 = 10_000_000
-    /// How long an asynchronous job may run before its thread's priority is lowered, in microseconds.
-    private static let normalPriorityMicrosMax: UInt64 = 500_000
 
     /// Polls the shard, and detaches its thread if user code has trapped or has run since the last poll.
     /// - Returns: whether the shard is busy, so that the next poll should follow soon.
     func pollForBlockedThreads(_ now: UInt64) -> Bool {
         checkDetachedThreads(now)
+        let isGrowthPossible = checkMemoryGrowth(now)
         let number = ownerCounter.load(ordering: .acquiring)
         // Treat the first poll as progress, because there is no earlier observation to compare with.
         let isUnchanged =
@@ -70,15 +71,10 @@ extension ShardExecutor {
         }
         if number & 1 == 1 {
             let hasTrapped = owningThread.map { $0.pointee.signal != 0 } ?? false
-            if isUnchanged || hasTrapped, !detach(number, hasTrapped: hasTrapped, now) {
-                reportBlocked(now)
-                if now - watchdogState.unchangedSince > Self.blockedMicrosMax {
-                    apus_guest_end_process(SIGABRT)
-                }
-            }
+            if isUnchanged || hasTrapped, !detach(number, hasTrapped: hasTrapped, now) { reportBlocked(now) }
             return true
         }
-        guard isUnchanged, !isWaiting else { return !isWaiting }
+        guard isUnchanged, !isWaiting else { return !isWaiting || isGrowthPossible }
         if now - watchdogState.unchangedSince > Self.blockedAfterTrapMax, let thread = owningThread {
             _ = watchdogState.deadlockCheck.examine(thread, initialTrapCount: initialTrapCount, now: now)
         }
@@ -90,8 +86,13 @@ extension ShardExecutor {
         UnsafeMutablePointer(bitPattern: ownerThread.load(ordering: .acquiring))
     }
 
-    /// Marks the node as unhealthy once the shard has been blocked too long with no thread to take over.
+    /// Marks the node as unhealthy once the shard has been blocked too long with no thread to take over, and
+    /// later ends the process (D35).
     private func reportBlocked(_ now: UInt64) {
+        if let watchdogHooks, now - watchdogState.unchangedSince > watchdogHooks.blockedMicrosMax {
+            watchdogHooks.warn("\(name) is still blocked; the process is exiting")
+            watchdogHooks.endProcess(SIGABRT)
+        }
         guard now - watchdogState.unchangedSince >= watchdogHooks?.blockedWarningMicros ?? .max,
             blockedSince.load(ordering: .relaxed) == 0
         else { return }
@@ -119,6 +120,11 @@ extension ShardExecutor {
             else { return nil }
             detachedThreads[number] = DetachedThread(
                 thread: thread, userCode: currentCall.userCode, isTurn: currentCall.isTurn, detachedAt: now)
+            if let marker = thread.pointee.marker {
+                let mark = currentCall.exitMark
+                _ = apus_marker_replace(
+                    marker, mark | UInt64(APUS_CODE_RUNNING), mark | UInt64(APUS_CODE_BLOCKING))
+            }
             return currentCall.userCode
         }
         guard let userCode else {
@@ -129,6 +135,27 @@ extension ShardExecutor {
         spare.parker.unpark()
         post { userCode.didDetach() }
         return true
+    }
+
+    /// Notes in the `ExitLedger` which detached thread is filling the memory, if any.
+    /// - Returns: whether any detached thread is expected to return, and so needs frequent polls.
+    private func checkMemoryGrowth(_ now: UInt64) -> Bool {
+        guard let exits else { return false }
+        if watchdogState.growthExpiry ?? .max < now {
+            watchdogState.growthExpiry = nil
+            exits.withdraw(.memoryGrowth)
+        }
+        return detachedThreads.withLock { threads in
+            guard !threads.isEmpty else { return false }
+            let process = apus_memory_use_of(nil)
+            for (number, detached) in threads
+            where threads[number]?.memoryGrowth.isCaused(by: detached.thread, process) == true {
+                let place = detached.userCode.describe(isTurn: detached.isTurn)
+                exits.note(.memoryGrowth, detached.userCode.exitMark, reason: "\(place) exhausted the memory")
+                watchdogState.growthExpiry = now + MemoryGrowth.validityMicros
+            }
+            return threads.values.contains { !$0.wasAbandoned }
+        }
     }
 
     /// Abandons the detached threads that have trapped or exceeded their time limit.
@@ -152,20 +179,12 @@ extension ShardExecutor {
                     let isVictim = detachedThreads[number]?.deadlockCheck.examine(
                         detached.thread, initialTrapCount: initialTrapCount, now: now)
                     if isVictim == true { continue }
-                    detachedThreads[number]?.wasAbandoned = true
-                    detachedThreads[number]?.lowerPriority()
+                    detachedThreads[number]?.abandon()
                     lost.append((detached, .held(limit)))
-                } else {
-                    // Lower a job's priority only after a delay, even if the job timed out, because it may
-                    // hold a lock. A turn's thread keeps its priority, because it runs the shard again.
-                    if !detached.isTurn, held > Self.normalPriorityMicrosMax {
-                        detachedThreads[number]?.lowerPriority()
-                    }
-                    if !detached.wasAbandoned, held > watchdogHooks?.blockedWarningMicros ?? .max,
-                        watchdogState.reportedCalls.insert(number).inserted
-                    {
-                        slow.append(detached)
-                    }
+                } else if !detached.wasAbandoned, held > watchdogHooks?.blockedWarningMicros ?? .max,
+                    watchdogState.reportedCalls.insert(number).inserted
+                {
+                    slow.append(detached)
                 }
             }
             watchdogState.reportedCalls.formIntersection(detachedThreads.keys)
@@ -224,14 +243,14 @@ extension ShardExecutor {
         }
     }
 
-    /// Abandons the detached threads that are running jobs of `userCode`, typically after a timeout.
+    /// Abandons the detached threads that are running `userCode`, typically after a timeout.
     /// - Returns: The total number of abandoned threads for that actor, or 0 if a process-wide deadlock,
     ///   rather than the actor, is blocking them.
     func abandonThreads(_ userCode: any UserCode) -> Int {
         detachedThreads.withLock { detachedThreads in
-            for (number, detached) in detachedThreads where detached.userCode === userCode && !detached.isTurn
-            {
-                detachedThreads[number]?.wasAbandoned = true
+            for (number, detached) in detachedThreads
+            where detached.userCode === userCode && !detached.hasReturned {
+                detachedThreads[number]?.abandon()
             }
             let overdue = detachedThreads.values.filter {
                 $0.wasAbandoned && $0.userCode.blamedActor === userCode.blamedActor

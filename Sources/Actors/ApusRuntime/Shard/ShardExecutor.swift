@@ -66,11 +66,14 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private(set) var name = ""
     private(set) var watchdogHooks: WatchdogHooks?
     private var steppedTraps: SteppedTraps?
+    /// Set these two before the executor starts.
+    var exits: ExitLedger?
+    var runningClock: RunningClock = .shared
     /// The watchdog's last observation of this executor. Only the `ShardWatchdog` thread accesses it.
     var watchdogState = WatchedShard()
     /// The process-wide trap count when the executor was created.
     let initialTrapCount = apus_guests_trap_count()
-    /// When the shard became blocked, in microseconds of the monotonic clock; 0 if it is not blocked.
+    /// When the shard became blocked, in microseconds of `RunningClock`; 0 if it is not blocked.
     let blockedSince = Atomic<UInt64>(0)
     /// Randomizes the order of ready jobs in simulations; nil for FIFO order.
     private var shuffleGenerator: SplitMix64?
@@ -249,9 +252,25 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         return try body()
     }
 
+    /// Like `runContained`, for the start of a step's body. If the attempt was abandoned meanwhile, the thread
+    /// has the lowest priority and does not regain the executor. The caller must then return immediately.
+    func runFirstJob<Value>(of userCode: any UserCode, _ body: () -> Value) -> (Value, ownsExecutor: Bool) {
+        beginUserCode(UserCodeCall(userCode: userCode, isTurn: true))
+        return (body(), reclaimOwnership(unlessAbandoned: true))
+    }
+
+    /// Names the user code of the calling thread, which is in the call `number`.
+    func describeCall(_ number: UInt64) -> String? {
+        let call = detachedThreads.withLock { threads in
+            threads[number].map { ($0.userCode, $0.isTurn) } ?? currentCall.map { ($0.userCode, $0.isTurn) }
+        }
+        return call.map { $0.describe(isTurn: $1) }
+    }
+
     private func beginUserCode(_ visit: UserCodeCall) {
         guard let thread = apus_guest_current() else { return }
         self.currentCall = visit
+        apus_marker_begin(thread, visit.exitMark)
         let number = ownerCounter.load(ordering: .relaxed) &+ 1
         thread.pointee.visit = number
         ownerCounter.store(number, ordering: .releasing)
@@ -261,6 +280,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// - Returns: whether the thread still owns the executor.
     private func endUserCode() -> Bool {
         guard let thread = apus_guest_current() else { return true }
+        apus_marker_end(thread)
         let number = thread.pointee.visit
         let isStillOwner = ownerCounter.compareExchange(
             expected: number, desired: number &+ 1, ordering: .acquiring
@@ -270,16 +290,22 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         return isStillOwner
     }
 
-    private func reclaimOwnership() {
-        guard !endUserCode(), let thread = apus_guest_current() else { return }
+    @discardableResult
+    private func reclaimOwnership(unlessAbandoned: Bool = false) -> Bool {
+        guard !endUserCode(), let thread = apus_guest_current() else { return true }
         let claim = OwnershipClaim(visit: thread.pointee.visit)
         // The wait behind other actors' work must not count toward this turn's time limit.
-        detachedThreads.withLock { $0[claim.callNumber]?.hasReturned = true }
+        let wasAbandoned = detachedThreads.withLock { threads in
+            threads[claim.callNumber]?.hasReturned = true
+            return threads[claim.callNumber]?.wasAbandoned == true
+        }
+        if unlessAbandoned, wasAbandoned { return false }
         post(.claim(claim))
         // Blocks forever if the code was abandoned meanwhile, so that its late result has no effect.
         claim.parker.park(micros: nil)
         thread.pointee.visit = 0
         ownerThread.store(UInt(bitPattern: thread), ordering: .relaxed)
+        return true
     }
 
     /// Passes ownership to the claiming thread. Returns false if that thread's code has been abandoned.
@@ -300,6 +326,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     func runThread(_ spare: SpareThread) {
         guard let thread = apus_guest_register() else { return }
         apus_guest_keep_reserve(thread)
+        exits?.attach(thread)
         defer { apus_guest_retire(thread) }
         while waitForOwnership(spare) {
             thread.pointee.shard = UnsafeRawPointer(identity)
@@ -309,7 +336,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             let detached = detachedThreads.withLock { $0.removeValue(forKey: thread.pointee.visit) }
             thread.pointee.visit = 0
             // A lowered priority cannot be raised again, so the thread exits instead of becoming a spare.
-            if detached?.isPriorityLowered ?? false { return }
+            if detached?.wasAbandoned ?? false { return }
         }
     }
 
@@ -337,6 +364,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
                 if expectsWork, wait != 0 { poll() }
                 parker.park(micros: wait)
                 idleFlag.store(false, ordering: .relaxed)
+                // User code can exhaust the memory within the watchdog's idle interval.
+                ShardWatchdog.shared.wakeEarly()
             }
         }
     }
@@ -404,7 +433,10 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             // Release the object with trap containment, because this may run deinitializers of user types.
             return run(UserCodeCall(userCode: visit.userCode.blamedActor)) { other.release() }
         case .job(let job, nil): job.runSynchronously(on: asUnownedTaskExecutor())
-        case .call(let body): body()
+        case .call(let body):
+            body()
+            // `runFirstJob` can return without ownership.
+            return apus_guest_current()?.pointee.visit ?? 0 == 0
         case .claim(let claim): return !grant(claim)
         }
         return true

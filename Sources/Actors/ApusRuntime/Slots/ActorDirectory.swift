@@ -149,6 +149,7 @@ final class ActorDirectory {
         }
         let actor = LiveActor(
             creating: address, kind: try shard.kind(address), input: input, shard: shard, in: partition)
+        try ExitReview(actor: actor).checkCreation()
         occupySlot(with: actor)
         do {
             // Validate the input first, so that an invalid request does not create the actor.
@@ -162,6 +163,8 @@ final class ActorDirectory {
         }
         if !failedCreations.isEmpty { failedCreations[address] = nil }
         add(created: actor, replacing: tombstone)
+        // An earlier attempt ended the process before the creation was committed. Commit it first this time.
+        if ExitReview(actor: actor).recordStrikes() { return actor }
         switch operation {
         // For a message, start the run now so that its first operation shares the message's commit. Side
         // effects still wait for that commit (W4).

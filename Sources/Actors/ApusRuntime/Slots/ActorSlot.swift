@@ -6,6 +6,7 @@ import ApusBase
 /// slot exists only while requests wait for an actor that is not in memory.
 final class ActorSlot: OpenEntry {
     let address: ActorAddress
+    let exitMark: ExitMark
     let queue = WaitQueue()
     var lifecycle: Lifecycle
     /// The actor in this slot. It retains the slot, and `ActorDirectory` breaks the cycle when the activation
@@ -16,7 +17,7 @@ final class ActorSlot: OpenEntry {
     var load = LoadMeter()
 
     init(_ address: ActorAddress, _ lifecycle: Lifecycle = .unloaded(.enabled)) {
-        self.address = address
+        (self.address, exitMark) = (address, address.exitMark)
         self.lifecycle = lifecycle
     }
 }

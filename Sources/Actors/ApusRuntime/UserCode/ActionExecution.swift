@@ -35,6 +35,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             parent: action.requests[0].request.trace
         ) { $0.setActor(actor.address) }
         action.span = span
+        action.marker = actor.settings.exits?.markSuspended(actor.exitMark)
         task = Task(executorPreference: self) { [self] in
             let result: Result<[UInt8], any Error>
             do { result = .success(try await span.enclosing { try await execute(input, instance) }) } catch {
@@ -170,6 +171,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     // MARK: User code
 
     var blamedActor: any UserCode { actor }
+    var exitMark: ExitMark { actor.exitMark }
 
     func enqueue(_ job: consuming ExecutorJob) { actor.shard.executor.enqueue(UnownedJob(job), of: self) }
 

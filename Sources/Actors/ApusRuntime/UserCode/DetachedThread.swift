@@ -8,19 +8,19 @@ struct DetachedThread: @unchecked Sendable {
     /// The code that the thread is running. It is retained here because the thread may never return.
     let userCode: any UserCode
     let isTurn: Bool
-    /// When the thread was detached, in microseconds of the monotonic clock.
+    /// When the thread was detached, in microseconds of `RunningClock`.
     let detachedAt: UInt64
     /// Whether the code was abandoned. If it returns after all, its result is ignored.
-    var wasAbandoned = false
+    private(set) var wasAbandoned = false
     /// Whether the turn has returned, and the thread is only waiting to regain the executor.
     var hasReturned: Bool = false
-    /// Whether the thread's scheduling priority was lowered to the minimum.
-    var isPriorityLowered = false
+    var memoryGrowth: MemoryGrowth = MemoryGrowth()
     var deadlockCheck = SuspectedDeadlock()
 
-    mutating func lowerPriority() {
-        guard !isPriorityLowered else { return }
-        isPriorityLowered = true
+    /// Abandons the code, and gives its thread the lowest priority. The thread never runs other code (D57).
+    mutating func abandon() {
+        guard !wasAbandoned else { return }
+        wasAbandoned = true
         apus_guest_yield_processor(thread)
     }
 }

@@ -30,13 +30,13 @@ final class GuardedCall<Value: Sendable>: Sendable {
 
     /// Waits for the result. It polls for traps, because a signal handler cannot signal a condition variable.
     private func wait(_ micros: Int64) -> Value? {
-        let deadline = SystemClock.uptimeMicros + UInt64(clamping: micros)
+        let deadline = RunningClock.shared.micros + UInt64(clamping: micros)
         while true {
             completionSignal.park(micros: 1_000)
             if let value = result.withLock({ $0 }) { return value }
             let thread = UnsafeMutablePointer<apus_guest_thread>(
                 bitPattern: thread.load(ordering: .acquiring))
-            if thread?.pointee.signal ?? 0 != 0 || SystemClock.uptimeMicros > deadline { return nil }
+            if thread?.pointee.signal ?? 0 != 0 || RunningClock.shared.micros > deadline { return nil }
         }
     }
 }

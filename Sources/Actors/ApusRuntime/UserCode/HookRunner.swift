@@ -46,7 +46,7 @@ final class HookRunner: Sendable {
                 }
             }
             let timer = Task { [self] in
-                guard (try? await Task.sleep(for: runner.timeout)) != nil else { return }
+                guard (try? await RunningClock.shared.sleep(for: runner.timeout)) != nil else { return }
                 finish(runner.failure, because: "took longer than \(runner.timeout)")
             }
             // Storing the tasks cannot race with the hook's completion, because the hook's first job runs
@@ -227,7 +227,7 @@ final class HookRunner: Sendable {
             let loss =
                 located.map(ThreadLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * ticksMax)
             logger.critical("\(name) \(loss.description)")
-            if let trap, trap.isFatal { apus_guest_end_process(trap.signal) }
+            if let trap, trap.isFatal { ShardWatchdog.endProcess(trap.signal) }
             if trap == nil,
                 let thread = UnsafePointer<apus_guest_thread>(
                     bitPattern: worker.thread.load(ordering: .acquiring))

@@ -35,14 +35,22 @@ final class ShardWatchdog: Sendable {
         }
         if apus_guests_install() { apus_guests_monitor() }
         guard mustStart else { return }
+        // Create the queue now, because that is unsafe when memory is corrupted.
+        _ = LogQueue.shared
         Thread.start(name: "apus-watch") { [self] in run() }
     }
 
-    /// Wakes the watchdog early, because work is waiting for a shard that is running user code.
+    /// Wakes the watchdog early, because a shard has become busy.
     func wakeEarly() {
         guard isPollingSlowly.load(ordering: .relaxed), isPollingSlowly.exchange(false, ordering: .relaxed)
         else { return }
         apus_guests_ring()
+    }
+
+    /// Writes the queued log lines, and terminates the process with a signal.
+    static func endProcess(_ signal: Int32) {
+        LogQueue.shared.flush()
+        apus_guest_end_process(signal)
     }
 
     /// The exit status after a deadlock: `EX_SOFTWARE` of sysexits(3).
@@ -51,21 +59,25 @@ final class ShardWatchdog: Sendable {
     /// Exits the process once every shard has committed its records, including the record of the trap. If a
     /// shard is blocked, the deadline set by `apus_guests_declare_deadlock` ends the process instead.
     private static func exitWhenCommitted(_ executors: ArraySlice<ShardExecutor>) {
-        guard let executor = executors.first else { _exit(deadlockStatus) }
+        guard let executor = executors.first else {
+            LogQueue.shared.flush()
+            _exit(deadlockStatus)
+        }
         executor.post {
             executor.watchdogHooks?.whenCommitted { _ in exitWhenCommitted(executors.dropFirst()) }
         }
     }
 
     private func run() {
-        var isExiting = false
+        var (isExiting, wasWoken) = (false, false)
         while true {
-            let now = SystemClock.uptimeMicros
+            let now = RunningClock.shared.micros
             let executors = watchList.withLock { watched in
                 watched.executors.removeAll(where: \.isStopped)
                 return watched.executors
             }
-            var isBusy = false
+            // Poll once more after an early wake, which limits such wakes to one in each `pollMillis`.
+            var isBusy = wasWoken
             for executor in executors where executor.pollForBlockedThreads(now) { isBusy = true }
             for trap in Canceller.shared.takeTraps() {
                 trap.symbolize {
@@ -78,7 +90,10 @@ final class ShardWatchdog: Sendable {
                 Self.exitWhenCommitted(executors[...])
             }
             isPollingSlowly.store(!isBusy, ordering: .relaxed)
-            apus_guests_wait(isBusy ? Self.pollMillis : Self.idlePollMillis)
+            let millis = isBusy ? Self.pollMillis : Self.idlePollMillis
+            RunningClock.shared.tick(nextWithinMicros: UInt64(millis) * 1_000)
+            apus_guests_wait(millis)
+            wasWoken = !isBusy && !isPollingSlowly.load(ordering: .relaxed)
         }
     }
 }

@@ -25,10 +25,12 @@
 /// Continuing is safe because Swift's runtime checks stop the code before it corrupts memory. The process
 /// still exits, after trying to commit the strike, in three cases: the signal suggests corruption
 /// (`Trap.isFatal`), a shard has lost `ShardExecutor.trapsMax` threads, or a lock that a trapped thread still
-/// holds causes a deadlock (`SuspectedDeadlock`).
+/// holds causes a deadlock (`SuspectedDeadlock`). `ExitLedger` attributes the exits that cannot be contained.
 protocol UserCode: TaskExecutor {
     /// The actor that owns the code, and that is blamed if the code traps or blocks.
     var blamedActor: any UserCode { get }
+    /// Identifies the actor in the `ExitLedger`; 0 if there is no actor.
+    var exitMark: ExitMark { get }
     /// Names the code and its actor in log and error messages.
     func describe(isTurn: Bool) -> String
     /// How long one call may block a thread before it is abandoned; nil if another timeout applies.
@@ -42,6 +44,7 @@ protocol UserCode: TaskExecutor {
 }
 
 extension UserCode {
+    var exitMark: ExitMark { 0 }
     func didDetach() {}
     func didTrap() {}
 }
@@ -68,7 +71,13 @@ enum ThreadLoss {
 struct UserCodeCall {
     unowned(unsafe) let userCode: any UserCode
     /// Whether the host called the code synchronously, as in a turn, rather than as a job of a task.
-    var isTurn = false
+    let isTurn: Bool
+    let exitMark: ExitMark
+
+    init(userCode: any UserCode, isTurn: Bool = false) {
+        self.userCode = userCode
+        (self.isTurn, exitMark) = (isTurn, userCode.exitMark)
+    }
 
     /// Retains the actor, and the code's executor if that is a different object. The caller releases both.
     func retainOwners() -> (actor: Unmanaged<AnyObject>, other: Unmanaged<AnyObject>?) {

@@ -28,6 +28,8 @@ struct apus_guest_thread {
     uintptr_t reserve_low;
     /// The number of instructions single-stepped while returning from the C library.
     uint32_t steps;
+    /// The word of the exit ledger that shows whose code the thread runs; NULL if it has none.
+    uint64_t *marker;
 };
 
 /// Sets whether `apus_guests_install` may install signal handlers. Installed handlers are not removed.
@@ -106,6 +108,42 @@ __attribute__((noreturn)) void apus_process_await_deadline(void);
 
 /// Flushes the standard output, unless another thread holds its lock.
 void apus_process_flush_output(void);
+
+// MARK: Evidence about exits
+
+/// The low bits of a marker, which give the state of the actor's code.
+enum { APUS_CODE_RUNNING = 2, APUS_CODE_BLOCKING = 3, APUS_CODE_MASK = 3 };
+
+/// Shows that the thread runs the code of the actor with this mark.
+static inline void apus_marker_begin(const struct apus_guest_thread *thread, uint64_t mark) {
+    if (thread->marker != NULL) __atomic_store_n(thread->marker, mark | APUS_CODE_RUNNING, __ATOMIC_RELAXED);
+}
+
+/// Shows that the code has returned. The mark stays, because the code may have started a detached task.
+static inline void apus_marker_end(const struct apus_guest_thread *thread) {
+    if (thread->marker == NULL) return;
+    uint64_t mark = __atomic_load_n(thread->marker, __ATOMIC_RELAXED) & ~(uint64_t)APUS_CODE_MASK;
+    __atomic_store_n(thread->marker, mark, __ATOMIC_RELAXED);
+}
+
+/// Sets a marker if it has the expected value, and returns whether it did.
+static inline bool apus_marker_replace(uint64_t *marker, uint64_t expected, uint64_t value) {
+    return __atomic_compare_exchange_n(marker, &expected, value, false, __ATOMIC_RELAXED, __ATOMIC_RELAXED);
+}
+
+/// Maps a file for reading and writing. Returns NULL on failure.
+void *apus_ledger_map(const char *path, size_t size);
+
+/// Sets the word that receives the time, in microseconds since 1970, at which an unregistered thread traps.
+void apus_ledger_watch_foreign_threads(uint64_t *time);
+
+struct apus_memory_use {
+    uint64_t page_faults;
+    uint64_t resident_bytes;
+};
+
+/// Returns the counters of a thread, or of the process for NULL. They are zero on systems other than Linux.
+struct apus_memory_use apus_memory_use_of(const struct apus_guest_thread *thread);
 
 // MARK: Symbols
 

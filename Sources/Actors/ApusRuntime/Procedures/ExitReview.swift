@@ -1,0 +1,88 @@
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+import Logging
+
+/// Applies the conclusions of the `ExitLedger` to an actor before any of its code runs (D55).
+///
+/// A strike is committed to the actor's record before the actor runs again, so that the strikes of all nodes
+/// add up.
+struct ExitReview: ActorProcedure {
+    private static let strikePrefix: String = "ended the process at "
+
+    let actor: LiveActor
+
+    private var mark: ExitMark { actor.slot.exitMark }
+
+    /// The strikes that this node has not recorded yet. A later command, such as `release`, cancels them.
+    private var newStrikes: [String] {
+        (shard.settings.exits?.strikes(of: mark) ?? [])
+            .filter { $0.time > run.record.recentCommands.last?.time ?? 0 }
+            .map { "\(Self.strikePrefix)\($0.time.instant.text ?? ""): \($0.reason)" }
+            .filter { reason in !run.record.strikes.contains { $0.reason == reason } }
+    }
+
+    /// Whether there are strikes to record. Format version 1 cannot store a strike, only a quarantine.
+    private var hasNewStrikes: Bool {
+        let count = newStrikes.count
+        return count >= ExitSuspects.strikesMax || count > 0 && actor.admission.allows(.runs)
+    }
+
+    /// Returns whether the actor must be loaded without its code, and arranges its next attempt.
+    func holdsCode() -> Bool {
+        guard let exits = shard.settings.exits else { return false }
+        if hasNewStrikes || Self.isPaused(address, on: shard) { return true }
+        guard !exits.admit(mark) else { return false }
+        // The waitlist reloads the actor every second, because this version is already active.
+        shard.upgradeWaitlist.add(actor.timerKey, address, until: shard.store.formatVersion) { _ in }
+        return true
+    }
+
+    /// Records the new strikes, and then quarantines or reloads the actor.
+    /// - Returns: false if there were no new strikes.
+    @discardableResult
+    func recordStrikes() -> Bool {
+        guard hasNewStrikes, actor.explicitParking == nil, !actor.lifecycle.isCommandOnly else {
+            return false
+        }
+        let (reasons, isStored) = (newStrikes, actor.admission.allows(.runs))
+        for reason in reasons {
+            shard.logger.critical("\(address) \(reason)")
+            if isStored { _ = run.addStrike(reason) }
+        }
+        let count = isStored ? run.record.strikes.count { $0.reason.hasPrefix(Self.strikePrefix) } : .max
+        if count >= ExitSuspects.strikesMax, let reason = reasons.last {
+            actor.faults.quarantine("\(address) repeatedly \(reason)")
+        } else {
+            actor.deactivation.reload()
+        }
+        if isStored { actor.whenCommitted { shard.settings.exits?.removeStrikes(of: mark) } }
+        return true
+    }
+
+    /// Throws if the code that creates the actor must not run.
+    func checkCreation() throws(ActorError) {
+        guard let exits = shard.settings.exits else { return }
+        let strikes = exits.strikes(of: mark)
+        if strikes.count >= ExitSuspects.strikesMax, let reason = strikes.last?.reason {
+            throw ActorError(.actorQuarantined, "\(address) repeatedly ended the process: \(reason)")
+        }
+        guard !Self.isPaused(address, on: shard), exits.admit(mark) else { throw .heldAfterExit }
+    }
+
+    /// Whether `--pause` stops all code of the actor, instead of only its run.
+    static func isPaused(_ address: ActorAddress, on shard: Shard) -> Bool {
+        let kinds = shard.settings.pausedKinds
+        return (kinds.contains(address.kind.name) || kinds.contains("*"))
+            && shard.settings.exits?.history.expectsAnotherExit == true
+    }
+}
+
+extension ActorError {
+    static let heldAfterExit: ActorError = ActorError(
+        .nodeOverloaded,
+        """
+        this actor is on hold because actor code may have ended the node's previous process; try again \
+        later, or restart the node without --pause if it was started with that option
+        """)
+}

@@ -1,0 +1,122 @@
+import ApusBase
+import CApusTraps
+import Foundation
+import Logging
+import Testing
+
+@testable import ApusRuntime
+
+@Suite("Attributing exits to actors")
+struct ExitSuspectsTests {
+    private static let second: UInt64 = 1_000_000
+
+    /// Restarts a modelled node until an actor has enough strikes, or for 30 exits. Every actor asks to run
+    /// once a second, in random order, and the culprit traps on another thread as soon as it runs.
+    private func exitsUntilQuarantine(
+        of culprit: ExitMark, among actors: [ExitMark: ExitEvidence.Activity], _ random: inout SplitMix64
+    ) -> (exits: Int, history: ExitSuspects) {
+        var (history, now) = (ExitSuspects(), Self.second)
+        for exits in 0..<30 {
+            if history.strikes.values.contains(where: { $0.count >= ExitSuspects.strikesMax }) {
+                return (exits, history)
+            }
+            var (queue, active) = (SuspectQueue(history), [ExitMark: ExitEvidence.Activity]())
+            while active[culprit] == nil {
+                now += Self.second
+                for mark in actors.keys.sorted().shuffled(using: &random)
+                where queue.admit(mark, now: now, isOnThread: { _ in false }) { active[mark] = actors[mark] }
+            }
+            history.add(
+                ExitEvidence(cause: .foreignThread, time: now, actors: active, trial: queue.trial?.mark),
+                now: now)
+        }
+        return (30, history)
+    }
+
+    @Test("D55: retrying suspects one at a time quarantines the culprit and no other actor")
+    func onlyCulpritIsQuarantined() {
+        for seed in 0..<300 as Range<UInt64> {
+            var random = SplitMix64(seed: seed)
+            var actors: [ExitMark: ExitEvidence.Activity] = [:]
+            for number in 1...UInt64.random(in: 1...12, using: &random) {
+                actors[number << 2] = [.returned, .suspended, .running, .blocking].randomElement(
+                    using: &random)
+            }
+            let (exits, history) = exitsUntilQuarantine(of: 4, among: actors, &random)
+            let quarantined = history.strikes.filter { $0.value.count >= ExitSuspects.strikesMax }
+            #expect(Array(quarantined.keys) == [4], "seed \(seed)")
+            let isAlone = actors.values.count(where: \.isOnThread) == 1 && actors[4]?.isOnThread == true
+            #expect(exits <= (isAlone ? 3 : 5), "seed \(seed): \(exits) exits")
+        }
+    }
+
+    @Test("D55: SIGKILL blames no actor that is computing, waiting or only sometimes in a turn")
+    func ordinaryKillsBlameNoActor() {
+        var history = ExitSuspects()
+        for time in 1...100 as ClosedRange<UInt64> {
+            let actors: [ExitMark: ExitEvidence.Activity] = [
+                4: .blocking, 8: .suspended, 12: time % 8 == 0 ? .returned : .running,
+            ]
+            history.add(ExitEvidence(cause: .unknown, time: time, actors: actors), now: time)
+            #expect(history.strikes.isEmpty && history.suspects.isEmpty)
+        }
+    }
+
+    @Test("Ten unexplained exits in short calls of one actor quarantine it")
+    func repeatedUnexplainedExitsCount() {
+        var history = ExitSuspects()
+        let counts = (1...10).map { _ in
+            history.add(ExitEvidence(cause: .unknown, time: 1, actors: [4: .running]), now: 1)
+            return history.strikes[4]?.count ?? 0
+        }
+        #expect(counts == [0, 0, 0, 0, 0, 0, 0, 0, 1, 2])
+    }
+
+    @Test("Direct evidence blames only its actor, and expires after an hour")
+    func directEvidenceExpires() {
+        var history = ExitSuspects()
+        history.add(ExitEvidence(cause: .actor(4, reason: "r"), time: 1, actors: [8: .blocking]), now: 1)
+        #expect(Array(history.strikes.keys) == [4] && history.suspects.isEmpty && history.culprit == 4)
+        history.add(ExitEvidence(cause: .unknown, time: 0, actors: [:]), now: 3_601 * Self.second)
+        #expect(history == ExitSuspects())
+    }
+
+    @Test("No suspect waits for more than a minute")
+    func isolationIsBounded() {
+        var history = ExitSuspects()
+        let actors = Dictionary(
+            uniqueKeysWithValues: (1...200).map { (ExitMark($0 << 2), ExitEvidence.Activity.running) })
+        history.add(ExitEvidence(cause: .lowMemory, time: 1, actors: actors), now: 1)
+        var queue = SuspectQueue(history)
+        let counts = [0, 2, 59, 60].map { seconds in
+            actors.keys.count { queue.admit($0, now: seconds * Self.second) { _ in true } }
+        }
+        #expect(counts == [0, 1, 1, 200])
+    }
+
+    @Test("The ledger file carries evidence to the next process, and damage to it blames no actor")
+    func ledgerSurvivesItsProcess() throws {
+        let directory = NSTemporaryDirectory() + "apus-ledger-\(UUID())"
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        func open() throws -> ExitLedger {
+            let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+            return try #require(ExitLedger(directory: directory, ownsProcess: false, logger: logger))
+        }
+        try open().note(.exitCall, 4, reason: String(repeating: "é", count: 1_000))
+        #expect(try open().strikes(of: 4).map(\.reason) == [String(repeating: "é", count: 239)])
+        let url = URL(fileURLWithPath: directory + "/running")
+        let bytes = try Data(contentsOf: url)
+        try open().removeStrikes(of: 4)
+        #expect(try open().strikes(of: 4).isEmpty)
+        for count in [0, 100, bytes.count - 1] {
+            try bytes.prefix(count).write(to: url)
+            #expect(try open().history == ExitSuspects())
+        }
+        try bytes.write(to: url)
+        let last = try open()
+        #expect(last.strikes(of: 4).count == 1)
+        last.close()
+        #expect(try open().history == ExitSuspects())
+    }
+}

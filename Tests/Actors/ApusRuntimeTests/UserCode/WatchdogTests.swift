@@ -1,0 +1,142 @@
+import Apus
+import ApusBase
+import Foundation
+import Synchronization
+import TestSupport
+import Testing
+
+@testable import ApusRuntime
+
+@Suite("Watchdogs, priorities and the log queue")
+struct WatchdogTests {
+    @Test("D56: the running clock omits pauses, even before the watchdog has noticed them")
+    func runningClockOmitsPauses() {
+        let source = ManualClock()
+        let (clock, limit) = (RunningClock(source), 10_000 + RunningClock.toleranceMicros)
+        var random = SplitMix64(seed: 1)
+        for _ in 0..<200 {
+            clock.tick(nextWithinMicros: 10_000)
+            let (start, baseline) = (clock.micros, clock.pauseBaseline)
+            let gap = UInt64.random(in: 0...[limit, 40_000_000][Int(random.next() % 2)], using: &random)
+            source.advance(by: .microseconds(gap))
+            for _ in 0..<2 {
+                #expect(clock.micros - start == min(gap, limit))
+                #expect(clock.pausedMicros(since: baseline) == gap - min(gap, limit))
+                clock.tick(nextWithinMicros: 10_000)
+            }
+        }
+    }
+
+    /// Returns a clock, and a function that pauses its process for 40 seconds.
+    private func pausableClock() -> (RunningClock, pause: () -> Void) {
+        let source = ManualClock()
+        let clock = RunningClock(source)
+        clock.tick(nextWithinMicros: 0)
+        return (clock, { source.advance(by: .seconds(40) + .microseconds(RunningClock.toleranceMicros)) })
+    }
+
+    @Test("D56: a pause of the process extends a step's timeout once")
+    func pauseExtendsStepTimeout() throws {
+        let (clock, pause) = pausableClock()
+        let host = try FakeRunHost { workflow, _ in
+            try await workflow.sleep("first", for: .seconds(1))
+            try await workflow.step("wait", timeout: .seconds(30)) { try await Task.sleep(for: .hours(1)) }
+        }
+        (host.base.settings.runningClock, host.executor.runningClock) = (clock, clock)
+        host.settle()
+        host.advance(by: .seconds(1))
+        pause()
+        for seconds in [40, 29] { host.advance(by: .seconds(seconds)) }
+        #expect(host.events.contains("attemptStarted") && !host.events.contains("attemptFailed"))
+        host.advance(by: .seconds(1))
+        #expect(host.events.contains("attemptFailed"))
+    }
+
+    @Test("D56: a pause of the process extends an action's timeout once")
+    func pauseExtendsActionTimeout() throws {
+        let (clock, pause) = pausableClock()
+        let host = try FakeHost(Workshops())
+        host.settings.runningClock = clock
+        let (start, call) = (host.now, host.call("slow", "1"))
+        host.commit()
+        pause()
+        let outcomes = [40, 69, 70].map { seconds in
+            host.parts.timerFired(at: start + .seconds(seconds), host)
+            host.commit()
+            return call.outcome
+        }
+        #expect(outcomes == [nil, nil, "actor.action_timed_out"])
+    }
+
+    private final class Code: UserCode {
+        let executor = ShardExecutor()
+        let log = ArrivalLog()
+
+        init(blockedMicrosMax: UInt64 = .max) {
+            var hooks = WatchdogHooks(blockedWarningMicros: 0, warn: { _ in }, whenCommitted: { $0(true) })
+            hooks.blockedMicrosMax = blockedMicrosMax
+            hooks.endProcess = { [log] in log.note("signal \($0)") }
+            executor.start(
+                name: "test", ShardExecutor.RoundHooks(begin: {}, flush: {}, idleTimeoutMicros: { nil }),
+                hooks)
+        }
+
+        var blamedActor: any UserCode { self }
+        func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(job) }
+        func describe(isTurn: Bool) -> String { "the step" }
+        func blockingTimeLimit(isTurn: Bool) -> Duration? { nil }
+        func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) {}
+        func didDetach() { log.note("detached") }
+    }
+
+    @Test("D35: a shard that is blocked outside user code ends the process")
+    func blockedShardEndsProcess() async {
+        let (code, gate) = (Code(blockedMicrosMax: 100_000), DispatchSemaphore(value: 0))
+        code.executor.post { gate.wait() }
+        #expect(await eventually { code.log.all.contains("signal \(SIGABRT)") })
+        #expect(code.executor.blockedSince.load(ordering: .relaxed) > 0)
+        gate.signal()
+        code.executor.stop()
+    }
+
+    #if os(Linux)
+    @Test(
+        "D57: only an abandoned step loses its priority, and its thread never runs the shard again",
+        arguments: [true, false])
+    func onlyAbandonedThreadsLosePriority(isAbandoned: Bool) async {
+        let (code, gate, normal) = (Code(), DispatchSemaphore(value: 0), nice(0))
+        code.executor.post {
+            let (priority, ownsExecutor) = code.executor.runFirstJob(of: code) {
+                gate.wait()
+                return nice(0)
+            }
+            code.log.note("\(priority) \(ownsExecutor)")
+        }
+        #expect(await eventually { code.log.all == ["detached"] })
+        if isAbandoned { #expect(code.executor.abandonThreads(code) == 1) }
+        gate.signal()
+        #expect(await eventually { code.log.all.count == 2 })
+        #expect(code.log.all.last == (isAbandoned ? "19 false" : "\(normal) true"))
+        #expect(await code.executor.run { nice(0) } == normal)
+        // A thread that has returned no longer counts toward the quarantine.
+        #expect(await eventually { code.executor.detachedThreads.withLock { $0.isEmpty } })
+        code.executor.stop()
+    }
+    #endif
+
+    @Test("D58: a stalled log reader blocks no writer, and each line is written in order or counted")
+    func stalledReaderBlocksNoWriter() async {
+        let (queue, log, gate) = (LogQueue(bytesMax: 10_000), ArrivalLog(), DispatchSemaphore(value: 0))
+        queue.add(byteCount: 744, write: { gate.wait() }, reportDrops: log.note)
+        for number in 1...100 {
+            queue.add(byteCount: 744, write: { log.note("\(number)") }, reportDrops: log.note)
+        }
+        #expect(queue.droppedCount == 91)
+        gate.signal()
+        #expect(await eventually { log.all.count == 10 })
+        queue.add(byteCount: 1, write: { log.note("later") }, reportDrops: log.note)
+        #expect(await eventually { log.all.count == 11 })
+        let warning = "dropped 91 log lines because the log's reader was too slow"
+        #expect(log.all == (1...9).map { "\($0)" } + [warning, "later"])
+    }
+}
