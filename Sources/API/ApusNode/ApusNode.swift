@@ -63,8 +63,8 @@ public enum ApusNode {
             ? Logger(label: "apus") { JSONLogHandler(label: $0) } : Logger(label: "apus")
         logger.logLevel = command.logLevel
         logger = logger.queued
-        // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread that
-        // makes the first call (D57).
+        // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread
+        // that makes the first call (D57).
         if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
         let listen = try command.mainAddress
         var configuration = NodeConfiguration(

@@ -100,7 +100,7 @@ extension ActorHost {
             ("apus_dead_letters_total", "Messages moved to a dead-letter queue.", total.deadLetters),
             (
                 "apus_actors_quarantined_total",
-                "Actors quarantined because their code repeatedly trapped, blocked a thread or ended the process.",
+                "Actors quarantined because their code trapped, blocked a thread or ended the process.",
                 total.quarantines
             ),
             (

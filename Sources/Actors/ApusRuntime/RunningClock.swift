@@ -3,8 +3,8 @@ import Synchronization
 
 /// Measures the time in which the process ran, for the time limits of user code (D56).
 ///
-/// The watchdog announces when it will tick next. Any time beyond that is a pause, as with SIGSTOP or a frozen
-/// virtual machine. A thread that reads the clock before the late tick already sees the pause.
+/// The watchdog announces when it will tick next. Any time beyond that is a pause, as with SIGSTOP or a
+/// frozen virtual machine. A thread that reads the clock before the late tick already sees the pause.
 package final class RunningClock: Sendable {
     static let shared: RunningClock = RunningClock(SystemClock())
     /// How late a tick may be without counting as a pause, in microseconds.
@@ -24,7 +24,7 @@ package final class RunningClock: Sendable {
 
     /// Returns how long the process has been paused since `pauseBaseline` had the given value.
     func pausedMicros(since baseline: UInt64) -> UInt64 {
-        nextTickLimit.withLock { pauseBaseline - baseline + (max(source.reading().monotonic, $0) - $0) }
+        nextTickLimit.withLock { pauseBaseline + (max(source.reading().monotonic, $0) - $0) - baseline }
     }
 
     /// Confirms that the process is running, and announces the next tick.

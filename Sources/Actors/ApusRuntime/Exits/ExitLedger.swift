@@ -43,8 +43,8 @@ package final class ExitLedger: @unchecked Sendable {
     let history: ExitSuspects
 
     /// Examines the previous process's file, and replaces it. Returns nil if the file cannot be created.
-    /// - Parameter ownsProcess: Whether the process runs only this node. Otherwise a trap on an unknown thread
-    ///   is no evidence against any actor.
+    /// - Parameter ownsProcess: Whether the process runs only this node. Otherwise a trap on an unknown
+    ///   thread is no evidence against any actor.
     package init?(directory: String, ownsProcess: Bool, logger: Logger) {
         path = directory + "/running"
         var saved = Saved()

@@ -10,8 +10,8 @@ struct MemoryGrowth {
 
     private var start: (process: apus_memory_use, threadFaults: UInt64)?
 
-    /// Returns true each time the process has grown by `thresholdBytes`, if the thread caused most of the page
-    /// faults in that time.
+    /// Returns true each time the process has grown by `thresholdBytes`, if the thread caused most of the
+    /// page faults in that time.
     mutating func isCaused(by thread: UnsafePointer<apus_guest_thread>, _ process: apus_memory_use) -> Bool {
         if let start, process.resident_bytes < start.process.resident_bytes + Self.thresholdBytes {
             return false

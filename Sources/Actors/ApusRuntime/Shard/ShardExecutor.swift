@@ -252,8 +252,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         return try body()
     }
 
-    /// Like `runContained`, for the start of a step's body. If the attempt was abandoned meanwhile, the thread
-    /// has the lowest priority and does not regain the executor. The caller must then return immediately.
+    /// Like `runContained`, for the start of a step's body. If the attempt was abandoned meanwhile, the
+    /// thread has the lowest priority and does not regain the executor. The caller must then return at once.
     func runFirstJob<Value>(of userCode: any UserCode, _ body: () -> Value) -> (Value, ownsExecutor: Bool) {
         beginUserCode(UserCodeCall(userCode: userCode, isTurn: true))
         return (body(), reclaimOwnership(unlessAbandoned: true))
