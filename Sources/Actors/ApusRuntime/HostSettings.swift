@@ -1,5 +1,6 @@
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import ApusTracing
 
 /// The limits and options of an `ActorHost`.

@@ -5,10 +5,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-static uint64_t *volatile foreign_trap_time;
+static uint64_t *volatile foreign_trap_record, *volatile exit_record;
+static pid_t watched_process;
 
 void *apus_ledger_map(const char *path, size_t size) {
     int file = open(path, O_RDWR | O_CLOEXEC);
@@ -18,13 +20,33 @@ void *apus_ledger_map(const char *path, size_t size) {
     return address == MAP_FAILED ? NULL : address;
 }
 
-void apus_ledger_watch_foreign_threads(uint64_t *time) { foreign_trap_time = time; }
-
-void apus_ledger_note_foreign_trap(void) {
-    struct timespec now;
-    if (foreign_trap_time == NULL || clock_gettime(CLOCK_REALTIME, &now) != 0) return;
-    *foreign_trap_time = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+void apus_ledger_watch_process(uint64_t *foreign_trap, uint64_t *exit_call) {
+    watched_process = getpid();
+    foreign_trap_record = foreign_trap;
+    exit_record = exit_call;
 }
+
+static void note(uint64_t *record, uint64_t mark) {
+    struct timespec now;
+    // A forked child shares the mapping, but its exit is not the node's.
+    if (record == NULL || getpid() != watched_process || clock_gettime(CLOCK_REALTIME, &now) != 0) return;
+    record[1] = mark;
+    record[0] = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
+
+void apus_ledger_note_foreign_trap(void) { note(foreign_trap_record, 0); }
+
+#if defined(__linux__)
+/// Replaces the C library's function, which runs no handlers, to record the actor that calls it.
+__attribute__((weak)) void _exit(int status) {
+    const struct apus_guest_thread *thread = apus_guest_current();
+    if (thread != NULL && thread->visit != 0 && thread->marker != NULL)
+        note(exit_record, *thread->marker & ~(uint64_t)APUS_CODE_MASK);
+    for (;;) syscall(SYS_exit_group, status);
+}
+
+__attribute__((weak)) void _Exit(int status) { _exit(status); }
+#endif
 
 struct apus_memory_use apus_memory_use_of(const struct apus_guest_thread *thread) {
     char text[1024] = "/proc/self/stat";

@@ -345,5 +345,7 @@ void apus_guest_end_process(int signal) {
     action.sa_handler = SIG_DFL;
     sigaction(signal, &action, NULL);
     raise(signal);
+    // The code that this thread was running did not cause the exit.
+    apus_guest_here = NULL;
     _exit(128 + signal);
 }

@@ -46,6 +46,6 @@ package struct FuzzTarget: Sendable {
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenTable, .joinDetails,
         .joinExchange, .gossipMessage, .peerCall, .peerReply, .mailFrame, .databaseChange, .valueEdit,
         .stagingMarker, .retentionItem, .attributeRecord, .searchQuery, .searchResult,
-        .blobRecord, .formParts,
+        .blobRecord, .formParts, .exitLedger,
     ]
 }

@@ -48,6 +48,7 @@ public struct RogueRegistry: Registry {
     public let bystander: Bystander
     public let hazard = Hazard()
     public let poison = Poison()
+    public let gatekeeper = Gatekeeper()
 
     public init() { self.init(Rogue(bugFix: Rogue.BugFix()), gate: "") }
     public init(_ rogue: Rogue, gate: String) {

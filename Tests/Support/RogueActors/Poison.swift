@@ -10,7 +10,7 @@ public struct Poison: DurableActor {
     }
 
     public enum Deed: String, Codable, Sendable {
-        case exit, immediateExit, memory, dispatchTrap
+        case exit, immediateExit, kill, memory, dispatchTrap
         /// Correct code that takes half a second.
         case slow
         /// A correct step that waits for an hour.
@@ -21,6 +21,7 @@ public struct Poison: DurableActor {
             switch self {
             case .exit: Foundation.exit(3)
             case .immediateExit: _exit(3)
+            case .kill: raise(SIGKILL)
             case .memory:
                 var blocks: [[UInt8]] = []
                 for _ in 0..<50 {
@@ -28,7 +29,7 @@ public struct Poison: DurableActor {
                     usleep(15_000)
                 }
                 // Take the part of the kernel's out-of-memory killer.
-                withExtendedLifetime(blocks) { _ = kill(getpid(), SIGKILL) }
+                withExtendedLifetime(blocks) { _ = raise(SIGKILL) }
             case .dispatchTrap:
                 DispatchQueue.global().async { fatalError("on another thread") }
                 sleep(60)
@@ -75,4 +76,16 @@ public struct Poison: DurableActor {
             }.value
         }
     }
+}
+
+/// An actor whose `authorize` hook ends the process.
+public struct Gatekeeper: DurableActor {
+    public struct Actions: Declarations {
+        let open = Action<NoInput, NoOutput> { _ in }
+        public init() {}
+    }
+
+    public init() {}
+
+    public func authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool { exit(3) }
 }

@@ -82,6 +82,7 @@ struct FuzzTests {
         "ApusActorCore/Mailbox/DeduplicationCore": "DeduplicationEntry",
         "ApusActorCore/Mailbox/RequestFingerprint": "DeduplicationEntry",
         "ApusRuntime/Retention/RetentionItem": "RetentionItem",
+        "ApusRuntime/Exits/ExitLedger": "ExitLedger",
         "ApusRuntime/Admission/SplitRecord": "StagedPart",
         "ApusBase/Blobs/BlobRecord": "BlobRecord",
         "ApusBase/Blobs/Base64": "BlobRecord",

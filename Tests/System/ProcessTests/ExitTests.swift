@@ -40,8 +40,8 @@ extension ProcessTests {
             "D55: an actor that ends the process is quarantined and named, and its neighbor is not",
             arguments: [
                 ("later", Poison.Deed.exit, 2), ("later", .memory, 3), ("later", .dispatchTrap, 3),
-                ("pass", .exit, 2), ("step", .exit, 2), ("step", .dispatchTrap, 4),
-                ("later", .immediateExit, 10),
+                ("pass", .exit, 2), ("step", .exit, 2), ("step", .dispatchTrap, 3),
+                ("later", .immediateExit, 2), ("later", .kill, 10),
             ])
         func culpritIsQuarantined(entry: String, deed: Poison.Deed, exitsMax: Int) async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
@@ -93,6 +93,23 @@ extension ProcessTests {
                     try await Task.sleep(for: .milliseconds(50))
                 }
                 #expect((2...3).contains(exits))
+            }
+        }
+
+        @Test("D55: a hook that calls exit() is named, and is rejected after two exits")
+        func hookIsNamedAndRejected() async throws {
+            try await ProcessFixture.with(program: "RogueNode") { fixture in
+                var node = try await fixture.startNode()
+                for _ in 0..<2 {
+                    await send(.POST, "gatekeeper/a/actions/open", port: try await fixture.port())
+                    #expect(try await node.waitForExit() == .exited(3))
+                    fixture.forgetNode()
+                    node = try await fixture.startNode()
+                    _ = try await node.line(containing: "`authorize` of gatekeeper called exit()")
+                }
+                let port = try await fixture.port()
+                #expect(await send(.POST, "gatekeeper/a/actions/open", port: port)?.status == 403)
+                #expect(await send(.POST, "poison/a/actions/add", port: port)?.status == 200)
             }
         }
 

@@ -16,24 +16,26 @@ package final class ExitLedger: @unchecked Sendable {
     typealias Marker = UnsafeMutablePointer<UInt64>
 
     /// The index of each record's first word. A record has a time, then a mark, and then any text.
+    /// `trial` has a time, a count, and that many marks.
     enum Record: Int {
-        case foreignThread = 0, lowMemory = 2, trial = 4, exitCall = 8, memoryGrowth = 72
+        case foreignThread = 0, lowMemory = 2, exitCall = 8, memoryGrowth = 72, trial = 136
     }
 
     private struct Saved: Codable {
         var version: Int = 1
         /// After a reboot, the file may be any mixture of old pages.
-        var bootID: String? = ProcessMemory().readFile("/proc/sys/kernel/random/boot_id")
+        var bootID: String?
         var suspects: ExitSuspects = ExitSuspects()
     }
 
     private static let textBytesMax: Int = 480
+    private static let trialMarksMax: Int = 118
     /// Each thread's marker has its own cache line.
     private static let threadMarkers: StrideTo<Int> = stride(from: 256, to: 2_304, by: 8)
     private static let suspensionMarkers: Range<Int> = 2_304..<wordCount
     private static let wordCount: Int = 3_072
-    /// The ledger that accounts for threads that belong to no actor.
-    private static let processOwner: Mutex<ExitLedger?> = Mutex(nil)
+    /// The ledger that accounts for hooks, and for threads that belong to no actor.
+    static let processOwner: Mutex<ExitLedger?> = Mutex(nil)
 
     private let path: String
     private let file: UnsafeMutableRawBufferPointer
@@ -47,17 +49,13 @@ package final class ExitLedger: @unchecked Sendable {
     ///   thread is no evidence against any actor.
     package init?(directory: String, ownsProcess: Bool, logger: Logger) {
         path = directory + "/running"
-        var saved = Saved()
-        let (bytes, offset) = ((try? StoreFile.read(path)) ?? [], Self.wordCount * 8)
-        if let last = try? JSONDecoder().decode(Saved.self, from: Data(bytes.dropFirst(offset))),
-            last.version == saved.version, last.bootID == saved.bootID
-        {
-            let exit = bytes.withUnsafeBytes(Self.evidence)
-            saved.suspects = last.suspects
-            saved.suspects.add(exit, now: Self.now)
-            Self.report(exit, to: logger)
+        var saved = Saved(bootID: ProcessMemory().readFile("/proc/sys/kernel/random/boot_id"))
+        if let last = Self.decode((try? StoreFile.read(path)) ?? [], bootID: saved.bootID) {
+            saved.suspects = last.history
+            if let cause = last.cause { logger.critical("the previous process ended: \(cause)") }
         }
-        let contents = [UInt8](repeating: 0, count: offset) + ((try? JSONEncoder().encode(saved)) ?? Data())
+        let contents =
+            [UInt8](repeating: 0, count: Self.wordCount * 8) + ((try? JSONEncoder().encode(saved)) ?? Data())
         let isWritten = (try? StoreFile.replace(path, with: contents, syncName: false)) != nil
         guard isWritten, let address = apus_ledger_map(path, contents.count) else {
             logger.warning("cannot create \(path); the node cannot identify an actor that ends its process")
@@ -69,7 +67,7 @@ package final class ExitLedger: @unchecked Sendable {
         state = Mutex((saved, SuspectQueue(saved.suspects)))
         _ = Self.installExitHandler
         guard ownsProcess else { return }
-        apus_ledger_watch_foreign_threads(words + Record.foreignThread.rawValue)
+        apus_ledger_watch_process(words + Record.foreignThread.rawValue, words + Record.exitCall.rawValue)
         Self.processOwner.withLock { $0 = self }
     }
 
@@ -82,13 +80,24 @@ package final class ExitLedger: @unchecked Sendable {
 
     // MARK: Reading the evidence
 
+    /// Adds the exit that a file describes to the file's history. Returns nil if the file is unusable.
+    package static func decode(_ bytes: [UInt8], bootID: String?) -> (history: ExitSuspects, cause: String?)?
+    {
+        guard var last = try? JSONDecoder().decode(Saved.self, from: Data(bytes.dropFirst(wordCount * 8))),
+            last.version == Saved().version, last.bootID == bootID
+        else { return nil }
+        let exit = bytes.withUnsafeBytes(evidence)
+        last.suspects.add(exit, now: now)
+        return (last.suspects, exit.summary)
+    }
+
     private static func evidence(in file: UnsafeRawBufferPointer) -> ExitEvidence {
         func word(_ index: Int) -> UInt64 { file.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self) }
         func time(_ record: Record) -> UInt64 { word(record.rawValue) }
         func mark(_ record: Record) -> ExitMark { word(record.rawValue + 1) }
         var exit = ExitEvidence(cause: .unknown, time: now, actors: [:])
         // Sort, so that an actor with several markers keeps its strongest activity.
-        for marker in (Array(threadMarkers) + suspensionMarkers).map(word).sorted() where marker > 3 {
+        for marker in (Array(threadMarkers) + suspensionMarkers).map(word).filter({ $0 > 3 }).sorted() {
             exit.actors[marker & ~3] = ExitEvidence.Activity(rawValue: marker & 3)
         }
         let isStillGrowing = exit.actors[mark(.memoryGrowth)] == .blocking
@@ -101,21 +110,15 @@ package final class ExitLedger: @unchecked Sendable {
         case .lowMemory: exit.cause = .lowMemory
         default:
             let text = file[((record.rawValue + 2) * 8)...].prefix(textBytesMax).prefix { $0 != 0 }
-            exit.cause = .actor(mark(record), reason: String(decoding: text, as: UTF8.self))
+            // `_exit()` must be safe in a signal handler, so it writes no text.
+            let reason = text.isEmpty ? "user code called _exit()" : String(decoding: text, as: UTF8.self)
+            exit.cause = .actor(mark(record), reason: reason)
         }
-        if exit.time < time(.trial) &+ SuspectQueue.isolationMicros { exit.trial = mark(.trial) }
+        if exit.time < time(.trial) &+ SuspectQueue.isolationMicros {
+            let count = min(Int(clamping: mark(.trial)), trialMarksMax)
+            exit.trial = Set((0..<count).map { word(Record.trial.rawValue + 2 + $0) })
+        }
         return exit
-    }
-
-    private static func report(_ exit: ExitEvidence, to logger: Logger) {
-        let suspects = "the \(exit.actors.count) actors that were active are suspects"
-        switch exit.cause {
-        case .unknown: break
-        case .actor(_, let reason): logger.critical("the previous process ended because \(reason)")
-        case .lowMemory: logger.error("the previous process ended while memory was low; \(suspects)")
-        case .foreignThread:
-            logger.error("the previous process ended on a thread that belongs to no actor; \(suspects)")
-        }
     }
 
     // MARK: Leaving evidence
@@ -155,7 +158,8 @@ package final class ExitLedger: @unchecked Sendable {
         guard let thread = apus_guest_current()?.pointee else { return owner?.note(.foreignThread) ?? () }
         guard thread.visit != 0, let mark = thread.marker.map({ $0.pointee & ~3 }) else { return }
         let executor = thread.shard.map { Unmanaged<ShardExecutor>.fromOpaque($0).takeUnretainedValue() }
-        let place = executor?.describeCall(thread.visit) ?? "an actor's code"
+        let place =
+            executor?.describeCall(thread.visit) ?? thread.name.map(String.init(cString:)) ?? "user code"
         (executor?.exits ?? owner)?.note(.exitCall, mark, reason: "\(place) called exit()")
     }
 
@@ -165,11 +169,15 @@ package final class ExitLedger: @unchecked Sendable {
     func admit(_ mark: ExitMark) -> Bool {
         guard history.suspects[mark] != nil else { return true }
         return state.withLock { state in
-            let earlier = state.queue.trial?.mark
-            defer { if state.queue.trial?.mark != earlier { note(.trial, mark) } }
-            return state.queue.admit(mark, now: RunningClock.shared.micros) { other in
-                Self.threadMarkers.contains { words[$0] & ~3 == other && words[$0] & 2 != 0 }
+            let earlier = state.queue.trial
+            let isAdmitted = state.queue.admit(mark, now: RunningClock.shared.micros) { trial in
+                Self.threadMarkers.contains { words[$0] & 2 != 0 && trial.contains(words[$0] & ~3) }
             }
+            guard state.queue.trial != earlier else { return isAdmitted }
+            let marks = Array(state.queue.trial.prefix(Self.trialMarksMax))
+            (words + Record.trial.rawValue + 2).update(from: marks, count: marks.count)
+            note(.trial, UInt64(marks.count))
+            return isAdmitted
         }
     }
 

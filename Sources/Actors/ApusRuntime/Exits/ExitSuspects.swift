@@ -1,20 +1,24 @@
 import ApusBase
 
-/// Identifies an actor in an `ExitLedger`: a hash of its address whose two low bits are zero.
+/// Identifies an actor, or one caller of a hook, in an `ExitLedger`: a hash whose two low bits are zero.
 typealias ExitMark = UInt64
 
-extension ActorAddress {
-    /// The FNV-1a hash of the address. It needs no allocation, and is the same in every process.
-    var exitMark: ExitMark {
+extension ExitMark {
+    /// Creates the FNV-1a hash of a name and a key. It needs no allocation, and is the same in every process.
+    init(name: String, key: some Sequence<String>) {
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
         func add(_ text: String) {
             for byte in text.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
             hash = (hash ^ 0xFF) &* 0x100_0000_01b3
         }
-        add(kind.name)
-        for part in key.parts { add(part) }
-        return hash << 3 | 4
+        add(name)
+        for part in key { add(part) }
+        self = hash << 3 | 4
     }
+}
+
+extension ActorAddress {
+    var exitMark: ExitMark { ExitMark(name: kind.name, key: key.parts) }
 }
 
 /// The facts that a process left behind when it ended without a graceful stop.
@@ -37,7 +41,7 @@ struct ExitEvidence {
     enum Cause: Equatable {
         /// Nothing distinguishes the exit from an ordinary SIGKILL.
         case unknown
-        /// The actor's own thread called `exit()` or was filling the memory.
+        /// The actor's own thread called `exit()` or `_exit()`, or was filling the memory.
         case actor(ExitMark, reason: String)
         /// A thread that belongs to no actor trapped or called `exit()`.
         case foreignThread
@@ -48,40 +52,46 @@ struct ExitEvidence {
     /// When the process ended, in microseconds since 1970.
     var time: UInt64
     var actors: [ExitMark: Activity]
-    /// The suspect that the process was retrying.
-    var trial: ExitMark?
+    /// The suspects that the process was retrying.
+    var trial: Set<ExitMark> = []
+
+    /// The cause for the log; nil if it is unknown.
+    var summary: String? {
+        let suspects = "the \(actors.count) actors that were active are suspects"
+        return switch cause {
+        case .unknown: nil
+        case .actor(_, let reason): reason
+        case .lowMemory: "memory was running out; \(suspects)"
+        case .foreignThread: "a thread that belongs to no actor trapped or called exit(); \(suspects)"
+        }
+    }
 }
 
 /// Decides which actors are responsible for the exits of a node's processes (D55). A value without I/O.
 ///
 /// Direct evidence gives an actor a *strike*. Indirect evidence only makes it a *suspect*. The next process
-/// retries the suspects one at a time, and a suspect gets a strike if the process ends during its retry.
-struct ExitSuspects: Codable, Equatable {
+/// retries the suspects in turn, and a suspect gets a strike if the process ends while it is retried alone.
+package struct ExitSuspects: Codable, Equatable {
     struct Strike: Codable, Equatable {
         /// When the process ended, in microseconds since 1970.
         var time: UInt64
         var reason: String
     }
 
-    struct Suspect: Codable, Equatable {
-        var time: UInt64
-        /// Whether the actor must wait for its turn to run.
-        var isIsolated: Bool
-        /// Whether the actor is retried before the other suspects.
-        var isFirst: Bool
-    }
-
     /// The number of strikes that quarantine an actor. The other replica may end once more meanwhile.
     static let strikesMax: Int = 2
     /// The number of consecutive unexplained exits during short calls of one actor that quarantine it.
     static let unexplainedExitsMax: Int = 10
-    /// The largest group of suspects that is isolated after its first exit.
-    private static let smallGroupMax: Int = 8
     private static let retentionMicros: UInt64 = 3_600_000_000
 
     /// The strikes that are not yet stored in their actors' records.
     var strikes: [ExitMark: [Strike]] = [:]
-    private(set) var suspects: [ExitMark: Suspect] = [:]
+    /// The time of each suspect's last exit.
+    private(set) var suspects: [ExitMark: UInt64] = [:]
+    /// The suspects that are retried before the others.
+    private(set) var firstSuspects: Set<ExitMark> = []
+    /// The strike of a suspect that was retried beside equally active actors. The next exit may confirm it.
+    private var unconfirmed: [ExitMark: Strike] = [:]
     private var unexplainedExits: [ExitMark: Int] = [:]
     /// The actor that caused the last exit, if it is known.
     private(set) var culprit: ExitMark?
@@ -93,88 +103,109 @@ struct ExitSuspects: Codable, Equatable {
 
     /// Accounts for one exit, and forgets evidence that is older than an hour.
     mutating func add(_ exit: ExitEvidence, now: UInt64) {
-        let oldest = now - min(now, Self.retentionMicros)
-        strikes = strikes.mapValues { $0.filter { $0.time >= oldest } }.filter { !$0.value.isEmpty }
-        suspects = suspects.filter { $0.value.time >= oldest }
-        let earlierExits = exchange(&unexplainedExits, with: [:])
-        culprit = nil
+        let recent = now - min(now, Self.retentionMicros)...now + Self.retentionMicros
+        let earlier = exchange(&self, with: ExitSuspects())
+        strikes = earlier.strikes.mapValues { $0.filter { recent ~= $0.time } }.filter { !$0.value.isEmpty }
         switch exit.cause {
-        case .actor(let mark, let reason):
-            suspects = [:]
-            strike(mark, reason, at: exit.time)
-        case .foreignThread, .lowMemory: addSuspects(of: exit)
+        case .actor(let mark, let reason): add(Strike(time: exit.time, reason: reason), to: mark)
+        case .foreignThread, .lowMemory:
+            suspects = earlier.suspects.filter { recent ~= $0.value }
+            addSuspects(of: exit, unconfirmed: earlier.unconfirmed.filter { recent ~= $0.value.time })
         case .unknown:
-            suspects = [:]
-            // `_exit()` leaves no trace. But an outside signal does not keep hitting the same short call.
-            for (mark, activity) in exit.actors where activity == .running {
-                let count = earlierExits[mark, default: 0] + 1
-                unexplainedExits[mark] = count
-                guard count > Self.unexplainedExitsMax - Self.strikesMax else { continue }
-                strike(mark, "its code was running at \(count) consecutive exits", at: exit.time)
+            // Code can kill its own process. But an outside signal does not keep hitting the same short call.
+            for (mark, activity) in exit.actors where activity.isOnThread {
+                let count = min(earlier.unexplainedExits[mark, default: 0], Self.unexplainedExitsMax) + 1
+                unexplainedExits[mark] = activity == .running ? count : min(count, 2)
+                guard activity == .running, count > Self.unexplainedExitsMax - Self.strikesMax else {
+                    continue
+                }
+                add(
+                    Strike(time: exit.time, reason: "its code was running at \(count) exits in a row"),
+                    to: mark)
             }
         }
     }
 
-    private mutating func addSuspects(of exit: ExitEvidence) {
+    private mutating func addSuspects(of exit: ExitEvidence, unconfirmed earlier: [ExitMark: Strike]) {
         let rank = exit.actors.values.map(\.rank).max()
-        let closest = exit.actors.filter { $0.value.rank == rank }
-        if closest.count == 1, let (mark, activity) = closest.first {
-            // No retry is needed if no other actor had code in progress. That shortcut applies only once.
-            let isEvident =
-                exit.cause == .foreignThread && activity.isOnThread && exit.trial == nil
-                && suspects[mark] == nil && exit.actors.values.count { $0 != .returned } == 1
-            if exit.trial == mark || isEvident {
-                let event =
-                    exit.cause == .lowMemory
-                    ? "memory ran out" : "a detached task or another thread trapped or called exit()"
-                strike(mark, "\(event) while its code was running", at: exit.time)
+        let closest = Set(exit.actors.filter { $0.value.rank == rank }.keys)
+        let event =
+            exit.cause == .lowMemory
+            ? "memory ran out" : "a detached task or another thread trapped or called exit()"
+        let strike = Strike(time: exit.time, reason: "\(event) while its code was running")
+        if exit.trial.count == 1, let mark = exit.trial.first {
+            if closest == exit.trial {
+                if let confirmed = earlier[mark] { add(confirmed, to: mark) }
+                add(strike, to: mark)
+            } else {
+                unconfirmed[mark] = strike
             }
+        } else if exit.cause == .foreignThread, exit.trial.isEmpty, let mark = closest.first,
+            suspects[mark] == nil, exit.actors[mark]?.isOnThread == true,
+            exit.actors.values.count(where: { $0 != .returned }) == 1
+        {
+            // The first strike needs no retry, because no other actor had code in progress.
+            add(strike, to: mark)
         }
-        for mark in suspects.keys { suspects[mark]?.isFirst = false }
-        for (mark, activity) in exit.actors {
-            suspects[mark] = Suspect(
-                time: exit.time,
-                isIsolated: activity.isOnThread || suspects[mark] != nil
-                    || exit.actors.count <= Self.smallGroupMax,
-                isFirst: exit.trial.map { $0 == mark } ?? (closest.count == 1 && closest[mark] != nil))
-        }
+        firstSuspects = exit.trial.isEmpty && closest.count == 1 ? closest : exit.trial
+        for mark in exit.actors.keys { suspects[mark] = exit.time }
     }
 
-    private mutating func strike(_ mark: ExitMark, _ reason: String, at time: UInt64) {
-        let earlier = strikes[mark, default: []].suffix(Self.strikesMax - 1)
-        strikes[mark] = earlier + [Strike(time: time, reason: reason)]
+    private mutating func add(_ strike: Strike, to mark: ExitMark) {
+        strikes[mark] = strikes[mark, default: []].suffix(Self.strikesMax - 1) + [strike]
         culprit = mark
     }
 }
 
-/// Admits the suspects of one process one at a time. Times are microseconds of `RunningClock`.
+/// Admits the suspects of one process in turn: one at a time, or in groups if there are too many for that.
+/// Each further exit narrows the search to one group. Times are microseconds of `RunningClock`.
 struct SuspectQueue {
     /// How long the node runs without any suspect, which shows whether the cause is elsewhere.
     private static let quietMicros: UInt64 = 2_000_000
     private static let trialMicros: UInt64 = 3_000_000
     /// The time after which the remaining suspects run together.
     static let isolationMicros: UInt64 = 60_000_000
+    /// The number of groups that fit into `isolationMicros`.
+    private static let groupsMax: Int = 12
 
-    /// The suspects that have not run yet, and whether each one goes first.
-    private var waiting: [ExitMark: Bool]
+    private let history: ExitSuspects
+    /// The suspects that have not run yet.
+    private var waiting: Set<ExitMark>
+    /// The waiting suspects for which the next turn is reserved.
+    private var first: Set<ExitMark>
     private var start: UInt64?
-    private(set) var trial: (mark: ExitMark, start: UInt64)?
+    /// The group that was admitted last.
+    private(set) var trial: Set<ExitMark> = []
+    private var trialEnd: UInt64?
 
-    init(_ suspects: ExitSuspects) {
-        waiting = suspects.suspects.filter(\.value.isIsolated).mapValues(\.isFirst)
+    init(_ history: ExitSuspects) {
+        (self.history, waiting) = (history, Set(history.suspects.keys))
+        first = history.firstSuspects.intersection(waiting)
     }
 
-    /// Returns whether an actor may run. A suspect that is admitted becomes the `trial`.
-    mutating func admit(_ mark: ExitMark, now: UInt64, isOnThread: (ExitMark) -> Bool) -> Bool {
-        guard let isFirst = waiting[mark] else { return true }
+    /// Returns whether an actor may run. A suspect that is admitted becomes part of the `trial`.
+    mutating func admit(_ mark: ExitMark, now: UInt64, isOnThread: (Set<ExitMark>) -> Bool) -> Bool {
+        guard waiting.contains(mark) else { return true }
         let start = start ?? now
         self.start = start
-        if now < start + Self.isolationMicros {
-            let yields = !isFirst && waiting.values.contains(true)
-            guard now >= start + Self.quietMicros + (yields ? Self.trialMicros : 0) else { return false }
-            if let trial, now < trial.start + Self.trialMicros || isOnThread(trial.mark) { return false }
+        let (opening, isOverdue) = (trialEnd ?? start + Self.quietMicros, now >= start + Self.isolationMicros)
+        let isFirst = history.firstSuspects.contains(mark)
+        if now >= opening, !isOnThread(trial) {
+            guard isFirst || first.isEmpty || isOverdue || now >= opening + Self.trialMicros else {
+                return false
+            }
+            if !isFirst { first = [] }
+            trial = []
+        } else if !isOverdue {
+            let count = isFirst ? history.firstSuspects.count : history.suspects.count
+            guard let member = trial.first, history.firstSuspects.contains(member) == isFirst,
+                trial.count * Self.groupsMax < count
+            else { return false }
         }
-        (waiting[mark], trial) = (nil, (mark, now))
+        waiting.remove(mark)
+        first.remove(mark)
+        trial.insert(mark)
+        trialEnd = now + Self.trialMicros
         return true
     }
 }

@@ -6,19 +6,20 @@ struct MemoryGrowth {
     /// The growth within one call of user code that counts as evidence.
     private static let thresholdBytes: UInt64 = 32 << 20
     /// How long the evidence is valid after the growth has stopped, in microseconds.
-    static let validityMicros: UInt64 = 1_000_000
+    static let validityMicros: UInt64 = 300_000
 
     private var start: (process: apus_memory_use, threadFaults: UInt64)?
+    private var peakBytes: UInt64 = 0
 
-    /// Returns true each time the process has grown by `thresholdBytes`, if the thread caused most of the
-    /// page faults in that time.
+    /// Returns true if the process has grown since the last call and by `thresholdBytes` in total, and the
+    /// thread caused most of the page faults.
     mutating func isCaused(by thread: UnsafePointer<apus_guest_thread>, _ process: apus_memory_use) -> Bool {
-        if let start, process.resident_bytes < start.process.resident_bytes + Self.thresholdBytes {
-            return false
-        }
+        guard process.resident_bytes > peakBytes else { return false }
+        peakBytes = process.resident_bytes
         let faults = apus_memory_use_of(thread).page_faults
-        defer { start = (process, faults) }
-        guard let start, faults > start.threadFaults else { return false }
-        return 2 * (faults - start.threadFaults) > process.page_faults &- start.process.page_faults
+        let start = start ?? (process, faults)
+        self.start = start
+        return peakBytes >= start.process.resident_bytes + Self.thresholdBytes && faults > start.threadFaults
+            && 2 * (faults - start.threadFaults) > process.page_faults &- start.process.page_faults
     }
 }

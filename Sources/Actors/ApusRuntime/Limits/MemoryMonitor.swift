@@ -7,6 +7,8 @@ enum MemoryMonitor {
     private static let interval = Duration.milliseconds(250)
     /// The number of intervals between two readings of the container's limit.
     private static let intervalsPerLimitRead: Int = 4
+    /// The number of intervals for which growth near the limit can explain an exit.
+    private static let growthIntervals: Int = 20
     /// The maximum number of eviction jobs per shard and interval. Each job hibernates up to two actors.
     private static let evictionJobsMax = 1_024
 
@@ -16,15 +18,19 @@ enum MemoryMonitor {
         guard let initialLimit = settings.memoryBytesMax else { return nil }
         return Task {
             var (wasShort, limit, round) = (false, initialLimit, 0)
+            var peak = (bytes: 0, round: 0)
             while let resident = settings.memory.residentBytes {
                 if settings.followsMemoryLimit, round % intervalsPerLimitRead == 0 {
                     limit = settings.memory.limitBytes
                 }
                 round += 1
-                // Use a lower threshold here, because the process may be killed before the next reading.
-                if resident > limit / 4 * 3 {
+                // Use a lower threshold here, because the process may be killed before the next reading. High
+                // but steady use is no evidence, or an ordinary SIGKILL would create suspects.
+                if resident > max(limit / 4 * 3, peak.bytes + limit / 100) {
+                    peak = (resident, round)
                     settings.exits?.note(.lowMemory)
-                } else {
+                } else if round > peak.round + growthIntervals {
+                    peak.bytes = min(peak.bytes, resident)
                     settings.exits?.withdraw(.lowMemory)
                 }
                 // Memory pressure starts at 90% and ends at 85%, to prevent flapping.

@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import ApusTracing
 
 /// The task that executes an asynchronous action.

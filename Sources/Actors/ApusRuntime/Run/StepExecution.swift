@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import ApusTracing
 import ApusWorkflowCore
 

@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import ApusTracing
 import ApusWorkflowCore
 import Logging
@@ -199,7 +200,8 @@ struct StepRunner {
         (step.unsuspendedAttempt, step.effectStart) = (number, SystemClock.uptimeMicros)
         let span = run.traces.startSpan(of: step)
         step.span = span
-        let (task, ownsExecutor) = run.host.executor.runFirstJob(of: step) {
+        let executor = run.host.executor
+        let (task, ownsExecutor) = executor.runFirstJob(of: step) {
             StepAttempt.run(attempt) {
                 Task.immediate(executorPreference: step) {
                     let result: Result<RecordedValue, any Error>
@@ -211,7 +213,8 @@ struct StepRunner {
                 }
             }
         }
-        guard ownsExecutor else { return Canceller.shared.cancel(task) }
+        // Cancel from the shard, because a canceller that this thread starts would inherit its low priority.
+        guard ownsExecutor else { return executor.post { Canceller.shared.cancel(task) } }
         if step.unsuspendedAttempt == number { step.unsuspendedAttempt = 0 }
         // Cancel the task if the attempt was abandoned before `step.task` could be set.
         guard step.lastAbandonedAttempt < number else { return run.host.cancel(task) }

@@ -151,7 +151,8 @@ extension ShardExecutor {
             for (number, detached) in threads
             where threads[number]?.memoryGrowth.isCaused(by: detached.thread, process) == true {
                 let place = detached.userCode.describe(isTurn: detached.isTurn)
-                exits.note(.memoryGrowth, detached.userCode.exitMark, reason: "\(place) exhausted the memory")
+                exits.note(
+                    .memoryGrowth, detached.userCode.exitMark, reason: "\(place) was filling the memory")
                 watchdogState.growthExpiry = now + MemoryGrowth.validityMicros
             }
             return threads.values.contains { !$0.wasAbandoned }

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusStorage
 import CApusTraps
 import Synchronization
 

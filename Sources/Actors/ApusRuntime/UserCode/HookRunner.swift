@@ -1,6 +1,8 @@
 import ApusProtocol
+import ApusStorage
 import CApusTraps
 import DequeModule
+import Foundation
 import Logging
 import Synchronization
 
@@ -152,6 +154,10 @@ final class HookRunner: Sendable {
         guard let thread = apus_guest_register() else { return }
         apus_guest_keep_reserve(thread)
         defer { apus_guest_retire(thread) }
+        let (exits, label) = (ExitLedger.processOwner.withLock { $0 }, strdup(name))
+        defer { free(label) }
+        exits?.attach(thread)
+        thread.pointee.name = UnsafePointer(label)
         worker.thread.store(UInt(bitPattern: thread), ordering: .releasing)
         while let (next, abandonedCounts) = state.withLock({
             $0.worker === worker ? ($0.queuedCalls.first, $0.abandonedCounts) : nil
@@ -161,10 +167,15 @@ final class HookRunner: Sendable {
                 worker.parker.park(micros: nil)
                 continue
             }
+            let mark = ExitMark(name: name, key: CollectionOfOne(next.source ?? ""))
+            let endsProcess = exits?.strikes(of: mark).count ?? 0 >= ExitSuspects.strikesMax
+            if endsProcess { logger.error("\(name) rejects a request that repeatedly ended the process") }
             let isSourceBlocked =
-                abandonedCounts[next.source, default: 0] >= Self.abandonedPerSourceMax
+                endsProcess || abandonedCounts[next.source, default: 0] >= Self.abandonedPerSourceMax
                 || abandonedCounts.values.reduce(0, +) >= Self.abandonedThreadsMax
+            apus_marker_begin(thread, mark)
             let verdict = isSourceBlocked ? .decided(failure) : invoke(next, on: thread)
+            apus_marker_end(thread)
             let completed = state.withLock { state -> HookCall? in
                 guard state.worker === worker else {
                     // The abandoned call has returned, so it no longer counts against its source.

@@ -30,6 +30,8 @@ struct apus_guest_thread {
     uint32_t steps;
     /// The word of the exit ledger that shows whose code the thread runs; NULL if it has none.
     uint64_t *marker;
+    /// The name of the hook that the thread runs, if any.
+    const char *name;
 };
 
 /// Sets whether `apus_guests_install` may install signal handlers. Installed handlers are not removed.
@@ -134,8 +136,9 @@ static inline bool apus_marker_replace(uint64_t *marker, uint64_t expected, uint
 /// Maps a file for reading and writing. Returns NULL on failure.
 void *apus_ledger_map(const char *path, size_t size);
 
-/// Sets the word that receives the time, in microseconds since 1970, at which an unregistered thread traps.
-void apus_ledger_watch_foreign_threads(uint64_t *time);
+/// Sets the records that receive the time and the mark when an unregistered thread traps, and when user code
+/// calls `_exit`.
+void apus_ledger_watch_process(uint64_t *foreign_trap, uint64_t *exit_call);
 
 struct apus_memory_use {
     uint64_t page_faults;

@@ -27,7 +27,7 @@ struct ExitSuspectsTests {
                 where queue.admit(mark, now: now, isOnThread: { _ in false }) { active[mark] = actors[mark] }
             }
             history.add(
-                ExitEvidence(cause: .foreignThread, time: now, actors: active, trial: queue.trial?.mark),
+                ExitEvidence(cause: .foreignThread, time: now, actors: active, trial: queue.trial),
                 now: now)
         }
         return (30, history)
@@ -38,15 +38,15 @@ struct ExitSuspectsTests {
         for seed in 0..<300 as Range<UInt64> {
             var random = SplitMix64(seed: seed)
             var actors: [ExitMark: ExitEvidence.Activity] = [:]
-            for number in 1...UInt64.random(in: 1...12, using: &random) {
+            let count = seed < 2 ? 1_000 : UInt64.random(in: 1...(seed < 20 ? 144 : 12), using: &random)
+            for number in 1...count {
                 actors[number << 2] = [.returned, .suspended, .running, .blocking].randomElement(
                     using: &random)
             }
             let (exits, history) = exitsUntilQuarantine(of: 4, among: actors, &random)
             let quarantined = history.strikes.filter { $0.value.count >= ExitSuspects.strikesMax }
             #expect(Array(quarantined.keys) == [4], "seed \(seed)")
-            let isAlone = actors.values.count(where: \.isOnThread) == 1 && actors[4]?.isOnThread == true
-            #expect(exits <= (isAlone ? 3 : 5), "seed \(seed): \(exits) exits")
+            #expect(exits <= (count <= 12 ? 3 : count <= 144 ? 4 : 5), "seed \(seed): \(exits) exits")
         }
     }
 
@@ -72,6 +72,16 @@ struct ExitSuspectsTests {
         #expect(counts == [0, 0, 0, 0, 0, 0, 0, 0, 1, 2])
     }
 
+    @Test("After two unexplained exits in one long call, --pause applies, but the actor gets no strike")
+    func repeatedKillsEnablePause() {
+        var history = ExitSuspects()
+        let expectations = (1...3).map { _ in
+            history.add(ExitEvidence(cause: .unknown, time: 1, actors: [4: .blocking]), now: 1)
+            return history.expectsAnotherExit
+        }
+        #expect(expectations == [false, true, true] && history.strikes.isEmpty)
+    }
+
     @Test("Direct evidence blames only its actor, and expires after an hour")
     func directEvidenceExpires() {
         var history = ExitSuspects()
@@ -91,7 +101,7 @@ struct ExitSuspectsTests {
         let counts = [0, 2, 59, 60].map { seconds in
             actors.keys.count { queue.admit($0, now: seconds * Self.second) { _ in true } }
         }
-        #expect(counts == [0, 1, 1, 200])
+        #expect(counts == [0, 17, 17, 200])
     }
 
     @Test("The ledger file carries evidence to the next process, and damage to it blames no actor")

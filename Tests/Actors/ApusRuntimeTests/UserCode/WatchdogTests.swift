@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusStorage
 import Foundation
 import Synchronization
 import TestSupport
@@ -12,15 +13,19 @@ struct WatchdogTests {
     @Test("D56: the running clock omits pauses, even before the watchdog has noticed them")
     func runningClockOmitsPauses() {
         let source = ManualClock()
-        let (clock, limit) = (RunningClock(source), 10_000 + RunningClock.toleranceMicros)
+        let (clock, limit) = (
+            RunningClock { source.reading().monotonic }, 10_000 + RunningClock.toleranceMicros
+        )
         var random = SplitMix64(seed: 1)
         for _ in 0..<200 {
             clock.tick(nextWithinMicros: 10_000)
             let (start, baseline) = (clock.micros, clock.pauseBaseline)
+            let deadline = clock.deadline(after: .microseconds(limit + 1))
             let gap = UInt64.random(in: 0...[limit, 40_000_000][Int(random.next() % 2)], using: &random)
             source.advance(by: .microseconds(gap))
             for _ in 0..<2 {
                 #expect(clock.micros - start == min(gap, limit))
+                #expect(clock.hasReached(start + min(gap, limit)) && !clock.hasReached(deadline))
                 #expect(clock.pausedMicros(since: baseline) == gap - min(gap, limit))
                 clock.tick(nextWithinMicros: 10_000)
             }
@@ -30,7 +35,7 @@ struct WatchdogTests {
     /// Returns a clock, and a function that pauses its process for 40 seconds.
     private func pausableClock() -> (RunningClock, pause: () -> Void) {
         let source = ManualClock()
-        let clock = RunningClock(source)
+        let clock = RunningClock { source.reading().monotonic }
         clock.tick(nextWithinMicros: 0)
         return (clock, { source.advance(by: .seconds(40) + .microseconds(RunningClock.toleranceMicros)) })
     }

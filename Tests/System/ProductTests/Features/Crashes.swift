@@ -1,3 +1,5 @@
+import ApusCLI
+
 /// Crashes, graceful restarts and failover. The reference run skips them.
 struct Crashes: Feature {
     enum Operation: Codable {
@@ -43,6 +45,11 @@ struct Crashes: Feature {
             try await deployment.start(deployment.nodes)
         case .crashDuringNextRequest(let delay): actor.world.crashDelay = .microseconds(delay)
         }
+    }
+
+    func check(_ actor: TestActor) throws {
+        let strikes = actor.description?["run"]?["strikes"]?.description ?? ""
+        try verify(!strikes.contains("ended the process"), "a crash of a node blames no actor", strikes)
     }
 
     func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {}

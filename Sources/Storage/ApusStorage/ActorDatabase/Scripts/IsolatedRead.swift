@@ -15,7 +15,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     private static let threadSlots = DispatchSemaphore(value: threadsMax)
     /// The extra time to wait after the timeout, so that an interruptible statement can report its own
     /// timeout error.
-    private static let gracePeriod = DispatchTimeInterval.milliseconds(500)
+    private static let gracePeriod: Duration = .milliseconds(500)
 
     private let lock = NSLock()
     private let finishSignal = DispatchSemaphore(value: 0)
@@ -44,7 +44,10 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
         worker.name = "apus-sql-read"
         worker.stackSize = 8 << 20
         worker.start()
-        _ = finishSignal.wait(timeout: .now() + time / .seconds(1) + Self.gracePeriod)
+        let deadline = RunningClock.shared.deadline(after: time + Self.gracePeriod)
+        while finishSignal.wait(timeout: .now() + 0.05) == .timedOut,
+            !RunningClock.shared.hasReached(deadline)
+        {}
         let result = lock.withLock {
             pages = nil
             if let threadID { apus_thread_lower_priority(threadID) }
