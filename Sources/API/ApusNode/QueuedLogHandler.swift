@@ -36,16 +36,13 @@ extension LogEvent {
     init(warning text: String) {
         self.init(
             level: .warning, message: "\(text)", metadata: nil, source: nil, file: #fileID,
-            function: #function,
-            line: #line)
+            function: #function, line: #line)
     }
 }
 
 extension Logger {
     /// A copy of this logger that never blocks its caller.
     var queued: Logger {
-        // Start the queue's thread now, because it would inherit the priority of the first thread that logs.
-        _ = LogQueue.shared
         var logger = self
         if !(handler is JSONLogHandler) { logger.handler = QueuedLogHandler(base: handler) }
         return logger

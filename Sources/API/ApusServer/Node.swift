@@ -162,8 +162,7 @@ package final class Node: Sendable {
             store: TappedStore.wrapping(
                 SingleNodeStore(store, unmarkedVersion: configuration.formatVersion), for: backup),
             clock: configuration.clock, settings: configuration.settingsWithExitLedger(logger),
-            logger: logger,
-            onFailure: onFailure)
+            logger: logger, onFailure: onFailure)
         do {
             await host.waitUntilReady()
             let access = try AccessFile(directory: configuration.dataDirectory)

@@ -81,12 +81,11 @@ package final class ExitLedger: @unchecked Sendable {
     // MARK: Reading the evidence
 
     /// Adds the exit that a file describes to the file's history. Returns nil if the file is unusable.
-    package static func decode(_ bytes: [UInt8], bootID: String?) -> (history: ExitSuspects, cause: String?)?
-    {
-        guard var last = try? JSONDecoder().decode(Saved.self, from: Data(bytes.dropFirst(wordCount * 8))),
+    package static func decode(_ file: [UInt8], bootID: String?) -> (history: ExitSuspects, cause: String?)? {
+        guard var last = try? JSONDecoder().decode(Saved.self, from: Data(file.dropFirst(wordCount * 8))),
             last.version == Saved().version, last.bootID == bootID
         else { return nil }
-        let exit = bytes.withUnsafeBytes(evidence)
+        let exit = file.withUnsafeBytes(evidence)
         last.suspects.add(exit, now: now)
         return (last.suspects, exit.summary)
     }

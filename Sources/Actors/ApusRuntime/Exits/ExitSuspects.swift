@@ -116,12 +116,9 @@ package struct ExitSuspects: Codable, Equatable {
             for (mark, activity) in exit.actors where activity.isOnThread {
                 let count = min(earlier.unexplainedExits[mark, default: 0], Self.unexplainedExitsMax) + 1
                 unexplainedExits[mark] = activity == .running ? count : min(count, 2)
-                guard activity == .running, count > Self.unexplainedExitsMax - Self.strikesMax else {
-                    continue
+                if activity == .running, count > Self.unexplainedExitsMax - Self.strikesMax {
+                    add(Strike(time: exit.time, reason: "its code ran during \(count) exits"), to: mark)
                 }
-                add(
-                    Strike(time: exit.time, reason: "its code was running at \(count) exits in a row"),
-                    to: mark)
             }
         }
     }
@@ -171,17 +168,12 @@ struct SuspectQueue {
     private let history: ExitSuspects
     /// The suspects that have not run yet.
     private var waiting: Set<ExitMark>
-    /// The waiting suspects for which the next turn is reserved.
-    private var first: Set<ExitMark>
     private var start: UInt64?
     /// The group that was admitted last.
     private(set) var trial: Set<ExitMark> = []
     private var trialEnd: UInt64?
 
-    init(_ history: ExitSuspects) {
-        (self.history, waiting) = (history, Set(history.suspects.keys))
-        first = history.firstSuspects.intersection(waiting)
-    }
+    init(_ history: ExitSuspects) { (self.history, waiting) = (history, Set(history.suspects.keys)) }
 
     /// Returns whether an actor may run. A suspect that is admitted becomes part of the `trial`.
     mutating func admit(_ mark: ExitMark, now: UInt64, isOnThread: (Set<ExitMark>) -> Bool) -> Bool {
@@ -189,21 +181,18 @@ struct SuspectQueue {
         let start = start ?? now
         self.start = start
         let (opening, isOverdue) = (trialEnd ?? start + Self.quietMicros, now >= start + Self.isolationMicros)
-        let isFirst = history.firstSuspects.contains(mark)
+        let first = history.firstSuspects
+        let (isFirst, wasFirst) = (first.contains(mark), trial.isSubset(of: first))
         if now >= opening, !isOnThread(trial) {
-            guard isFirst || first.isEmpty || isOverdue || now >= opening + Self.trialMicros else {
-                return false
-            }
-            if !isFirst { first = [] }
+            // Reserve the turn for the first suspects, but only briefly, because they may be idle.
+            let yields = !isFirst && wasFirst && !waiting.isDisjoint(with: first)
+            if yields, !isOverdue, now < opening + Self.trialMicros { return false }
             trial = []
         } else if !isOverdue {
-            let count = isFirst ? history.firstSuspects.count : history.suspects.count
-            guard let member = trial.first, history.firstSuspects.contains(member) == isFirst,
-                trial.count * Self.groupsMax < count
-            else { return false }
+            let hasRoom = trial.count * Self.groupsMax < (isFirst ? first.count : history.suspects.count)
+            guard !trial.isEmpty, isFirst == wasFirst, hasRoom else { return false }
         }
         waiting.remove(mark)
-        first.remove(mark)
         trial.insert(mark)
         trialEnd = now + Self.trialMicros
         return true

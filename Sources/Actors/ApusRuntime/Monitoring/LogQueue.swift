@@ -1,11 +1,6 @@
 import DequeModule
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// Writes log lines on a dedicated thread, so that a stalled log reader blocks no other thread (D58).
 package final class LogQueue: Sendable {

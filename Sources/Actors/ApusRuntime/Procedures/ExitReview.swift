@@ -40,7 +40,6 @@ struct ExitReview: ActorProcedure {
 
     /// Records the new strikes, and then quarantines or reloads the actor.
     /// - Returns: false if there were no new strikes.
-    @discardableResult
     func recordStrikes() -> Bool {
         guard hasNewStrikes, actor.explicitParking == nil, !actor.lifecycle.isCommandOnly else {
             return false

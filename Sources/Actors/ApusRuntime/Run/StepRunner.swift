@@ -220,7 +220,7 @@ struct StepRunner {
         guard step.lastAbandonedAttempt < number else { return run.host.cancel(task) }
         guard isRunning(step, number) else { return }
         step.task = task
-        step.marker = run.host.settings.exits?.markSuspended(step.exitMark)
+        step.marker = executor.exits?.markSuspended(step.exitMark)
         run.host.report(.descriptionChanged)
         startTimeout(of: step)
     }

@@ -121,7 +121,7 @@ extension ShardExecutor {
             detachedThreads[number] = DetachedThread(
                 thread: thread, userCode: currentCall.userCode, isTurn: currentCall.isTurn, detachedAt: now)
             if let marker = thread.pointee.marker {
-                let mark = currentCall.exitMark
+                let mark = currentCall.userCode.exitMark
                 _ = apus_marker_replace(
                     marker, mark | UInt64(APUS_CODE_RUNNING), mark | UInt64(APUS_CODE_BLOCKING))
             }
@@ -150,9 +150,8 @@ extension ShardExecutor {
             let process = apus_memory_use_of(nil)
             for (number, detached) in threads
             where threads[number]?.memoryGrowth.isCaused(by: detached.thread, process) == true {
-                let place = detached.userCode.describe(isTurn: detached.isTurn)
-                exits.note(
-                    .memoryGrowth, detached.userCode.exitMark, reason: "\(place) was filling the memory")
+                let reason = "\(detached.userCode.describe(isTurn: detached.isTurn)) was filling the memory"
+                exits.note(.memoryGrowth, detached.userCode.exitMark, reason: reason)
                 watchdogState.growthExpiry = now + MemoryGrowth.validityMicros
             }
             return threads.values.contains { !$0.wasAbandoned }

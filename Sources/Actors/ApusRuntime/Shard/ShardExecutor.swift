@@ -270,7 +270,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private func beginUserCode(_ visit: UserCodeCall) {
         guard let thread = apus_guest_current() else { return }
         self.currentCall = visit
-        apus_marker_begin(thread, visit.exitMark)
+        apus_marker_begin(thread, visit.userCode.exitMark)
         let number = ownerCounter.load(ordering: .relaxed) &+ 1
         thread.pointee.visit = number
         ownerCounter.store(number, ordering: .releasing)

@@ -36,7 +36,7 @@ final class ShardWatchdog: Sendable {
         }
         if apus_guests_install() { apus_guests_monitor() }
         guard mustStart else { return }
-        // Create the queue now, because that is unsafe when memory is corrupted.
+        // Create the queue now, before memory can be corrupted or a thread's priority can be lowered.
         _ = LogQueue.shared
         Thread.start(name: "apus-watch") { [self] in run() }
     }

@@ -71,13 +71,7 @@ enum ThreadLoss {
 struct UserCodeCall {
     unowned(unsafe) let userCode: any UserCode
     /// Whether the host called the code synchronously, as in a turn, rather than as a job of a task.
-    let isTurn: Bool
-    let exitMark: ExitMark
-
-    init(userCode: any UserCode, isTurn: Bool = false) {
-        self.userCode = userCode
-        (self.isTurn, exitMark) = (isTurn, userCode.exitMark)
-    }
+    var isTurn = false
 
     /// Retains the actor, and the code's executor if that is a different object. The caller releases both.
     func retainOwners() -> (actor: Unmanaged<AnyObject>, other: Unmanaged<AnyObject>?) {
