@@ -114,6 +114,9 @@ extension ActorError {
         "this node cannot reach a majority of the voters or all replicas of any partition; use another node")
     /// The node is shutting down.
     public static let stopping = ActorError(.nodeStopping, "the node is shutting down; try again")
+    /// Like `stopping`, for a request that has not started and is therefore safe to send to the next owner.
+    package static let stoppingBeforeStart: ActorError = ActorError(
+        .nodeStopping, stopping.message, metadata: ["executed": "false"])
     /// The node is overloaded. Retry later.
     public static let overloaded = ActorError(
         .nodeOverloaded, "the node is overloaded; try again later")

@@ -40,7 +40,7 @@ final class GracefulStop {
         {
             slot.queue.failSenders(.stopping, isPending: { _ in true })
             slot.queue.endRun(.failure(.stopping))
-            slot.queue.failUnstarted(.stopping)
+            slot.queue.failUnstarted(.stoppingBeforeStart)
             for work in exchange(&slot.queue.afterUnload, with: []) { work() }
         }
     }

@@ -15,7 +15,7 @@ extension Shard {
         if let deadline = request.deadline, deadline <= reading.monotonic {
             return request.reply(.failure(.deadlineExceeded))
         }
-        if isStopping { return request.reply(.failure(.stopping)) }
+        if isStopping { return request.reply(.failure(.stoppingBeforeStart)) }
         guard let partition = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
         request.begin(in: partition)
         let slot = partition.actors.slot(at: address)

@@ -102,6 +102,35 @@ import Testing
         #expect(harness.replies == ["change": .failure(.moved)])
     }
 
+    @Test("A request that a stopping peer did not start goes to the next owner")
+    func unstartedRequestIsRetried() throws {
+        var harness = CallRouterHarness(owner: 2)
+        try harness.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))
+        harness.end(harness.attempts[0], .failure(.stoppingBeforeStart))
+        harness.advance(seconds: 1)
+        try #require(harness.replies.isEmpty && harness.attempts.count == 2)
+        harness.end(harness.attempts[1], .success(.destroyed))
+        #expect(harness.replies == ["change": .success(.destroyed)])
+    }
+
+    @Test("A request that a stopping peer may have started is retried only if that is safe")
+    func startedRequestIsRetriedOnlyIfSafe() throws {
+        var harness = CallRouterHarness(owner: 2)
+        try harness.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))
+        try harness.begin("wait", .awaitRun)
+        for attempt in harness.attempts { harness.end(attempt, .failure(.stopping)) }
+        harness.advance(seconds: 1)
+        #expect(harness.replies == ["change": .failure(.moved)] && harness.attempts.count == 3)
+    }
+
+    @Test("A node that is stopping itself tells the client to use another node")
+    func ownShutdownReachesClient() throws {
+        var harness = CallRouterHarness(owner: 1)
+        try harness.begin("wait", .awaitRun)
+        harness.end(harness.attempts[0], .failure(.stopping))
+        #expect(harness.replies == ["wait": .failure(.stopping)])
+    }
+
     @Test("An outage shorter than the timeout fails no request") func shortOutageFailsNoRequest() throws {
         var harness = CallRouterHarness(owner: 1)
         try harness.begin("wait", .awaitRun)

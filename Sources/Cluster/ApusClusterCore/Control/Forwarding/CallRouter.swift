@@ -102,7 +102,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         let error: ActorError
         switch outcome {
         case .answered(.success(let reply)): return effects.append(.reply(caller, .success(reply)))
-        case .answered(.failure(let failure)): error = failure
+        case .answered(.failure(let failure)):
+            error = call.activeAttempt?.node == localNode ? failure : failure.translatingPeerShutdown
         case .notSent: error = .notOwner
         case .lost: error = .moved
         }

@@ -96,6 +96,15 @@ extension ActorError {
         voters are unreachable; the outcome is unknown, retry with the same idempotency key
         """, metadata: ["reason": "cannot_commit"])
 
+    /// The error as the forwarding node must treat it. A stopping peer is about to lose its partitions,
+    /// so the next owner should get the request. The peer may have started the request unless it states
+    /// otherwise.
+    var translatingPeerShutdown: ActorError {
+        guard self.is(.nodeStopping) else { return self }
+        if self == .stoppingBeforeStart { return .notOwner }
+        return ActorError(.actorMoved, ActorError.moved.message, metadata: metadata)
+    }
+
     /// Whether the request was not executed because another node owns the actor.
     package var isOwnedElsewhere: Bool { group == "node" && code == "not_owner" }
     /// Whether the outcome of the request is unknown.
