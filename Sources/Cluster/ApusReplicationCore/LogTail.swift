@@ -79,6 +79,8 @@ package struct LogTail: Hashable, Sendable {
         var last = theirEnd
         for start in theirs.reversed() {
             if let mine = lastPosition(of: start.epoch) { return min(mine, last) }
+            // Epoch 0 holds a restored backup. Only a log that received it in a snapshot lists that epoch.
+            if start.epoch.rawValue == 0 { return last }
             last = LogPosition(rawValue: start.firstPosition.rawValue - 1)
         }
         return last

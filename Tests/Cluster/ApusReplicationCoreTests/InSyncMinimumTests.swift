@@ -59,4 +59,28 @@ import Testing
         pair.handle(.configured(pair.configuration))
         #expect(pair.owner.commitPosition == pair.end.position)
     }
+
+    @Test("A learner that installed a restored backup gets the next record, not the same snapshot again")
+    func restoredSnapshotIsNotResent() {
+        var pair = Pair(inSyncMin: 2)
+        let restored = LogMark(position: LogPosition(rawValue: 6), epoch: Epoch(rawValue: 0), hash: 9)
+        pair.owner = Replica(
+            partition: PartitionID(0), me: Pair.instance(1, 1), log: LogTail(base: restored, epochs: []),
+            promised: restored.epoch, committed: restored.position, settings: Pair.settings)
+        (pair.end, pair.effects) = (restored, [])
+        pair.handle(.configured(pair.configuration))
+        pair.append()
+        let learner = Pair.instance(2, 1)
+        pair.handle(.received(.damaged(epoch: pair.configuration.epoch), from: learner))
+        pair.handle(.snapshotEnded(learner.replica))
+        func lastAppend() -> Append? {
+            pair.effects.compactMap { if case .send(.append(let append), _) = $0 { append } else { nil } }
+                .last
+        }
+        let mismatch = ReplicaMessage.mismatch(
+            epoch: pair.configuration.epoch, probe: lastAppend()?.probe ?? 0, end: restored.position,
+            epochs: [EpochStart(epoch: restored.epoch, first: restored.position)])
+        pair.handle(.received(mismatch, from: learner))
+        #expect(lastAppend()?.records.map(\.mark) == [pair.end])
+    }
 }
