@@ -135,6 +135,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: apus }
             exp_annotations: { summary: "7 partitions are under-replicated" }
+  - name: ApusNodeSlow
+    interval: 1m
+    input_series:
+      - { series: 'apus_node_slow{job="apus", instance="a:7420"}', values: 0x20 1x20 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusNodeSlow }
+      - eval_time: 25m
+        alertname: ApusNodeSlow
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 is slow; the cluster moves work away from it" }
   - name: ApusMajorityLost
     interval: 1m
     input_series:

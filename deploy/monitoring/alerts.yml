@@ -33,6 +33,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} partitions are under-replicated"
+      - alert: ApusNodeSlow
+        expr: apus_node_slow == 1
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is slow; the cluster moves work away from it"
       - alert: ApusCommitsLag
         expr: apus_commit_lag_seconds > 1
         for: 5m

@@ -282,6 +282,7 @@ private struct MemberControl: ControlPlane {
     func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? {
         await member.routes(after: version, within: limit)
     }
+    func isBootstrapping() async -> Bool { await member.control.isBootstrapping() }
     func views() async -> [NodeID: MemberView] { await member.gossip.views() }
     func formatUpgrade() async -> FormatUpgrade? { await member.formats.upgrade }
     func requestFormatUpgrade() async { await member.formats.requestUpgrade() }

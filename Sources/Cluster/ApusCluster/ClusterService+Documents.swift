@@ -28,6 +28,9 @@ extension ClusterService {
                 "1 if this node reaches a majority of the voters. At 0, the partition gauges are NaN.",
                 map == nil ? 0 : 1),
             NodeMetric(
+                "apus_node_slow", .gauge, "1 if the cluster has marked this node as slow.",
+                maps.map?.slowNodes.contains(localNode) == true ? 1 : 0),
+            NodeMetric(
                 "apus_partitions_at_risk", .gauge,
                 "Partitions in the cluster with fewer live in-sync replicas than required.",
                 atRisk),

@@ -30,6 +30,7 @@ extension ControlDriver {
             transport.assumeIsolated { $0.disconnect(node) }
         }
         failovers.applyMap(map, isLinked: connectedNodes.contains, at: EventLoop.now)
+        reportSlowNodes(in: map)
         maps.publish(map)
         setup.onMap(map)
     }
@@ -75,7 +76,7 @@ extension ControlDriver {
         let decisions = controller?.tick(
             map, group: server.group, isLeader: server.isLeader && client.instance != nil,
             evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfitNodes : [],
-            delaying: server.isLeader ? server.nodesDelayingHandover : [])
+            delaying: server.isLeader ? server.nodesDelayingHandover : [], slowness: server.slowness)
         for decision in decisions ?? [] {
             setup.logger.info("control plane leader decision: \(decision)")
             switch decision {

@@ -12,11 +12,28 @@ extension ControlDriver {
     /// Readiness is never revoked. After a node fails, all other nodes rebuild replicas, so revoking it would
     /// remove them all from the load balancer at once.
     func checkReadiness() {
-        guard !maps.hasCaughtUp.load(ordering: .relaxed), let instance = client.instance,
+        guard !maps.hasCaughtUp.load(ordering: .relaxed), !isBootstrapping(), let instance = client.instance,
             client.map?.hasCaughtUp(instance) == true
         else { return }
         maps.hasCaughtUp.store(true, ordering: .relaxed)
         setup.logger.info("this node's replicas are in sync")
+    }
+
+    package func isBootstrapping() -> Bool { maps.isBootstrapping.load(ordering: .relaxed) }
+
+    /// Logs the slow nodes that `map` adds or removes. Call this before the map is published.
+    func reportSlowNodes(in map: ClusterMap) {
+        let known: [NodeID] = maps.map?.slowNodes ?? []
+        for node in map.slowNodes where !known.contains(node) {
+            setup.logger.warning(
+                """
+                node \(node.rawValue) is slow, so the cluster moves work away from it; check its disk, CPU \
+                and memory
+                """)
+        }
+        for node in known where !map.slowNodes.contains(node) && map[node] != nil {
+            setup.logger.notice("node \(node.rawValue) is no longer slow, and receives work again")
+        }
     }
 
     func reportFailovers() {

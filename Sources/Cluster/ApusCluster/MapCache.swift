@@ -26,6 +26,8 @@ package final class MapCache: Sendable {
     let isConfirmed: Atomic<Bool> = Atomic(false)
     /// Whether this node's replicas have been in sync at some time since the process started.
     let hasCaughtUp = Atomic<Bool>(false)
+    /// Whether this process has seen the cluster's bootstrap, and its replicas cannot take over yet.
+    let isBootstrapping: Atomic<Bool> = Atomic(false)
     /// The durations of the failovers in which this node became the new owner, by cause.
     let failoverDurations = Mutex<[String: LatencyHistogram]>([:])
 

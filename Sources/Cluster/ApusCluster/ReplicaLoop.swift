@@ -49,6 +49,10 @@ actor ReplicaLoop {
     /// The batches that the journal has not synced yet, with their submission times.
     private var unsyncedBatches: [(batch: UInt64, since: Duration)] = []
     private var lastTickTime: Duration?
+    private var probeStartedAt: Duration?
+    private var isMarkedSlow: Bool = false
+    /// The latest map while this process takes part in the cluster's bootstrap, and otherwise nil.
+    private var bootstrapMap: ClusterMap?
     /// The number of ticks so far. `releaseRound` is derived from it.
     private(set) var ticks: UInt64 = 0
     /// Measures disk sync latency and event loop lag for this node's health score.
@@ -144,6 +148,11 @@ actor ReplicaLoop {
     // MARK: Events
 
     func applyMap(_ map: ClusterMap) {
+        if map.bootstrap != nil || bootstrapMap != nil {
+            bootstrapMap = map
+            control.maps.isBootstrapping.store(true, ordering: .relaxed)
+        }
+        isMarkedSlow = map.slowNodes.contains(store.identity.node)
         guard replication != nil else { return }
         replication?.applyMap(map, now: now)
         scheduleRound()
@@ -174,9 +183,11 @@ actor ReplicaLoop {
         let time = EventLoop.now
         health.tick(
             late: lastTickTime.map { time - $0 - Self.tickInterval } ?? .zero,
-            waiting: unsyncedBatches.first.map { time - $0.since },
+            waiting: (probeStartedAt ?? unsyncedBatches.first?.since).map { time - $0 },
             backlogBytes: store.backlogBytes + inbox.recordBytes)
         lastTickTime = time
+        if health.needsProbe(isMarkedSlow: isMarkedSlow) { probeDisk(at: time) }
+        checkBootstrap()
         let health = health
         control.assumeIsolated { $0.recordHealth(health) }
         // Tick the replicas only on every second tick to save CPU. There are hundreds of replicas, and their
@@ -186,6 +197,34 @@ actor ReplicaLoop {
         snapshots.assumeIsolated { $0.handleTick() }
         if ticks.isMultiple(of: Self.releaseTicks) { requestReleases() }
         finishRound()
+    }
+
+    private func probeDisk(at start: Duration) {
+        probeStartedAt = start
+        DiskProbe.sync(in: store.scratchDirectory) { [weak self, loop] isSynced in
+            guard let self else { return }
+            loop.post { self.assumeIsolated { $0.probeEnded(startedAt: start, isSynced: isSynced) } }
+        }
+    }
+
+    private func probeEnded(startedAt start: Duration, isSynced: Bool) {
+        probeStartedAt = nil
+        if isSynced { health.recordSync(latency: EventLoop.now - start) }
+    }
+
+    /// Ends this node's bootstrap once each of its replicas has seen a commit. Before that, a replica that
+    /// took over would wait for the lost owner's log (R20).
+    private func checkBootstrap() {
+        guard let map = bootstrapMap, map.bootstrap == nil, let replication else { return }
+        let local: ReplicaID = replication.localInstance.replica
+        guard
+            map.partitions.enumerated().allSatisfy({ number, partition in
+                !partition.inSync.contains(local)
+                    || replication.replicas[PartitionID(number)]?.isLogKnownComplete == true
+            })
+        else { return }
+        bootstrapMap = nil
+        control.maps.isBootstrapping.store(false, ordering: .relaxed)
     }
 
     private func batchSynced(_ batch: UInt64) {

@@ -21,6 +21,12 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var voterTarget: Int?
     package var nodes: Int?
     package var nodesUp: Int?
+    /// The running nodes that are marked as slow, if any.
+    package var slowNodes: [UInt64]?
+    /// `true` until a cluster that was bootstrapped for several nodes has all its replicas.
+    package var bootstrapping: Bool?
+    /// Whether the cluster would continue to accept all writes after the loss of any one node.
+    package var survivesNodeLoss: Bool?
     package var voters: [UInt64]?
     package var partitions: Int?
     /// The number of partitions with fewer in-sync replicas than the replication factor.
@@ -62,6 +68,8 @@ package struct NodesDocument: Hashable, Sendable, Codable {
         /// map may be stale.
         package var state: String = ""
         package var draining: Bool = false
+        /// `true` if the node is running and marked as slow, and otherwise absent.
+        package var slow: Bool?
         package var since: String = ""
         package var zone: String = ""
         package var weight: Int = 0
@@ -143,6 +151,8 @@ package struct TokensDocument: Hashable, Sendable, Codable {
 package enum ClusterRequest {
     /// The body of `POST /cluster/init`. The response is a `ClusterDocument`.
     package struct Initialize: WireDocument {
+        /// The number of nodes that must join before the cluster serves requests (default: 1).
+        package var nodes: Int?
         package var partitions: Int?
         package var replicationFactor: Int?
         package var inSyncMin: Int?

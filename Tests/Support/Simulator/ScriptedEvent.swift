@@ -9,6 +9,10 @@ package struct ScriptedEvent: Hashable, Sendable {
         case stop([Int])
         /// Suspends the process until the fault phase ends. Its peer and client connections stay open.
         case pause(Int)
+        /// Suspends the process for the given time.
+        case suspend(Int, micros: UInt64)
+        /// Multiplies the machine's sync latency, which is normally 0.7 ms on average.
+        case slowDisk(Int, factor: UInt64)
         /// Starts the processes simultaneously.
         case start([Int])
         /// Trims the applied records from the journals.
@@ -56,6 +60,8 @@ extension Simulation {
         case .healNetwork: healNetwork()
         case .stop(let indices): for index in indices { stop(index, "it is stopped") }
         case .pause(let index): machines[index].process?.pausedUntil = settings.faultyMicros
+        case .suspend(let index, let micros): machines[index].process?.pausedUntil = now + micros
+        case .slowDisk(let index, let factor): machines[index].latencyFactor = factor
         case .start(let indices):
             for index in indices where machines[index].process == nil { try start(index) }
         case .trim(let indices): for index in indices { trim(index) }

@@ -19,6 +19,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
 
     func write(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64) {
         process.journalWrites.append((batch, writes))
+        if simulation.settings.measuresHealth { process.health.batchTimes.append(simulation.now) }
         simulation.machines[index].files?.store?.append(writes, batch: batch)
         simulation.syncJournal(index, process)
     }

@@ -19,6 +19,7 @@ final class SimulatedProcess {
     /// The unsynced journal batches.
     var journalWrites: [(batch: UInt64, writes: [(partition: PartitionID, write: LogWrite)])] = []
     var isJournalSyncing = false
+    var health: SimulatedHealth = SimulatedHealth()
     /// The replicas' pending membership requests, by proposal token.
     var proposals: [UInt64: [MembershipRequest]] = [:]
     var nextToken: UInt64 = 1

@@ -78,7 +78,10 @@ extension Simulation {
         let machine = machines[index]
         guard machine.disk.bootstrapper == nil else { return submitOperatorRequest(order, index) }
         var state = ClusterState()
-        let applied = state.apply(ClusterEntry(time: time, commands: [order.command]), at: 1)
+        let count: Int = settings.bootstrapNodeCount
+        let commands: [Command] =
+            [order.command] + (count > 1 ? [.awaitNodes(count: count, hasData: false)] : [])
+        let applied = state.apply(ClusterEntry(time: time, commands: commands), at: 1)
         guard case .registered(let instance) = applied.outcomes.first,
             let voters = Raft.Configuration(voters: [instance.replica]),
             instance.node == node(index, of: index)

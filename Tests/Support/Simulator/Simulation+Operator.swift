@@ -12,6 +12,7 @@ extension Simulation {
             map, group: process.server.group, isLeader: process.server.isLeader,
             evidence: process.server.isLeader ? process.server.evidence() : [:],
             unfit: process.server.isLeader ? process.server.unfitNodes : [],
+            slowness: process.server.slowness,
             reports: {
                 settings.extremes.reportsLogs ? reports($0, of: machines[index].disk.bootstrapper) : []
             })

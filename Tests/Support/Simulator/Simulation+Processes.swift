@@ -10,7 +10,10 @@ extension Simulation {
     static func machine(_ node: NodeID) -> Int { Int(node.rawValue) - 1 }
 
     var cluster: ClusterID { cluster(of: 0) }
-    var formats: FormatVersions { FormatVersions(journal: FormatVersions.journalWithStateEdits, map: 1) }
+    var formats: FormatVersions {
+        settings.measuresHealth
+            ? FormatVersions(.v5) : FormatVersions(journal: FormatVersions.journalWithStateEdits, map: 1)
+    }
 
     func profile(_ machine: Int) -> NodeProfile {
         NodeProfile(
@@ -129,6 +132,7 @@ extension Simulation {
             performEffects(process.client.handle(.elected(leader)), at: index)
         }
         guard output.hasMapChanged, let map = process.server.state.map else { return }
+        checkPlacement(map)
         withChecker(at: index) { $0.decide(map) }
         if wholeRun != nil { recordFailovers(map) }
         performEffects(process.client.handle(.applied(map)), at: index)
@@ -294,6 +298,7 @@ extension Simulation {
         guard let process = processOrDefer(index, number, event) else { return }
         let last = storeJournal(index, process, writeJournal(index, process, through: count))
         process.isJournalSyncing = false
+        recordJournalSync(process)
         process.replication?.didPersist(batch: last, now: now)
         finishRound(index)
         syncJournal(index, process)
@@ -313,7 +318,7 @@ extension Simulation {
         return last
     }
 
-    private func syncMicros(_ index: Int) -> UInt64 { draw(200...1_200) * machines[index].latencyFactor }
+    func syncMicros(_ index: Int) -> UInt64 { draw(200...1_200) * machines[index].latencyFactor }
 
     // MARK: Packets
 

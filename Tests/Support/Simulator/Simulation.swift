@@ -192,6 +192,7 @@ package final class Simulation {
         case .tick(let machine, let number):
             guard let process = processOrDefer(machine, number, event) else { return }
             events.schedule(event, at: now + Self.tickMicros)
+            measureHealth(machine, process)
             observe(machine, process)
             performEffects(process.client.handle(.tick), at: machine)
             performOutput(process.server.handle(.tick, time: time), at: machine)

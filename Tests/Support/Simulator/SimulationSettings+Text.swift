@@ -37,6 +37,7 @@ extension SimulationSettings {
         var words = ["swift run -c release simulate\(whole == nil ? "" : " --whole") --seed \(seed)"]
         if let machines { words.append("--machines \(machines)") }
         if let copies { words.append("--copies \(copies)") }
+        if measuresHealth { words.append("--slow-node") }
         if let disabledRule { words.append("--without \(disabledRule.name)") }
         if let keptFaults {
             let numbers = keptFaults.sorted().map { "\($0)" }.joined(separator: ",")

@@ -6,6 +6,10 @@ package struct SimulationSettings: Hashable, Sendable {
     package var machineCount = 3
     /// Whether all machines start as one cluster. Otherwise the script must bootstrap one.
     package var isBootstrapped = true
+    /// The number of nodes for which a script bootstraps a cluster. More than 1 requires `measuresHealth`.
+    package var bootstrapNodeCount: Int = 1
+    /// Whether processes report their health, and the cluster uses format version 5 to mark slow nodes.
+    package var measuresHealth: Bool = false
     package var voterCount = 3
     package var replicaCount = 2
     package var partitionCount = 8
@@ -142,6 +146,10 @@ package struct SimulationReport: Hashable, Sendable {
     /// The time at which each machine's first failover completed. A failover is complete when the machine is
     /// marked down and removed from all in-sync sets, and every partition has an owner.
     package var failoverEnds: [Int: UInt64] = [:]
+    /// The changes of the partition map, if `measuresHealth` is set.
+    package var placementChanges: [PlacementChange] = []
+    /// The time of the last map in which an owned partition lacked a replica, if `measuresHealth` is set.
+    package var lastUnderReplicatedAt: UInt64 = 0
     package var lateEffects = 0
     package var records = 0
     /// The number of traps in actor code.

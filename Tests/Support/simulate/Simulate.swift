@@ -35,6 +35,8 @@ struct Simulate: ParsableCommand {
     var without: String?
     @Flag(help: "Runs whole nodes, with real actors and workflows in them, in place of counters.")
     var whole = false
+    @Flag(help: "Also makes one node slow. Use it with --faulty-millis 30000 or more.")
+    var slowNode: Bool = false
     @Flag(help: "Finds the fewest faults with which the seed still fails.") var shrink = false
     @Option(
         help: ArgumentHelp(
@@ -70,6 +72,7 @@ struct Simulate: ParsableCommand {
             throw ValidationError("--seed runs one seed; it goes with neither --seeds nor --minutes")
         }
         if seeds != nil, minutes != nil { throw ValidationError("either --seeds or --minutes") }
+        if slowNode, whole { throw ValidationError("--slow-node cannot be combined with --whole") }
         if shrink, seed == nil { throw ValidationError("--shrink needs a --seed that fails") }
         if let machines, !(1...9 ~= machines) { throw ValidationError("1 to 9 machines") }
         if let copies, !(1...5 ~= copies) { throw ValidationError("1 to 5 copies") }
@@ -144,6 +147,7 @@ struct Simulate: ParsableCommand {
         if let without { settings.disable(rule: without) }
         if let faultyMillis { settings.faultyMicros = faultyMillis * 1_000 }
         settings.keptFaults = keptFaults
+        if slowNode { settings.addSlowNode() }
         return settings
     }
 

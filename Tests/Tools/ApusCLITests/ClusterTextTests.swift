@@ -37,6 +37,8 @@ import Testing
         let lines = ClusterText.summaryLines(document, .plain)
         #expect(lines.contains("partitions  256, all healthy") && lines.contains("this node   1"))
         #expect(lines.last == "a hint")
+        document.slowNodes = [3]
+        #expect(ClusterText.summaryLines(document, .plain).contains("slow nodes  3"))
     }
 
     @Test("An unfinished upgrade names the nodes of the old release")

@@ -25,6 +25,8 @@ export function changes(before, after) {
         node.gossip !== "alive")
     }
     if (old && !old.draining && node.draining) tell(`${name} is draining.`)
+    if (old && !old.slow && node.slow) tell(`${name} is slow.`, true)
+    if (old?.slow && !node.slow && node.state === "up") tell(`${name} is no longer slow.`)
   }
   for (const id of known.keys()) tell(`Node ${id} has left.`)
 

@@ -13,7 +13,9 @@ export function drawNode(node, isTeller, now) {
   return [
     h("h2", h("span.icon", { class: isWell(node) ? "ended" : "failed" }, isWell(node) ? "●" : "✕"),
       ` Node ${node.node}`, isTeller && h("small", " (this node)"),
-      node.draining && h("small", " draining")),
+      node.draining && h("small", " draining"), node.slow && h("small", " slow")),
+    node.slow && h("p.notice", "This node is slow, so the cluster moves work away from it. ",
+      "Check its disk, CPU and memory."),
     h("p.quiet", `${state}${seems} for ${since(node.since, now)}, `,
       state === "up" ? h("a", { href: `${origin}/#/cluster` }, clientAddress) : clientAddress,
       zone && `, zone ${zone}`, node.consensus === "voter" && ", voter"),

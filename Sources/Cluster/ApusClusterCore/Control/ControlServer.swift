@@ -76,6 +76,7 @@ package struct ControlServer: Sendable {
     /// The nodes that should not own partitions, because they report that they are shutting down or
     /// unhealthy.
     package var unfitNodes: Set<NodeID> { sessions.unfitNodes }
+    package var slowness: SlowNodeDetector { sessions.slowness }
     /// The nodes that are delaying a partition handover because running steps requested a longer grace
     /// period.
     package var nodesDelayingHandover: Set<NodeID> { sessions.nodesDelayingHandover }

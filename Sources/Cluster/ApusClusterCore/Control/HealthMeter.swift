@@ -9,7 +9,7 @@ package struct HealthMeter: Sendable {
     static let latencyThresholds: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map {
         .milliseconds($0)
     }
-    /// Each sample moves an average by `1 / smoothingDivisor` of the difference, so that one slow sync has
+    /// Each sync moves the average by `1 / smoothingDivisor` of the difference, so that one slow sync has
     /// little effect.
     static let smoothingDivisor = 8
 
@@ -17,12 +17,20 @@ package struct HealthMeter: Sendable {
     /// a single slow sync does not keep the node unhealthy for `SessionTable.unhealthyTicks`.
     static let idleDecayDivisor = 200
 
+    /// The period over which the event loop's delay is averaged. Each tick is weighted by its length,
+    /// so the many short ticks between two pauses do not hide the pauses. Longer delays count as this long.
+    static let loopDelayWindow: Duration = .seconds(2)
+    static let tickInterval: Duration = .milliseconds(50)
+    /// The number of ticks without a sync after which a disk that appears slow is probed.
+    static let probeTicks: Int = 5
+
     /// The backlog at which a node stops accepting work.
     package static let backlogBytesMax = 512 << 20
 
     private var averageSyncLatency = Duration.zero
     private var averageLoopDelay = Duration.zero
     private var pendingSyncAge: Duration?
+    private var idleTicks: Int = 0
     /// The size of the records that wait to be synced, replicated or applied.
     package private(set) var backlogBytes = 0
 
@@ -31,6 +39,7 @@ package struct HealthMeter: Sendable {
     /// Records the latency of a completed sync.
     package mutating func recordSync(latency duration: Duration) {
         averageSyncLatency += (duration - averageSyncLatency) / Self.smoothingDivisor
+        idleTicks = 0
     }
 
     /// Records the measurements of one tick.
@@ -41,7 +50,10 @@ package struct HealthMeter: Sendable {
     ///   - backlogBytes: The size of the records that wait to be synced, replicated or applied.
     package mutating func tick(late: Duration, waiting: Duration?, backlogBytes: Int = 0) {
         self.backlogBytes = backlogBytes
-        averageLoopDelay += (max(late, .zero) - averageLoopDelay) / Self.smoothingDivisor
+        let delay: Duration = min(max(late, .zero), Self.loopDelayWindow)
+        averageLoopDelay +=
+            (delay - averageLoopDelay) * min(1, (delay + Self.tickInterval) / Self.loopDelayWindow)
+        idleTicks = waiting == nil ? idleTicks + 1 : 0
         self.pendingSyncAge = waiting
         if waiting == nil { averageSyncLatency -= averageSyncLatency / Self.idleDecayDivisor }
     }
@@ -53,6 +65,11 @@ package struct HealthMeter: Sendable {
         let fullness = min(
             Self.latencyThresholds.count, backlogBytes * Self.latencyThresholds.count / Self.backlogBytesMax)
         return UInt8(max(slowness, fullness))
+    }
+
+    /// Returns whether to measure the disk with an extra sync, because it may be slow and is idle.
+    package func needsProbe(isMarkedSlow: Bool) -> Bool {
+        idleTicks >= Self.probeTicks && (isMarkedSlow || averageSyncLatency >= Self.latencyThresholds[1])
     }
 
     package var isStalled: Bool { pendingSyncAge.map { $0 >= Self.stallThreshold } ?? false }

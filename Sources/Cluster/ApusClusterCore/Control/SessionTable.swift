@@ -28,10 +28,13 @@ struct SessionTable: Sendable {
     /// heartbeat.
     private var sessions: [NodeID: Session] = [:]
     private var version: MapVersion?
+    private(set) var slowness: SlowNodeDetector = SlowNodeDetector()
 
     mutating func tick(_ map: ClusterMap?) {
         now += 1
-        guard let map, map.version != version else { return }
+        guard let map else { return }
+        slowness.tick(map, scores: sessions.compactMapValues { $0.lastHeartbeat?.condition.health })
+        guard map.version != version else { return }
         version = map.version
         var kept: [NodeID: Session] = [:]
         for node in map.nodes where node.isUp {
@@ -55,12 +58,17 @@ struct SessionTable: Sendable {
         sessions[heartbeat.instance.node] = session
     }
 
-    /// The nodes that should not own partitions, because they are shutting down or unhealthy.
+    /// The nodes that should not own partitions, because they are shutting down or unhealthy. If every node
+    /// is slow, none counts as unhealthy, because moving partitions would not help (D45).
     var unfitNodes: Set<NodeID> {
-        Set(
+        let hasHealthyNode: Bool = sessions.values.contains {
+            ($0.lastHeartbeat?.condition.health ?? 0) < SlowNodeDetector.slowScore
+        }
+        return Set(
             sessions.compactMap { node, session in
                 let isUnhealthy = session.unhealthySince.map { now - $0 >= Self.unhealthyTicks } ?? false
-                return isUnhealthy || session.lastHeartbeat?.condition.isLeaving == true ? node : nil
+                return isUnhealthy && hasHealthyNode || session.lastHeartbeat?.condition.isLeaving == true
+                    ? node : nil
             })
     }
 

@@ -12,6 +12,10 @@ extension ClusterMap: WireValue {
         partitions = try reader.values("partitions", limit: constants.ring.partitionCount)
         if constants.formats.supportsAccessTokens { access = try AccessTable(from: &reader) }
         if formatVersion >= .v4 { highestRemovedNode = try NodeID(from: &reader) }
+        if formatVersion >= .v5 {
+            bootstrap = try reader.optional { reader throws(WireError) in try Bootstrap(from: &reader) }
+            slowNodes = try reader.values("slow nodes", limit: Self.nodesMax)
+        }
         if let breach = firstViolation() { throw .invalid(breach) }
     }
 
@@ -25,5 +29,9 @@ extension ClusterMap: WireValue {
         writer.values(partitions)
         if constants.formats.supportsAccessTokens { access.encode(into: &writer) }
         if formatVersion >= .v4 { highestRemovedNode.encode(into: &writer) }
+        if formatVersion >= .v5 {
+            writer.optional(bootstrap) { $1.encode(into: &$0) }
+            writer.values(slowNodes)
+        }
     }
 }

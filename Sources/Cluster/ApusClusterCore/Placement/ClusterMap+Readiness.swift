@@ -1,12 +1,21 @@
 import ApusBase
 
 extension ClusterMap {
+    /// Whether a majority of the voters, and enough in-sync replicas of every partition to commit, would
+    /// remain after the loss of any one node.
+    package var survivesNodeLoss: Bool {
+        bootstrap == nil && (voters.voters.count(where: isLive) - 1) * 2 > voters.voters.count
+            && partitions.allSatisfy { $0.owner != nil && $0.inSync.count(where: isLive) > inSyncMin }
+    }
+
     /// Returns whether the cluster has regained its redundancy after `instance` started, so that a rolling
     /// update can stop the next node.
     ///
     /// Partitions without an owner are ignored, because their replicas cannot catch up.
     package func hasCaughtUp(_ instance: NodeIncarnation) -> Bool {
-        guard let node = self[instance.node], node.isUp, node.instance == instance else { return false }
+        guard bootstrap == nil, let node = self[instance.node], node.isUp, node.instance == instance else {
+            return false
+        }
         let takesReplicas = node.profile.weight > 0 && !node.isDraining
         return !partitions.contains { partition in
             guard partition.owner != nil else { return false }

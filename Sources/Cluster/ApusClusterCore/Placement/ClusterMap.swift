@@ -46,6 +46,11 @@ package struct ClusterMap: Hashable, Sendable {
     /// The highest ID of a node that was removed at format version 4 or later, or 0. A restarted member needs
     /// this value to distinguish a removed node from a new node that its map does not show yet.
     package internal(set) var highestRemovedNode: NodeID = NodeID(rawValue: 0)
+    /// The stage of a bootstrap for several nodes, or nil once it has ended. Requires format version 5.
+    package internal(set) var bootstrap: Bootstrap?
+    /// The nodes that are much slower than their peers, sorted by ID. The planner moves work away from them.
+    /// A mark survives restarts, as a slow disk does. Requires format version 5.
+    package internal(set) var slowNodes: [NodeID] = []
 
     /// The newest format version that members may use on disk and on the wire. It never decreases.
     package var formatVersion: FormatVersion { constants.formats.version }
@@ -113,6 +118,7 @@ package struct ClusterMap: Hashable, Sendable {
 
     mutating func recordRemoval(of node: NodeID) {
         if formatVersion >= .v4 { highestRemovedNode = max(highestRemovedNode, node) }
+        slowNodes.removeAll { $0 == node }
     }
 
     /// Returns the node's index in `nodes`.

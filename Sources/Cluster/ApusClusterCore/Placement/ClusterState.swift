@@ -114,6 +114,10 @@ package struct ClusterState: Hashable, Sendable {
         case .revokeAccess(let digest): transition.revokeAccess(digest)
         case .raiseFormatVersion(let version, let members):
             try transition.raiseFormatVersion(to: version, members: members)
+        case .awaitNodes(let count, let hasData): try transition.awaitNodes(count: count, hasData: hasData)
+        case .placePartitions(let assignments, let version):
+            try transition.placePartitions(assignments, version)
+        case .markSlow(let node, let isSlow): try transition.markSlow(node, isSlow)
         }
         return .accepted
     }

@@ -29,7 +29,7 @@ extension Command: WireValue {
         case initialize = 1
         case register, confirm, nodeDown, drain, leave, changeInSync, promote, forcePromote, addLearner
         case removeReplica, setTargets, changeVoters, changeSettings, grantAccess, revokeAccess
-        case raiseFormatVersion
+        case raiseFormatVersion, awaitNodes, placePartitions, markSlow
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
@@ -78,6 +78,12 @@ extension Command: WireValue {
             self = .raiseFormatVersion(
                 try FormatVersion(from: &reader),
                 members: try reader.values("members", limit: ClusterMap.nodesMax))
+        case .awaitNodes:
+            self = .awaitNodes(count: Int(clamping: try reader.varint()), hasData: try reader.bool())
+        case .placePartitions:
+            self = .placePartitions(
+                try reader.values("targets", limit: 65_536), try MapVersion(from: &reader))
+        case .markSlow: self = .markSlow(try NodeID(from: &reader), try reader.bool())
         }
     }
 
@@ -120,6 +126,17 @@ extension Command: WireValue {
         case .raiseFormatVersion(let version, let members):
             write(.raiseFormatVersion, version)
             writer.values(members)
+        case .awaitNodes(let count, let hasData):
+            write(.awaitNodes)
+            writer.varint(UInt64(clamping: count))
+            writer.bool(hasData)
+        case .placePartitions(let assignments, let version):
+            write(.placePartitions)
+            writer.values(assignments)
+            version.encode(into: &writer)
+        case .markSlow(let node, let isSlow):
+            write(.markSlow, node)
+            writer.bool(isSlow)
         }
     }
 }

@@ -55,6 +55,13 @@ package enum Command: Hashable, Sendable {
     /// Raises the cluster's format version. `members` lists the nodes that have recorded the new version in
     /// their data directories (see `FormatUpgrade`). Rejected if the cluster's members differ from this list.
     case raiseFormatVersion(FormatVersion, members: [ReplicaID])
+    /// Makes a new cluster wait for `count` nodes before it places its partitions (see `Bootstrap`).
+    case awaitNodes(count: Int, hasData: Bool)
+    /// Sets the first targets of a cluster that has waited for its nodes. Rejected unless the map still has
+    /// the given version.
+    case placePartitions([TargetAssignment], MapVersion)
+    /// Adds a node to `ClusterMap.slowNodes` (`true`), or removes it (`false`).
+    case markSlow(NodeID, Bool)
 }
 
 /// A starting process's request for an incarnation.

@@ -147,7 +147,7 @@ extension Controller {
 
     /// Returns the desired number of voters. The number is odd, because an even number tolerates no
     /// additional failure.
-    private func desiredVoterCount(_ map: ClusterMap) -> Int {
+    func desiredVoterCount(_ map: ClusterMap) -> Int {
         Self.roundedDownToOdd(min(voterTarget(map), eligibleNodes(map).count { $0.isUp }))
     }
 

@@ -23,6 +23,9 @@ package struct Controller: Sendable {
         /// The maximum extension of `handoverTicks` while an owner reports that it is waiting for
         /// long-running steps.
         package var handoverDelayTicksMax: UInt64 = 2_400
+        /// How long a new cluster waits for a missing node after the last node joined. It then starts if it
+        /// has a node for each replica.
+        package var bootstrapTicks: UInt64 = 600
         /// The minimum cluster size at which five voters are used.
         package var fiveVotersNodesMin = 10
         /// The failure detection settings, or nil if only an operator declares nodes down.
@@ -39,7 +42,7 @@ package struct Controller: Sendable {
         case ask(NodeID, [Handover])
         /// Change the Raft membership.
         case changeVoters(VoterChange)
-        /// Transfer leadership, so that this voter can be removed.
+        /// Transfer leadership, because this voter is slow or must be removed.
         case handOver(to: ReplicaID)
         /// Log that these nodes appear to have failed, but are not declared down because
         /// `FailureSettings.breakerPercent` is exceeded.
@@ -82,6 +85,7 @@ package struct Controller: Sendable {
     /// repeated.
     var recentlyDeclaredDown: [NodeID: (at: UInt64, until: UInt64)] = [:]
     private var nodesKeptUp: [NodeID] = []
+    private var nextSlowNodeDecisionAt: UInt64 = 0
 
     /// Creates the controller that runs on the voter `me`.
     package init(me: ReplicaID, settings: Settings = Settings(), planner: Planner = Planner()) {
@@ -99,12 +103,13 @@ package struct Controller: Sendable {
     ///   - evidence: The failure evidence for each suspected node.
     ///   - unfit: The nodes that should not own partitions at the moment.
     ///   - delaying: The owners whose handovers are waiting for long-running steps.
+    ///   - slowness: This voter's assessment of slow nodes.
     ///   - reports: Returns the known log ends of a partition's replicas. Promotion is safe without them (R1,
     ///     R4). Only simulations pass them: in production, the new owner compares the logs itself (R20).
     /// - Returns: The actions, or an empty array if this voter is not the leader.
     package mutating func tick(
         _ map: ClusterMap, group: Group, isLeader: Bool, evidence: [NodeID: Evidence] = [:],
-        unfit: Set<NodeID> = [], delaying: Set<NodeID> = [],
+        unfit: Set<NodeID> = [], delaying: Set<NodeID> = [], slowness: SlowNodeDetector = SlowNodeDetector(),
         reports: (PartitionID) -> [LogReport] = { _ in [] }
     ) -> [Decision] {
         guard isLeader else {
@@ -121,6 +126,12 @@ package struct Controller: Sendable {
         if !down.isEmpty { decisions.append(.propose(down)) }
         if spared != self.nodesKeptUp, !spared.isEmpty { decisions.append(.spare(spared)) }
         self.nodesKeptUp = spared
+        if case .awaitingNodes(let count, _)? = map.bootstrap {
+            let decision: Decision? =
+                maintainVoters(map, group) ?? placePartitions(map, group, nodeCount: count)
+            return decisions + (decision.map { [$0] } ?? [])
+        }
+        if let decision = avoidSlowNodes(map, group, slowness) { decisions.append(decision) }
         let (grants, hasPendingGrants) = proposeGrants(map, reports)
         if !grants.isEmpty { decisions.append(.propose(grants)) }
         // Do not rebalance while ownership grants are pending, because they will change the planner's input.
@@ -140,6 +151,39 @@ package struct Controller: Sendable {
     private func isPending(_ id: PartitionID, in map: ClusterMap) -> Bool {
         guard let waiting = pendingProposals[id], let partition = map[id] else { return false }
         return waiting.revision == partition.revision && now < waiting.until
+    }
+
+    // MARK: Bootstrap and slow nodes
+
+    /// Places the partitions of a new cluster once its nodes have joined and its voters are chosen, so that
+    /// the cluster survives the loss of a node from its first write (R22).
+    private mutating func placePartitions(_ map: ClusterMap, _ group: Group, nodeCount: Int) -> Decision? {
+        let isComplete: Bool = map.nodes.count(where: \.isUp) >= nodeCount
+        guard now >= nextPlanAt,
+            isComplete || uptimes.values.allSatisfy({ now >= $0.changedAt + settings.bootstrapTicks }),
+            group.voters.count >= desiredVoterCount(map), map.voters.voters.count == group.voters.count
+        else { return nil }
+        nextPlanAt = now + settings.planTicks
+        let assignments: [TargetAssignment] = planner.targets(map, hints: Planner.Hints())
+        let needed: Int = isComplete ? 1 : min(nodeCount, map.settings.replicationFactor)
+        guard assignments.count == map.partitions.count, assignments.allSatisfy({ $0.nodes.count >= needed })
+        else { return nil }
+        return .propose([.placePartitions(assignments, map.version)])
+    }
+
+    /// Marks a slow node, clears a mark, or transfers leadership if this node is slow.
+    private mutating func avoidSlowNodes(
+        _ map: ClusterMap, _ group: Group, _ slowness: SlowNodeDetector
+    ) -> Decision? {
+        guard now >= nextSlowNodeDecisionAt else { return nil }
+        var decision: Decision? = slowness.nextChange(in: map).map { .propose([$0]) }
+        // A pending change goes first, so that a transfer that keeps failing cannot prevent it.
+        if decision == nil, slowness.isUnfitToLead(localReplica.node) {
+            decision = group.voters.first { map.isLive($0) && !slowness.isUnfitToLead($0.node) }
+                .map { .handOver(to: $0) }
+        }
+        if decision != nil { nextSlowNodeDecisionAt = now + settings.retryTicks }
+        return decision
     }
 
     // MARK: Grants

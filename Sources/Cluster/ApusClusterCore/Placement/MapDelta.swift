@@ -11,6 +11,8 @@ package enum MapChange: Hashable, Sendable {
     case access(AccessGrant)
     case accessRevoked(digest: [UInt8])
     case formatVersion(FormatVersion)
+    case bootstrap(Bootstrap?)
+    case slowNodes([NodeID])
 }
 
 /// The map changes that one log entry caused.
@@ -84,6 +86,10 @@ extension MapChange: WireValue {
         case 6: self = .access(try AccessGrant(from: &reader))
         case 7: self = .accessRevoked(digest: try reader.blob())
         case 8: self = .formatVersion(try FormatVersion(from: &reader))
+        case 9:
+            self = .bootstrap(
+                try reader.optional { reader throws(WireError) in try Bootstrap(from: &reader) })
+        case 10: self = .slowNodes(try reader.values("slow nodes", limit: ClusterMap.nodesMax))
         case let tag: throw .unknown(what: "map change", value: UInt64(tag))
         }
     }
@@ -116,6 +122,12 @@ extension MapChange: WireValue {
         case .formatVersion(let version):
             writer.byte(8)
             version.encode(into: &writer)
+        case .bootstrap(let stage):
+            writer.byte(9)
+            writer.optional(stage) { $1.encode(into: &$0) }
+        case .slowNodes(let nodes):
+            writer.byte(10)
+            writer.values(nodes)
         }
     }
 }

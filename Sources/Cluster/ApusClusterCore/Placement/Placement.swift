@@ -34,10 +34,7 @@ struct Placement {
         self.map = map
         self.limits = limits
         let nodes = map.nodes
-        let mayKeepReplicas = nodes.map {
-            !$0.isDraining && $0.profile.weight > 0
-                && ($0.liveness != .down || hints.awaitedNodes.contains($0.id))
-        }
+        let mayKeepReplicas: [Bool] = Self.usableNodes(in: map, hints: hints)
         self.mayKeepReplicas = mayKeepReplicas
         acceptsReplicas = nodes.indices.map { mayKeepReplicas[$0] && nodes[$0].isUp }
         let weights = nodes.indices.map { mayKeepReplicas[$0] ? Double(nodes[$0].profile.weight) : 0 }
@@ -50,7 +47,7 @@ struct Placement {
         ring = PlacementRing(map.constants.ring, nodes: nodes.map(\.id), weights: weights)
         limitsScatter = mayKeepReplicas.count { $0 } >= limits.scatterNodesMin
         isUnfit = nodes.map { hints.unfitNodes.contains($0.id) }
-        let mayOwn = nodes.indices.map { !hints.ineligibleOwners.contains(nodes[$0].id) }
+        let mayOwn = nodes.map { !hints.ineligibleOwners.contains($0.id) && !map.slowNodes.contains($0.id) }
         ownerShares = FairShares.distribute(
             Double(map.partitions.count),
             weights: nodes.indices.map { mayOwn[$0] ? shares.replicasPerNode[$0] : 0 },
@@ -72,9 +69,29 @@ struct Placement {
         }
     }
 
+    /// Returns whether each node may hold replicas. A slow node may not, unless the other nodes lack a node
+    /// or a zone for some replica (D47).
+    static func usableNodes(in map: ClusterMap, hints: Planner.Hints) -> [Bool] {
+        var isUsable: [Bool] = map.nodes.map {
+            !$0.isDraining && $0.profile.weight > 0
+                && ($0.liveness != .down || hints.awaitedNodes.contains($0.id))
+        }
+        let factor: Int = map.settings.replicationFactor
+        for slow in map.slowNodes.compactMap(map.index(of:)) {
+            let zones: [String] = map.nodes.indices.filter { isUsable[$0] && $0 != slow }
+                .map { map.nodes[$0].profile.zone }
+            let keepsZones: Bool = zones.contains(map.nodes[slow].profile.zone) || Set(zones).count >= factor
+            if zones.count >= factor, keepsZones { isUsable[slow] = false }
+        }
+        return isUsable
+    }
+
     /// Returns the partition's target nodes that may keep their replicas, limited to the replication factor.
-    /// If the partition has no targets yet, starts from the nodes that hold its replicas.
+    /// If the partition has no targets yet, starts from the nodes that hold its records.
     private func keptTargets(of partition: PartitionState) -> [Int] {
+        if case .awaitingNodes(_, hasData: false)? = map.bootstrap, partition.epoch.rawValue == 0 {
+            return []
+        }
         var wanted = partition.targets
         if wanted.isEmpty {
             let present = [partition.owner?.replica].compactMap { $0 } + partition.inSync + partition.learners
@@ -144,6 +161,8 @@ struct Placement {
     /// Returns the range of loads that need no rebalancing. The range is `share` plus or minus the
     /// `hysteresis` fraction, widened to whole numbers.
     func balancedRange(_ share: Double) -> ClosedRange<Int> {
+        // The first placement needs no hysteresis, because it moves nothing.
+        if case .awaitingNodes? = map.bootstrap { return Int(share)...Int(share.rounded(.up)) }
         let low = min((share * (1 - limits.hysteresis)).rounded(.down), share.rounded(.up) - 1)
         let high = max((share * (1 + limits.hysteresis)).rounded(.up), share.rounded(.down) + 1)
         return Int(max(0, low))...Int(max(0, share > 0 ? high : 0))

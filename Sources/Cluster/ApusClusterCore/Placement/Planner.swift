@@ -61,16 +61,29 @@ package struct Planner: Sendable {
     /// A partition gets either new targets or a move, never both, so the whole plan can be applied as one log
     /// entry.
     package func plan(_ map: ClusterMap, hints: Hints = Hints()) -> Plan {
+        let assignments = targets(map, hints: hints).filter { map[$0.partition]?.targets != $0.nodes }
+        var moves = MoveSelection(map, limits: limits)
+        moves.select(excluding: Set(assignments.map(\.partition)))
+        return Plan(mapVersion: map.version, assignments: assignments, moves: moves.moves)
+    }
+
+    /// Returns the targets of all partitions that are not offline.
+    func targets(_ map: ClusterMap, hints: Hints) -> [TargetAssignment] {
         var placement = Placement(map, limits: limits, hints: hints)
         placement.assignMissingTargets()
         placement.separateZones()
         placement.balanceReplicas()
         placement.balanceOwners()
         placement.relieveUnfitOwners()
-        let assignments = placement.assignments.filter { map[$0.partition]?.targets != $0.nodes }
-        var moves = MoveSelection(map, limits: limits)
-        moves.select(excluding: Set(assignments.map(\.partition)))
-        return Plan(mapVersion: map.version, assignments: assignments, moves: moves.moves)
+        return placement.assignments
+    }
+}
+
+extension ClusterMap {
+    /// Returns whether the planner moves all replicas off this node because it is slow.
+    package func isEvacuated(_ node: NodeID) -> Bool {
+        guard slowNodes.contains(node), let index = index(of: node) else { return false }
+        return !Placement.usableNodes(in: self, hints: Planner.Hints())[index]
     }
 }
 

@@ -31,9 +31,9 @@ extension ClusterMap {
     /// Returns the live in-sync replicas that can become the owner, best first (R4, R13).
     ///
     /// All of them have every committed record. The longest log is preferred, because it also preserves
-    /// records that were in flight; replicas without a report come last. Ties favor nodes that are not
-    /// draining, and then nodes that own the fewest partitions for their weight. A replica whose log ends
-    /// before its acknowledged position has lost records and is excluded.
+    /// records that were in flight; replicas without a report come last. Ties favor nodes that are neither
+    /// draining nor slow, and then nodes that own the fewest partitions for their weight. A replica whose log
+    /// ends before its acknowledged position has lost records and is excluded.
     package func promotionCandidates(
         for id: PartitionID, reports: [LogReport], excluding excluded: Set<NodeID> = []
     ) -> [NodeIncarnation] {
@@ -58,6 +58,13 @@ extension ClusterMap {
             var end: LogReport.End?
             var ownedPerWeight: Double
         }
+        // Give a partition of a new cluster to its planned owner, which avoids a handover.
+        if bootstrap != nil, partition.epoch.rawValue == 0,
+            let node = partition.targets.first.flatMap({ self[$0] }),
+            node.isUp, partition.inSync.contains(node.replica), !excluded.contains(node.id)
+        {
+            return [node.instance]
+        }
         var candidates: [Candidate] = []
         for member in partition.inSync where isLive(member) && !excluded.contains(member.node) {
             guard let node = self[member.node] else { continue }
@@ -65,7 +72,8 @@ extension ClusterMap {
             if let report, let acknowledged = report.acknowledgedEnd, report.end < acknowledged { continue }
             candidates.append(
                 Candidate(
-                    instance: node.instance, drains: node.isDraining, end: report?.end,
+                    instance: node.instance, drains: node.isDraining || slowNodes.contains(node.id),
+                    end: report?.end,
                     ownedPerWeight: Double(owned[node.id] ?? 0) / max(Double(node.profile.weight), 0.5)))
         }
         candidates.sort { a, b in

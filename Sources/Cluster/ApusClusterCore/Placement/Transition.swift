@@ -15,7 +15,8 @@ struct Transition {
     private var haveSettingsChanged = false
     private var haveVotersChanged = false
     private var haveFormatsChanged = false
-    private var accessChanges: [MapChange] = []
+    /// The changes of access tokens, slow nodes and the bootstrap stage, in order.
+    private var otherChanges: [MapChange] = []
 
     init(_ map: ClusterMap, disabled: DisabledRules, time: Timestamp) {
         self.map = map
@@ -77,15 +78,29 @@ struct Transition {
         guard grant.isValid, map.constants.formats.supportsAccessTokens else { throw .invalid }
         for old in map.access.expiredGrants(at: time) { revokeAccess(old.digest) }
         guard map.access.add(grant) else { throw .full }
-        accessChanges.append(.access(grant))
+        otherChanges.append(.access(grant))
     }
 
     mutating func revokeAccess(_ digest: [UInt8]) {
-        if map.access.remove(digest) { accessChanges.append(.accessRevoked(digest: digest)) }
+        if map.access.remove(digest) { otherChanges.append(.accessRevoked(digest: digest)) }
+    }
+
+    mutating func changeBootstrap(to stage: Bootstrap?) {
+        map.bootstrap = stage
+        otherChanges.append(.bootstrap(stage))
+    }
+
+    mutating func markSlow(_ node: NodeID, _ isSlow: Bool) throws(CommandRejection) {
+        guard map.formatVersion >= .v5 else { throw .invalid }
+        guard map[node] != nil else { throw .unknownNode }
+        guard map.slowNodes.contains(node) != isSlow else { return }
+        map.slowNodes = isSlow ? (map.slowNodes + [node]).sorted() : map.slowNodes.filter { $0 != node }
+        otherChanges.append(.slowNodes(map.slowNodes))
     }
 
     /// Sets the map's new version and returns the delta. Returns nil if nothing has changed.
     mutating func finish(at index: UInt64) -> MapDelta? {
+        if map.hasFinishedReplicating { changeBootstrap(to: nil) }
         var changes: [MapChange] = []
         if haveFormatsChanged { changes.append(.formatVersion(map.formatVersion)) }
         if haveSettingsChanged { changes.append(.settings(map.settings, map.settingsRevision)) }
@@ -95,7 +110,7 @@ struct Transition {
         for number in Set(changedPartitions).sorted() {
             changes.append(.partition(PartitionID(number), map.partitions[number]))
         }
-        changes += accessChanges
+        changes += otherChanges
         guard !changes.isEmpty else { return nil }
         let from = map.version
         map.version = MapVersion(rawValue: index)

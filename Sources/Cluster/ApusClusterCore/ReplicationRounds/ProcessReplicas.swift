@@ -57,7 +57,7 @@ package struct ProcessReplicas: Sendable {
             let configuration = PartitionConfiguration(
                 epoch: state.epoch, revision: state.revision.rawValue, owner: state.owner,
                 inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
-                replaced: map.replacedReplicas(state), inSyncMin: map.settings.inSyncMin)
+                replaced: map.replacedReplicas(state), inSyncMin: map.inSyncMin)
             let partition = PartitionID(number)
             guard configurations[partition] != configuration else { continue }
             configurations[partition] = configuration

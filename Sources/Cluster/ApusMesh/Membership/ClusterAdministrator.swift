@@ -167,7 +167,10 @@ package final class ClusterAdministrator: ClusterAdministration {
         }
         document.leader = await control.leader()?.rawValue
         document.fillMapFields(map)
-        document.message = map.onlyVoterWarning(at: now)
+        if await control.isBootstrapping() {
+            (document.bootstrapping, document.survivesNodeLoss) = (true, false)
+        }
+        document.message = map.bootstrapAdvice ?? map.onlyVoterWarning(at: now)
         if let upgrade = await control.formatUpgrade() {
             document.releases = map.nodes.map { ClusterDocument.NodeRelease($0.id, upgrade.release(of: $0)) }
             let low = upgrade.nodesLowOnDisk(in: map).map { "node \($0.rawValue)" }.joined(separator: ", ")
@@ -180,6 +183,7 @@ package final class ClusterAdministrator: ClusterAdministration {
             document.isOutdated = true
             (document.leader, document.nodesUp, document.partitionsAtRisk) = (nil, nil, nil)
             (document.partitionsWithoutOwner, document.partitionsOffline) = (nil, nil)
+            document.survivesNodeLoss = nil
             document.message =
                 """
                 this node has not reached a majority of the voters for \(time.components.seconds) s; this \
@@ -192,6 +196,7 @@ package final class ClusterAdministrator: ClusterAdministration {
     private func initialize(_ request: ClusterRequest.Initialize) throws(ActorError) {
         var founding = BootstrapOptions()
         founding.partitionCount = request.partitions ?? founding.partitionCount
+        founding.nodeCount = request.nodes ?? founding.nodeCount
         // Start from the settings of a staged backup, if there is one. Read errors are ignored here, because
         // the bootstrap below reports them.
         if let restored = try? StagedBackup(directory: directory.path).origin()?.settings {

@@ -17,6 +17,25 @@ extension ClusterDocument {
         partitionsAtRisk = map.partitions.count { map.isAtRisk($0) }
         partitionsWithoutOwner = map.partitions.count { $0.owner == nil }
         partitionsOffline = map.partitions.count { map.isOffline($0) }
+        let slow: [UInt64] = map.slowNodes.filter { map[$0]?.isUp == true }.map(\.rawValue)
+        slowNodes = slow.isEmpty ? nil : slow
+        bootstrapping = map.bootstrap == nil ? nil : true
+        survivesNodeLoss = map.survivesNodeLoss
+    }
+}
+
+extension ClusterMap {
+    /// Explains what the bootstrap is waiting for, or is nil after the bootstrap.
+    var bootstrapAdvice: String? {
+        switch bootstrap {
+        case .awaitingNodes(let count, _)?:
+            """
+            the cluster serves no requests until its \(count) nodes have joined; \(nodes.count) \
+            joined so far, add the others with `apus cluster join`
+            """
+        case .replicating?: "the cluster is new; each partition serves requests once it has all its replicas"
+        case nil: nil
+        }
     }
 }
 
@@ -45,6 +64,7 @@ extension NodesDocument {
                         Self.consensusRole(of: id, in: map.voters), view?.meta.health
                     )
                     ($0.owns, $0.inSync, $0.learns) = (owned[id] ?? 0, inSync[id] ?? 0, learned[id] ?? 0)
+                    $0.slow = node.isUp && map.slowNodes.contains(id) ? true : nil
                     $0.gossip = id == me ? "self" : view.map { "\($0.state)" }
                     $0.gossipSince = view.map { ClusterAdministrator.iso8601($0.changedAt) }
                 }

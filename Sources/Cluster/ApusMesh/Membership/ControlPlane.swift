@@ -17,6 +17,9 @@ package protocol ControlPlane: Sendable {
     /// one.
     func timeWithoutMajority() async -> Duration?
 
+    /// Returns whether this node's replicas are still being set up as part of the cluster's bootstrap.
+    func isBootstrapping() async -> Bool
+
     /// The leader, as far as this node knows.
     func leader() async -> NodeID?
 
@@ -37,6 +40,7 @@ package protocol ControlPlane: Sendable {
 
 extension ControlPlane {
     package func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? { nil }
+    package func isBootstrapping() async -> Bool { false }
     package func views() async -> [NodeID: MemberView] { [:] }
     package func formatUpgrade() async -> FormatUpgrade? { nil }
     package func requestFormatUpgrade() async {}

@@ -119,6 +119,10 @@ struct MapCommands: Sendable {
                         node from `apus cluster nodes`
                         """)
                 }
+                guard !map.isEvacuated(target) else {
+                    throw .commandRejected(
+                        "node \(target.rawValue) is slow; choose another node from `apus cluster nodes`")
+                }
                 guard node.profile.weight > 0 || partition.inSync.contains(node.replica) else {
                     throw .commandRejected(
                         """

@@ -10,6 +10,8 @@ package struct BootstrapOptions: Hashable, Sendable {
 
     package var partitionCount: Int
     package var settings: ClusterSettings
+    /// The number of nodes, including this one, that must join before the cluster serves requests.
+    package var nodeCount: Int = 1
 
     package init(partitions: Int = defaultPartitions, settings: ClusterSettings = ClusterSettings()) {
         self.partitionCount = partitions
@@ -28,6 +30,10 @@ extension MemberDirectory {
         try withExclusiveAttempt { () throws(MembershipError) in
             let address = try Self.validatedMeshAddress(profile)
             guard founding.settings.isValid else { throw .invalid(Self.invalidSettingsMessage) }
+            guard 1...ClusterMap.nodesMax ~= founding.nodeCount else {
+                throw .invalid(
+                    "the number of nodes must be from 1 to \(ClusterMap.nodesMax), not \(founding.nodeCount)")
+            }
             var generator = SystemRandomNumberGenerator()
             let seed: (UInt64, UInt64) = (generator.next(), generator.next())
             let restored = try mappingStoreError { () throws(StoreError) in
@@ -47,8 +53,12 @@ extension MemberDirectory {
             let constants = ClusterConstants(
                 cluster: restored?.cluster ?? .random(using: &generator), ring: ring,
                 formats: .newestSupported)
+            var commands: [Command] = try restoredGrants().map { .grantAccess($0) }
+            if founding.nodeCount > 1 {
+                commands.append(.awaitNodes(count: founding.nodeCount, hasData: restored != nil))
+            }
             let first = try Self.initialRaftState(
-                constants, founding.settings, store, profile, grants: try restoredGrants(), at: now)
+                constants, founding.settings, store, profile, then: commands, at: now)
             let record = MembershipRecord(
                 origin: .founded, constants: constants, node: first.node, store: store)
             try createStores(record, consensus: first.state)
@@ -102,12 +112,11 @@ extension MemberDirectory {
     /// Builds the initial Raft state of the first voter.
     private static func initialRaftState(
         _ constants: ClusterConstants, _ settings: ClusterSettings, _ store: StoreID,
-        _ profile: NodeProfile, grants: [AccessGrant], at now: Timestamp
+        _ profile: NodeProfile, then commands: [Command], at now: Timestamp
     ) throws(MembershipError) -> (node: NodeID, state: Raft.PersistentState) {
         var state = ClusterState()
-        let commands: [Command] =
-            [.initialize(constants, settings, store: store, profile)] + grants.map { .grantAccess($0) }
-        let applied = state.apply(ClusterEntry(time: now, commands: commands), at: 1)
+        let initialize: Command = .initialize(constants, settings, store: store, profile)
+        let applied = state.apply(ClusterEntry(time: now, commands: [initialize] + commands), at: 1)
         guard case .registered(let instance) = applied.outcomes.first,
             let voters = Raft.Configuration(voters: [instance.replica])
         else { throw .invalid(invalidSettingsMessage) }

@@ -12,6 +12,9 @@ extension ClusterCommand {
                 each seed first and fails if any is unreachable or already belongs to a cluster. This \
                 check matters because two clusters can never be merged.
 
+                The cluster serves requests once all intended members have joined, so that even its \
+                first write is replicated.
+
                 The number of partitions cannot be changed later. Use 256 for up to about 16 nodes, \
                 1024 for 64 nodes, and 4096 for 256 nodes.
 
@@ -24,6 +27,9 @@ extension ClusterCommand {
             help: ArgumentHelp(
                 "The client address of an intended member. Repeat for each node.", valueName: "url"))
         var seed: [NodeLocation] = []
+
+        @Option(help: "The number of nodes to wait for, including this one (default: 1 plus the seeds).")
+        var nodes: Int?
 
         @Option(help: "The number of partitions, a power of two (default: 256).")
         var partitions: Int?
@@ -55,7 +61,8 @@ extension ClusterCommand {
                     return try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
-                for location in seed where location != common.node {
+                for location in seed
+                where location != common.node && !seeds.contains(where: { $0.0 == location }) {
                     // The seed needs no explicit token, because `GET /cluster` reports membership without
                     // authentication.
                     let other = NodeConnection(location, caFile: node.caFile)
@@ -68,6 +75,7 @@ extension ClusterCommand {
                 _ = try await node.post(
                     "/cluster/init",
                     ClusterRequest.Initialize {
+                        $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)
                         ($0.partitions, $0.voters) = (partitions, voters)
                         ($0.replicationFactor, $0.inSyncMin) = (replicationFactor, inSyncMin)
                     })

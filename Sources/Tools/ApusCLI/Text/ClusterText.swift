@@ -24,6 +24,7 @@ package enum ClusterText {
             let text = up == nodes ? "\(nodes), all up" : "\(nodes), \(up) up"
             line("nodes", up == nodes ? text : style(.yellow, text))
         }
+        line("slow nodes", cluster.slowNodes.map { style(.yellow, spaceSeparated($0)) })
         line("replicas", cluster.replicationFactor.map { "\($0) per partition" })
         if let count = cluster.partitions { line("partitions", "\(count)\(problems(of: cluster, style))") }
         line("map", cluster.mapVersion.map { "version \($0)" })
@@ -91,7 +92,7 @@ package enum ClusterText {
             let since = Instant(node.since).map { Phrases.duration(now - $0) } ?? ""
             let gossipAge =
                 node.gossipSince.flatMap { Instant($0) }.map { Phrases.duration(now - $0) } ?? ""
-            let state = node.draining ? "\(node.state), draining" : node.state
+            let state = node.state + (node.draining ? ", draining" : "") + (node.slow == true ? ", slow" : "")
             table.add([
                 .init(String(node.node)), .init(Phrases.oneLine(state), color(ofNode: node.state)),
                 .init(since), gossipCell(node), .init(gossipAge), .init(Phrases.oneLine(node.zone)),

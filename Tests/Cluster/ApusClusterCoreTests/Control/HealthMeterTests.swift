@@ -49,6 +49,22 @@ import Testing
         #expect(meter(late: [-5, 0, 3]).health == 0)
     }
 
+    @Test("A process that is stopped 70% of the time is slow throughout", arguments: [350, 700, 2_100])
+    func repeatedPausesAreSlow(millis: Int) {
+        var meter = HealthMeter()
+        for round in 0..<20 {
+            meter.tick(late: .milliseconds(millis), waiting: nil)
+            for _ in 0..<millis * 3 / 7 / 50 { meter.tick(late: .zero, waiting: nil) }
+            #expect(round < 10 || meter.health >= SlowNodeDetector.slowScore)
+        }
+    }
+
+    @Test("One long pause is forgotten before the node can be marked as slow")
+    func onePauseIsNotSlowness() {
+        let ticks = Int(SlowNodeDetector.slowTicks) - 40
+        #expect(meter(late: [33_000] + Array(repeating: 0, count: ticks)).health < SlowNodeDetector.slowScore)
+    }
+
     @Test("An owner's backlog worsens its health score")
     func ownersBacklogWorsensItsHealthScore() {
         var meter = HealthMeter()

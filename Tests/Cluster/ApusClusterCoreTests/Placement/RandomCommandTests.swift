@@ -151,6 +151,9 @@ struct RandomCommandTests {
         case .grantAccess: 15
         case .revokeAccess: 16
         case .raiseFormatVersion: 17
+        case .awaitNodes: 18
+        case .placePartitions: 19
+        case .markSlow: 20
         }
     }
 }

@@ -133,8 +133,10 @@ final class Deployment {
         try await start(nodes)
         guard case .member(let founder) = slots[0].running?.process else { return }
         // Pass the options only to a new cluster. A restored cluster keeps the settings of its backup.
-        let options = #"{"partitions":\#(Self.clusterPartitions),"replicationFactor":3}"#
-        _ = try await founder.administrator.perform(.initialize, Payload(restored == nil ? options : "{}"))
+        let options =
+            restored == nil ? #""partitions":\#(Self.clusterPartitions),"replicationFactor":3,"# : ""
+        _ = try await founder.administrator.perform(
+            .initialize, Payload(#"{\#(options)"nodes":\#(slots.count)}"#))
         for node in nodes.dropFirst() { try await join(node, through: 0) }
         try await awaitReplicas()
     }

@@ -102,6 +102,9 @@ test("a failover is told in words", () => {
   const whole = sight(["up", "up"], [1, 2, 2])
   assert.deepEqual(texts(undefined, whole), [])
   assert.deepEqual(texts(whole, whole), [])
+  const slow = { ...whole, nodes: whole.nodes.map(node => ({ ...node, slow: node.node === 2 })) }
+  assert.deepEqual(texts(whole, slow), ["Node 2 is slow."])
+  assert.deepEqual(texts(slow, whole), ["Node 2 is no longer slow."])
   assert.deepEqual(texts(whole, sight(["up", "down"], [1, 0, 0])),
     ["Node 2 is down.", "2 partitions have no owner."])
   assert.deepEqual(texts(whole, sight(["up", "down"], [1, 1, 1], "atRisk")),

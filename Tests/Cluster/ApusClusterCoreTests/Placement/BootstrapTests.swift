@@ -1,0 +1,138 @@
+import ApusBase
+import Testing
+
+@testable import ApusClusterCore
+
+extension ControlPlane {
+    /// Creates a cluster at format version 5 with one node for each zone name. No partition is planned yet.
+    init(zones: [String], partitions: Int = 16, replicationFactor: Int = 2, then commands: [Command] = []) {
+        self.init()
+        let constants = ClusterConstants(
+            cluster: Self.cluster, ring: HashRing(partitionCount: partitions, seed: (3, 4))!,
+            formats: FormatVersions(.v5))
+        let settings = ClusterSettings(replicationFactor: replicationFactor)
+        run([.initialize(constants, settings, store: Self.store(1), Self.profile(zone: zones[0]))] + commands)
+        run(.confirm(instance(1)))
+        for zone in zones.dropFirst() { joinCurrentRelease(zone: zone) }
+    }
+
+    mutating func joinCurrentRelease(zone: String = "") {
+        var registration = Self.registration(store: map.nodes.count + 1, zone: zone)
+        registration.formats = FormatVersions(.v5)
+        run(.confirm(instance(of: run(.register(registration)))))
+    }
+}
+
+@Suite("Bootstrapping a cluster for several nodes") struct BootstrapTests {
+    /// Runs a controller whose proposals and voter changes take effect at once.
+    private struct Leader {
+        var plane: ControlPlane
+        var controller: Controller
+        var group: Controller.Group
+
+        init(zones: [String], awaiting count: Int, replicationFactor: Int = 2, hasData: Bool = false) {
+            plane = ControlPlane(
+                zones: zones, replicationFactor: replicationFactor,
+                then: [.awaitNodes(count: count, hasData: hasData)])
+            controller = Controller(me: plane.instance(1).replica)
+            group = Controller.Group(voters: [plane.instance(1).replica], learners: [])
+        }
+
+        mutating func run(ticks: Int) throws {
+            for _ in 0..<ticks {
+                for decision in controller.tick(plane.map, group: group, isLeader: true) {
+                    switch decision {
+                    case .propose(let commands):
+                        let entry = ClusterEntry(time: Timestamp(rawValue: 0), commands: commands)
+                        #expect(try ClusterEntry.decode(entry.encoded()) == entry)
+                        plane.run(commands)
+                        #expect(try ClusterState.decode(plane.state.encoded()) == plane.state)
+                    case .changeVoters(.addLearner(let replica)): group.learners.append(replica)
+                    case .changeVoters(.promote(let replica)):
+                        group.learners.removeAll { $0 == replica }
+                        group.voters.append(replica)
+                    default: Issue.record("unexpected \(decision)")
+                    }
+                }
+            }
+        }
+
+        var isServing: Bool { plane.map.partitions.contains { $0.owner != nil } }
+    }
+
+    @Test(
+        "R22 R23: empty partitions start on all their replicas, balanced", arguments: 0..<12 as Range<UInt64>)
+    func emptyPartitionsStartReplicated(seed: UInt64) throws {
+        var random = SplitMix64(seed: seed)
+        let count = Int.random(in: 2...6, using: &random)
+        let factor = Int.random(in: 1...3, using: &random)
+        var leader = Leader(zones: [""], awaiting: count, replicationFactor: factor)
+        for _ in 1..<count {
+            try leader.run(ticks: Int.random(in: 1...30, using: &random))
+            #expect(!leader.isServing && !leader.plane.map.hasCaughtUp(leader.plane.instance(1)))
+            leader.plane.joinCurrentRelease()
+        }
+        for _ in 0..<40 where !leader.isServing { try leader.run(ticks: 1) }
+        let map = leader.plane.map
+        #expect(map.bootstrap == nil && map.inSyncMin == 1)
+        #expect(map.partitions.allSatisfy { $0.inSync.count == min(count, factor) })
+        #expect(map.survivesNodeLoss == (count >= 3 && factor >= 2))
+        #expect(Planner().plan(map).isEmpty)
+        #expect(map.nodes.allSatisfy { map.ownedCounts()[$0.id] ?? 0 >= 16 / count })
+        for update in leader.plane.log.updates(after: MapVersion(rawValue: 1), of: map) {
+            #expect(try MapUpdate.decode(update.encoded()) == update)
+        }
+    }
+
+    @Test("R22 R23: restored partitions stay on the first node, and commit only with all replicas")
+    func restoredPartitionsWaitForReplicas() throws {
+        var leader = Leader(zones: ["", "", ""], awaiting: 3, hasData: true)
+        for _ in 0..<40 where !leader.isServing { try leader.run(ticks: 1) }
+        for number in leader.plane.map.partitions.indices {
+            let (map, partition) = (leader.plane.map, leader.plane.partition(number))
+            #expect(partition.inSync == [leader.plane.instance(1).replica] && partition.owner != nil)
+            #expect(map.inSyncMin == 2 && !map.survivesNodeLoss)
+            leader.plane.replicate(number, to: 2)
+        }
+        #expect(leader.plane.map.bootstrap == nil && leader.plane.map.inSyncMin == 1)
+    }
+
+    @Test("A missing node delays the start, and prevents it if a replica would have no node")
+    func missingNodeDelaysStart() throws {
+        var leader = Leader(zones: [""], awaiting: 3)
+        try leader.run(ticks: 700)
+        leader.plane.joinCurrentRelease()
+        try leader.run(ticks: 590)
+        #expect(!leader.isServing)
+        try leader.run(ticks: 30)
+        #expect(leader.plane.map.partitions.allSatisfy { $0.owner != nil && $0.inSync.count == 2 })
+    }
+
+    @Test("R23: a partition that has had an owner keeps its in-sync set")
+    func ownedPartitionIsNotPlacedDirectly() throws {
+        var leader = Leader(zones: ["", "", ""], awaiting: 3)
+        leader.plane.promote(5, to: 1)
+        try leader.run(ticks: 30)
+        #expect(leader.plane.partition(5).inSync.count == 1 && leader.plane.partition(6).inSync.count == 2)
+        #expect(leader.plane.map.inSyncMin == 2)
+        let again = Command.placePartitions(
+            Planner().targets(leader.plane.map, hints: .init()), leader.plane.map.version)
+        #expect(leader.plane.run(again) == .refused(.alreadyInitialized))
+        #expect(leader.plane.run(.awaitNodes(count: 3, hasData: false)) == .refused(.alreadyInitialized))
+    }
+
+    @Test("The new commands have stable bytes, and need format version 5")
+    func commandsNeedFormatVersion5() {
+        let node = NodeID(rawValue: 1)
+        let commands: [Command] = [
+            .awaitNodes(count: 3, hasData: true),
+            .placePartitions([.init(partition: PartitionID(2), nodes: [node])], MapVersion(rawValue: 9)),
+            .markSlow(node, true),
+        ]
+        #expect(
+            ClusterEntry(time: Timestamp(rawValue: 0), commands: commands).encoded()
+                == [1, 0, 3, 18, 3, 1, 19, 1, 2, 1, 1, 9, 20, 1, 1])
+        var old = ControlPlane(nodes: 2)
+        #expect(old.run(commands) == [.refused(.invalid), .refused(.alreadyInitialized), .refused(.invalid)])
+    }
+}

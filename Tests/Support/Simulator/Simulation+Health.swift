@@ -1,0 +1,119 @@
+import ApusBase
+import ApusClusterCore
+
+/// A change of a machine's role in the committed partition map.
+package struct PlacementChange: Hashable, Sendable {
+    package enum Kind: Hashable, Sendable {
+        case markedSlow, markCleared, gainedReplica, lostReplica, gainedOwnership
+    }
+
+    package var kind: Kind
+    package var machine: Int
+    package var atMicros: UInt64
+}
+
+/// The state with which a process measures its health, as `ReplicaLoop` does.
+struct SimulatedHealth {
+    var meter: HealthMeter = HealthMeter()
+    var lastTickAt: UInt64?
+    /// The submission time of each unsynced journal batch.
+    var batchTimes: [UInt64] = []
+    /// The start and end of the disk probe in progress.
+    var probe: ClosedRange<UInt64>?
+}
+
+/// A way in which a machine is slow.
+package enum Slowness: CaseIterable, Sendable {
+    /// Syncs take 300 ms on average.
+    case disk
+    /// The process is stopped for 700 ms of every second.
+    case stops
+
+    /// Returns the events that slow down a machine between two virtual times, in microseconds.
+    package func script(_ machine: Int, from start: UInt64, to end: UInt64) -> [ScriptedEvent] {
+        switch self {
+        case .disk:
+            [
+                ScriptedEvent(.slowDisk(machine, factor: 430), atMicros: start),
+                ScriptedEvent(.slowDisk(machine, factor: 1), atMicros: end),
+            ]
+        case .stops:
+            stride(from: start, to: end, by: 1_000_000).map {
+                ScriptedEvent(.suspend(machine, micros: 700_000), atMicros: $0)
+            }
+        }
+    }
+}
+
+extension SimulationSettings {
+    /// Makes one machine slow from the eighth second until the faults end. The seed chooses how and which.
+    package mutating func addSlowNode() {
+        measuresHealth = true
+        let (start, machine): (UInt64, Int) = (
+            min(8_000_000, faultyMicros), Int(seed / 2 % UInt64(machineCount))
+        )
+        script += Slowness.allCases[Int(seed % 2)].script(machine, from: start, to: faultyMicros)
+    }
+}
+
+/// Slow nodes, in plans that set `measuresHealth`.
+extension Simulation {
+    func measureHealth(_ index: Int, _ process: SimulatedProcess) {
+        guard settings.measuresHealth else { return }
+        var health: SimulatedHealth = process.health
+        if let probe = health.probe, probe.upperBound <= now {
+            health.meter.recordSync(latency: .microseconds(probe.upperBound - probe.lowerBound))
+            health.probe = nil
+        }
+        health.meter.tick(
+            late: .microseconds(now - (health.lastTickAt ?? now)) - .microseconds(Self.tickMicros),
+            waiting: (health.probe?.lowerBound ?? health.batchTimes.first).map { .microseconds(now - $0) })
+        health.lastTickAt = now
+        let isMarked: Bool = process.client.map?.slowNodes.contains(node(index, seenBy: index)) ?? false
+        if health.meter.needsProbe(isMarkedSlow: isMarked) { health.probe = now...now + syncMicros(index) }
+        process.health = health
+        process.client.condition.health = health.meter.health
+        process.client.isStalled = health.meter.isStalled
+    }
+
+    /// Records a sync that left only the batches in `journalWrites` unsynced.
+    func recordJournalSync(_ process: SimulatedProcess) {
+        guard let oldest = process.health.batchTimes.first else { return }
+        process.health.meter.recordSync(latency: .microseconds(now - oldest))
+        process.health.batchTimes = process.health.batchTimes.suffix(process.journalWrites.count)
+    }
+
+    /// Compares a newly committed map with its predecessor, records the changes, and checks D46 and D47.
+    func checkPlacement(_ map: ClusterMap) {
+        guard settings.measuresHealth, let old = checker.decidedMap, old.version < map.version else { return }
+        func record(_ kind: PlacementChange.Kind, _ node: NodeID) {
+            report.placementChanges.append(.init(kind: kind, machine: Self.machine(node), atMicros: now))
+        }
+        for node in map.slowNodes where !old.slowNodes.contains(node) { record(.markedSlow, node) }
+        for node in old.slowNodes where !map.slowNodes.contains(node) {
+            let mark: PlacementChange? = report.placementChanges.last {
+                $0.kind == .markedSlow && $0.machine == Self.machine(node)
+            }
+            if now - (mark?.atMicros ?? 0) < (SlowNodeDetector.recoveryTicks - 1) * Self.tickMicros {
+                checker.fail("D46: node \(node.rawValue) gets work again without a period of health")
+            }
+            record(.markCleared, node)
+        }
+        for (before, after) in zip(old.partitions, map.partitions) {
+            for replica in after.inSync where !before.inSync.contains(replica) {
+                record(.gainedReplica, replica.node)
+            }
+            for replica in before.inSync where !after.inSync.contains(replica) {
+                record(.lostReplica, replica.node)
+            }
+            if let owner = after.owner, owner != before.owner { record(.gainedOwnership, owner.node) }
+            if after.owner != nil, after.inSync.count < settings.replicaCount {
+                report.lastUnderReplicatedAt = now
+            }
+            let staying: Int = after.inSync.count { !map.leavingReplicas(after).contains($0) }
+            if staying < min(settings.replicaCount, after.inSync.count(where: map.isLive)) {
+                checker.fail("D47: a running replica must leave, although only \(staying) would remain")
+            }
+        }
+    }
+}
