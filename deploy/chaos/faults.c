@@ -1,4 +1,5 @@
-// Faults between a node and its kernel, on demand: slow or deadly fsync, and a clock that jumps.
+// Faults between a node and its kernel, on demand: slow or deadly fsync, a clock that jumps, and
+// a log that nobody reads.
 //
 //   cc -shared -fPIC -O2 -o libchaos.so faults.c
 //   CHAOS_CONTROL=/somewhere/control LD_PRELOAD=/somewhere/libchaos.so announced serve ...
@@ -21,7 +22,7 @@
 #include <unistd.h>
 
 enum { LINE_BYTES = 32, NUMBER_COLUMN = 20, NUMBER_BYTES = 11 };
-enum line { FSYNC_DELAY_MS, KILL_AT_FSYNC, CLOCK_OFFSET_S, LINES };
+enum line { FSYNC_DELAY_MS, KILL_AT_FSYNC, CLOCK_OFFSET_S, STALL_LOG, LINES };
 
 static volatile char *control;
 static int (*real_fsync)(int);
@@ -87,6 +88,44 @@ int fsync(int file) {
 int fdatasync(int file) {
     before_sync();
     return real_fdatasync(file);
+}
+
+// While the control file says so, replaces standard error with a full pipe. Afterwards, copies the pipe to
+// the real standard error, which also releases blocked writers.
+static void *stall_log(void *unused) {
+    const struct timespec interval = {0, 100000000};
+    for (;;) {
+        while (number(STALL_LOG) == 0) nanosleep(&interval, NULL);
+        int ends[2];
+        int real = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
+        if (real < 0 || pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) _exit(64);
+        char bytes[4096] = {0};
+        long filler = 0;
+        while (write(ends[1], bytes, sizeof bytes) > 0) filler += sizeof bytes;
+        fcntl(ends[0], F_SETFL, 0);
+        fcntl(ends[1], F_SETFL, 0);
+        dup2(ends[1], STDERR_FILENO);
+        close(ends[1]);
+        while (number(STALL_LOG) != 0) nanosleep(&interval, NULL);
+        dup2(real, STDERR_FILENO);
+        close(real);
+        for (ssize_t count; (count = read(ends[0], bytes, sizeof bytes)) > 0; filler -= count) {
+            if (filler <= 0 && write(STDERR_FILENO, bytes, count) < 0) break;
+        }
+        close(ends[0]);
+    }
+    return unused;
+}
+
+// The thread blocks all signals, so that it never receives one that the node wants to handle.
+__attribute__((constructor)) static void start_stall_thread(void) {
+    pthread_once(&once, prepare);
+    sigset_t all, former;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &former);
+    pthread_t thread;
+    if (pthread_create(&thread, NULL, stall_log, NULL) != 0) _exit(64);
+    pthread_sigmask(SIG_SETMASK, &former, NULL);
 }
 
 // Only the wall clock jumps, as it does when somebody or NTP sets it.

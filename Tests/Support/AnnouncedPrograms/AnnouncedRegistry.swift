@@ -19,6 +19,7 @@ public struct AnnouncedRegistry: Registry {
     public let verifyTeller = VerifyTeller()
     public let verifyAlarm: VerifyAlarm
     public let verifyReminder = VerifyReminder()
+    public let verifyPoison: VerifyPoison = VerifyPoison()
     public let soakRun = SoakRun()
     public let soakArchive = SoakArchive()
 

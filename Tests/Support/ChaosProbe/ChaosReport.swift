@@ -88,6 +88,7 @@ package struct ChaosReport: Sendable {
             "\(Outages.interruptionMicrosMin / 1_000) ms or more. The wait goes from the fault to the end of",
             "the first call that was begun after it and succeeded, at any node.",
         ]
+        lines += slowCallTable
         if !findings.isEmpty { lines += ["", "## Findings", ""] + findings.map { "- \($0)" } }
         if let explanation = linearizability.explanation {
             lines += ["", "```", "\(explanation)", "```"]
@@ -167,6 +168,15 @@ package struct ChaosReport: Sendable {
                     + waits.joined(separator: " | ") + " | \(Self.seconds(outage.longestCall)) |")
         }
         return lines
+    }
+
+    private var slowCallTable: [String] {
+        [
+            "", "## Slow calls", "",
+            "The share of the probe's calls that took more than \(Outages.slowCallMicros / 1_000) ms.", "",
+            "| Fault | During the fault | After its first \(Outages.settlingMicros / 1_000_000) s | "
+                + "Of these, sent to other nodes |", "|---|---:|---:|---:|",
+        ] + outages.map { "| \($0.fault) | \($0.calls) | \($0.settledCalls) | \($0.settledCallsElsewhere) |" }
     }
 
     package var findings: [String] {

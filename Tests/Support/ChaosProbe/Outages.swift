@@ -4,7 +4,35 @@ package struct Outages: Hashable, Sendable {
     /// and reflect only the probe's pause between calls.
     package static let interruptionMicrosMin: Int64 = 300_000
 
+    /// The duration above which a call counts as slow.
+    package static let slowCallMicros: Int64 = 250_000
+    /// How long the cluster may take to move away from a slow node.
+    package static let settlingMicros: Int64 = 30_000_000
+
+    /// A number of calls, and how many of them were slow.
+    package struct SlowShare: Hashable, Sendable, CustomStringConvertible {
+        package var slow: Int = 0
+        package var total: Int = 0
+
+        package var description: String {
+            guard total > 0 else { return "–" }
+            let tenths: Int = (slow * 1_000 + total / 2) / total
+            return "\(tenths / 10).\(tenths % 10)%"
+        }
+
+        mutating func add(_ call: ProbeCall) {
+            total += 1
+            if call.ended - call.began > Outages.slowCallMicros { slow += 1 }
+        }
+    }
+
     package let fault: String
+    /// The calls that began during the fault.
+    package private(set) var calls: SlowShare = SlowShare()
+    /// The calls that began during the fault, at least `settlingMicros` after its start.
+    package private(set) var settledCalls: SlowShare = SlowShare()
+    /// The part of `settledCalls` that the probe sent to another node than the faulty one.
+    package private(set) var settledCallsElsewhere: SlowShare = SlowShare()
     /// The number of times the fault was injected.
     package private(set) var occurrences = 0
     /// The recovery time of each interrupted actor in microseconds, in ascending order. It lasts from the
@@ -82,6 +110,11 @@ package struct Outages: Hashable, Sendable {
         }
         for call in calls where call.ended >= strike.injectedAt && call.began <= strike.healedAt {
             longestCall = max(longestCall, call.ended - call.began)
+            guard call.began >= strike.injectedAt else { continue }
+            self.calls.add(call)
+            guard call.began >= strike.injectedAt + Self.settlingMicros else { continue }
+            settledCalls.add(call)
+            if call.firstNode.map({ "node\($0 + 1)" }) != strike.node { settledCallsElsewhere.add(call) }
         }
     }
 

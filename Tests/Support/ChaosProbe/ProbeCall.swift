@@ -17,6 +17,8 @@ package struct ProbeCall: Codable, Hashable, Sendable {
     package var total: Int?
     /// The error of the last attempt, if it failed.
     package var failure: String?
+    /// The index of the node that received the first attempt, or nil in the files of earlier probes.
+    package var firstNode: Int?
 
     package init(
         actor: Int, round: Int, client: Int, delta: Int?, began: Int64, tried: Int64, ended: Int64,

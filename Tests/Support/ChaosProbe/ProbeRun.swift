@@ -93,6 +93,7 @@ package final class ProbeRun: Sendable {
             actor: actor, round: round, client: client, delta: delta, began: micros(began), tried: 0,
             ended: 0, attempts: 0, total: nil)
         var node = selector.withLock { $0.nextNode() }
+        call.firstNode = node
         while true {
             let caller = callers[node]
             call.attempts += 1

@@ -84,10 +84,10 @@ until_within() {
 
 # MARK: libchaos.so, see faults.c
 
-control_lines=(fsync-delay-ms kill-at-fsync clock-offset-s)
+control_lines=(fsync-delay-ms kill-at-fsync clock-offset-s stall-log)
 
 control_make() { # FILE
-    printf '%-20s%+011d\n' "${control_lines[0]}" 0 "${control_lines[1]}" 0 "${control_lines[2]}" 0 > "$1"
+    printf '%-20s+0000000000\n' "${control_lines[@]}" > "$1"
 }
 
 control_row() { # NAME
@@ -107,6 +107,21 @@ control_get() { # NODE NAME
     local text
     text=$(dd if="$(node_control "$1")" bs=1 skip=$(($(control_row "$2") * 32 + 20)) count=11 status=none)
     echo $((10#${text#[+-]}))
+}
+
+# MARK: Traps in actor code
+
+# The timeout ends the attempt on a node whose shard has blocked.
+trap_actor() { # NODE
+    in_client timeout 30 apus-probe trap --node "$(node_url "$1")" > "$CHAOS_DIR/$1/trapped"
+}
+
+release_trapped_actor() { # NODE
+    local actor
+    [[ -s $CHAOS_DIR/$1/trapped ]] || return 0
+    read -ra actor < "$CHAOS_DIR/$1/trapped"
+    in_client apus actors release "${actor[@]}" --node "$(node_url "$1")" > /dev/null
+    : > "$CHAOS_DIR/$1/trapped"
 }
 
 # MARK: The network of a node

@@ -136,6 +136,20 @@ struct ChaosReportTests {
         #expect(outage.longestCall == 3_010_000)
     }
 
+    @Test("The share of slow calls is reported for the whole fault, and for its end")
+    func slowCallsAreReported() {
+        let calls = [
+            (5.0, 1.0, 0), (11, 1, 0), (12, 0.1, 0), (41, 0.1, 0), (42, 0.3, 1), (43, 0.2, 2), (61, 1, 0),
+        ]
+        .map { began, seconds, node in
+            var made = call(0, nil, 0, began: began, ended: began + seconds)
+            made.firstNode = node
+            return made
+        }
+        let faults = [fault(10, "stutter", "inject", "node2"), fault(60, "stutter", "heal", "node2")]
+        #expect(report(faults: faults, calls: calls).markdown.contains("| stutter | 40.0% | 33.3% | 0.0% |"))
+    }
+
     @Test("A fault starts when it takes effect")
     func faultStartsWhenItTakesEffect() {
         let calls = [call(0, 1, 1, began: 11, ended: 11.1), call(0, 1, 2, began: 12.1, ended: 14)]
