@@ -58,7 +58,8 @@ struct DeployRepairTests {
         filter.attention = "setAsideValues"
         #expect(try await old.client.hotel.count(filter) == 1)
         let new = try await old.deploy(switchingTo: Hotels<NewGuest>())
-        for (key, cards) in ["replaced": [nil], "erased": [nil], "kept": [nil, "visa"]] as [String: [String?]] {
+        for (key, cards) in ["replaced": [nil], "erased": [nil], "kept": [nil, "visa"]] as [String: [String?]]
+        {
             #expect(try await new.client.hotel(key).snapshot().state.guests.map(\.card) == cards)
         }
         #expect(try await new.client.hotel.count(filter) == 1)
@@ -102,16 +103,16 @@ struct DeployRepairTests {
         let node = try await TestNode(Notifiers<NewChannel>(), timeout: .seconds(60))
         let notifier = node.client.notifier("a")
         try await notifier.create()
-        let reply = Task { try await notifier.request(1, to: \.polls) }
-        while try await notifier.snapshot().queues["polls"] != 1 { await Task.yield() }
-        try await node.advance(by: .seconds(11))
-        let error = await #expect(throws: ActorError.self) { try await reply.value }
+        let clock = Task { while !Task.isCancelled { try await node.advance(by: .seconds(11)) } }
+        defer { clock.cancel() }
+        let error = await #expect(throws: ActorError.self) { try await notifier.request(1, to: \.polls) }
         #expect(error?.code == "message_expired")
     }
 
     @Test("A large error is recorded with a truncated message and its code")
     func largeErrorIsTruncated() {
         let record = FailureRecord(describing: ActorError("large", String(repeating: "é", count: 100_000)))
-        #expect(record.message.utf8.count < 5_000 && record.message.hasPrefix("large: é") && record.value != nil)
+        #expect(
+            record.message.utf8.count < 5_000 && record.message.hasPrefix("large: é") && record.value != nil)
     }
 }

@@ -37,7 +37,9 @@ extension Priced {
 
 private struct AddedOptional: Priced { var cents: Int, discount: Int?, plan: Plan, note: String, tax: Int? }
 private struct AddedRequired: Priced { var cents: Int, discount: Int?, plan: Plan, note: String, tax: Int }
-private struct AddedDefault: Priced, Defaulted { var cents = 0, discount: Int?, plan = Plan.free, note = "", tax = 0 }
+private struct AddedDefault: Priced, Defaulted {
+    var cents = 0, discount: Int?, plan = Plan.free, note = "", tax = 0
+}
 private struct Dropped: Priced { var cents: Int, discount: Int?, plan: Plan }
 private struct Retyped: Priced { var cents: Int, discount: Int?, plan: Plan, note: Int }
 
@@ -124,12 +126,14 @@ private struct Keepers<Value: Quote>: Registry { let keeper = Keeper<Value>() }
 extension TestNode {
     /// Returns the deploy check's findings for one actor.
     fileprivate func check(_ path: String, with registry: some Registry) async throws -> [DeployFinding] {
-        let request = ActorRequest(target: try #require(ActorAddress(path: path)), operation: .read(ReadSavedRun()))
+        let request = ActorRequest(
+            target: try #require(ActorAddress(path: path)), operation: .read(ReadSavedRun()))
         guard case .document(let line) = try await restartableHost.instance.host.perform(request) else {
             throw ActorError.internalError
         }
         let run = try SavedRun(line: line.text)
-        return try await ReplayChecker(RegistryReader.kinds(of: registry), cluster: run.clusterID).findings(of: run)
+        return try await ReplayChecker(RegistryReader.kinds(of: registry), cluster: run.clusterID).findings(
+            of: run)
     }
 }
 
@@ -145,16 +149,22 @@ struct DeployVerdictTests {
 
     private func deploy<Value: Quote>(_: Value.Type) async throws {
         let old = try await TestNode(Keepers<Original>(), timeout: .seconds(60))
-        for place in Place.allCases { try await old.client.keeper(place.rawValue).create(place == .input ? Original() : nil) }
+        for place in Place.allCases {
+            try await old.client.keeper(place.rawValue).create(place == .input ? Original() : nil)
+        }
         try await old.advance(by: .minutes(1))
         var findings: [Place: [DeployFinding]] = [:]
-        for place in Place.allCases { findings[place] = try await old.check("keeper/\(place)", with: Keepers<Value>()) }
+        for place in Place.allCases {
+            findings[place] = try await old.check("keeper/\(place)", with: Keepers<Value>())
+        }
         let new = try await old.deploy(switchingTo: Keepers<Value>())
         for place in Place.allCases { _ = try? await new.client.keeper(place.rawValue).send(true, to: \.go) }
         try await new.advance(by: .hours(1))
         for (place, found) in findings {
             let keeper = new.client.keeper(place.rawValue)
-            let seen = place == .runResult ? try? await keeper.awaitRun()?.meaning : try? await keeper.snapshot().state.seen
+            let seen =
+                place == .runResult
+                ? try? await keeper.awaitRun()?.meaning : try? await keeper.snapshot().state.seen
             compare(found, seen, Value.self, isState: place == .state || place == .loopState, "\(place)")
         }
 
@@ -162,11 +172,17 @@ struct DeployVerdictTests {
         var record = ConnectionRecord(key, user: "ada", since: Timestamp(rawValue: 0))
         record.state = try PayloadCoding.encode(Keeper<Original>.Box(value: Original()))
         let found = DeployFinding.findings(inConnectionState: record.state, as: Keeper<Value>.Box.self)
-        compare(found, ActorConnection<Keeper<Value>>(record).state.value?.meaning, Value.self, isState: true, "connection")
+        compare(
+            found, ActorConnection<Keeper<Value>>(record).state.value?.meaning, Value.self, isState: true,
+            "connection")
     }
 
-    private func compare(_ found: [DeployFinding], _ seen: String?, _ type: Any.Type, isState: Bool, _ place: String) {
-        let (isUnchanged, comment): (Bool, Comment) = (seen == Original().meaning, "\(type) in \(place): \(found)")
+    private func compare(
+        _ found: [DeployFinding], _ seen: String?, _ type: Any.Type, isState: Bool, _ place: String
+    ) {
+        let (isUnchanged, comment): (Bool, Comment) = (
+            seen == Original().meaning, "\(type) in \(place): \(found)"
+        )
         // A state must declare a removal, because it looks like a rename once the defaults are stored.
         let needsDeclaration = isState && type == Dropped.self
         #expect(found.allSatisfy { $0.severity == .warning } == (isUnchanged && !needsDeclaration), comment)
@@ -199,8 +215,10 @@ struct DeployVerdictTests {
         "W83: a changed workflow passes exactly if its run continues with the same results",
         arguments: [
             ("a b |", "a b |", "ab"), ("a b |", "a b | c", "abc"), ("a b |", "a c b |", "acb"),
-            ("a b |", "b a |", "ba"), ("a b |", "a |", "a"), ("a b |", "a -b |", "a"), ("a b |", "a c |", "ac"),
-            ("a b |", "a c<b |", "ab"), ("a b |", "b<a a<b |", "ab"), ("a b |", "b<a c<b |", "ab"), ("", "", ""),
+            ("a b |", "b a |", "ba"), ("a b |", "a |", "a"), ("a b |", "a -b |", "a"),
+            ("a b |", "a c |", "ac"),
+            ("a b |", "a c<b |", "ab"), ("a b |", "b<a a<b |", "ab"), ("a b |", "b<a c<b |", "ab"),
+            ("", "", ""),
             ("", "| a", "a"),
         ])
     func verdictsOfChangedWorkflowsAreTrue(old: String, new: String, results: String) async throws {
@@ -215,7 +233,9 @@ struct DeployVerdictTests {
         #expect(found.allSatisfy { $0.severity == .warning } == continues, "\(found)")
     }
 
-    @Test("W84: a reused name stalls old and new runs before its step executes", arguments: ["-a | a", "b<a | a", "b<a | b"])
+    @Test(
+        "W84: a reused name stalls old and new runs before its step executes",
+        arguments: ["-a | a", "b<a | a", "b<a | b"])
     func reusedNameIsRejected(new: String) async throws {
         let node = try await TestNode.running(Self.workflow("a |"))
         try await node.advance(by: .minutes(1))
@@ -232,10 +252,14 @@ struct DeployVerdictTests {
     @Test("Contradictory declarations are reported at startup")
     func contradictionsAreReported() throws {
         struct Swapped: DurableState {
-            static let propertyChanges: [PropertyChange] = [.renamed("a", formerly: "b"), .renamed("b", formerly: "a")]
+            static let propertyChanges: [PropertyChange] = [
+                .renamed("a", formerly: "b"), .renamed("b", formerly: "a"),
+            ]
         }
         struct Merged: DurableState {
-            static let propertyChanges: [PropertyChange] = [.renamed("a", formerly: "c"), .renamed("b", formerly: "c")]
+            static let propertyChanges: [PropertyChange] = [
+                .renamed("a", formerly: "c"), .renamed("b", formerly: "c"),
+            ]
         }
         struct Holder<State: DurableState>: DurableActor {}
         struct Single<State: DurableState>: Registry { let one = Holder<State>() }

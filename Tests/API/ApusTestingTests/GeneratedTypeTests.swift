@@ -8,6 +8,7 @@ import Testing
 @Suite("Generated types")
 struct GeneratedTypeTests {
     private struct Root<Value: Generated>: Codable { var value: Value }
+    private struct Arguments<Value: Generated>: Codable { var choice: Choice<Int>, value: Value, last: Int }
 
     @Test("W82: an unread value is with its owner, deleted with it, or set aside", arguments: [true, false])
     func unreadValuesNeverChangeOwners(isIdentified: Bool) throws {
@@ -31,7 +32,9 @@ struct GeneratedTypeTests {
         generator.allowsTwins = false
         for turn in 0..<5 {
             // Wake the actor before some turns. The first turn changes nothing.
-            if turn == 0 || generator.below(2) == 0 { #expect(try coding.load(stored).value == root.value, label) }
+            if turn == 0 || generator.below(2) == 0 {
+                #expect(try coding.load(stored).value == root.value, label)
+            }
             if turn > 0 { root.value.edit(&generator) }
             stored = try coding.encode(root)
             let newer = try Generator.$isNewRelease.withValue(true) { try coding.decode(stored) }
@@ -70,10 +73,11 @@ struct GeneratedTypeTests {
     private func checkSchemas<Value: Generated>(
         _: Value.Type, _ generator: inout Generator, _ label: Comment
     ) throws -> Int {
-        struct Input: Codable { var choice: Choice<Int>, value: Value, last: Int }
+        typealias Input = Arguments<Value>
         let tool = TypedSchema(Input.self)
         #expect(tool.problem == nil, label)
-        let schemas = try [tool.json.bytes, OpenAPIText.write(schemaOf: TypeProbe.shape(of: Input.self))].map {
+        let schemas = try [tool.json.bytes, OpenAPIText.write(schemaOf: TypeProbe.shape(of: Input.self))].map
+        {
             try JSONValue($0)
         }
         let input = Input(choice: Choice(&generator), value: Value(&generator), last: 1)
@@ -81,7 +85,9 @@ struct GeneratedTypeTests {
         var rejections = 0
         for variant in [json] + Self.withoutOneMember(json).shuffled(using: &generator.random).prefix(8) {
             let decodes = (try? JSONDecoder().decode(Input.self, from: JSONEncoder().encode(variant))) != nil
-            for schema in schemas { #expect(Self.satisfies(variant, schema) == decodes, "\(variant): \(label)") }
+            for schema in schemas {
+                #expect(Self.satisfies(variant, schema) == decodes, "\(variant): \(label)")
+            }
             if !decodes { rejections += 1 }
         }
         return rejections
@@ -99,7 +105,9 @@ struct GeneratedTypeTests {
         }
         let elements = json.array ?? []
         return elements.indices.flatMap { index in
-            withoutOneMember(elements[index]).map { .array(elements[..<index] + [$0] + elements[(index + 1)...]) }
+            withoutOneMember(elements[index]).map {
+                .array(elements[..<index] + [$0] + elements[(index + 1)...])
+            }
         }
     }
 
@@ -113,7 +121,9 @@ struct GeneratedTypeTests {
         case ("array", .array(let elements)): return elements.allSatisfy { satisfies($0, schema["items"]) }
         case ("object", .object(let members)):
             return (schema["required"]?.array ?? []).allSatisfy { members[$0.string ?? ""] != nil }
-                && members.allSatisfy { satisfies($1, schema["properties"]?[$0] ?? schema["additionalProperties"]) }
+                && members.allSatisfy {
+                    satisfies($1, schema["properties"]?[$0] ?? schema["additionalProperties"])
+                }
         default: return false
         }
     }

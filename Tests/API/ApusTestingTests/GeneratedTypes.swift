@@ -114,11 +114,16 @@ enum Choice<Inner: Generated>: Generated {
 
     init(_ generator: inout Generator) {
         let choice = generator.below(5)
-        self = choice == 0 ? .neither : choice < 3 ? .one(Inner(&generator)) : .two(first: 1, second: Inner(&generator))
+        self =
+            choice == 0
+            ? .neither : choice < 3 ? .one(Inner(&generator)) : .two(first: 1, second: Inner(&generator))
     }
 
     mutating func edit(_ generator: inout Generator) {
-        guard case .one(var inner) = self, generator.below(3) > 0 else { return self = Self(&generator) }
+        guard case .one(var inner) = self, generator.below(3) > 0 else {
+            self = Self(&generator)
+            return
+        }
         inner.edit(&generator)
         self = .one(inner)
     }
@@ -166,7 +171,9 @@ extension GeneratedScalar {
 extension Int: GeneratedScalar { init(number: Int) { self = number } }
 extension String: GeneratedScalar { init(number: Int) { self = number == 0 ? "id" : "key \(number)" } }
 extension UUID: GeneratedScalar {
-    init(number: Int) { self.init(uuid: (UInt8(number % 256), UInt8(number / 256), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)) }
+    init(number: Int) {
+        self.init(uuid: (UInt8(number % 256), UInt8(number / 256), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
+    }
 }
 
 /// A key that contains a set, so that its encoding depends on hash order too.
@@ -229,8 +236,13 @@ extension Dictionary: Generated where Key: GeneratedScalar, Value: Generated {
     }
 
     mutating func edit(_ generator: inout Generator) {
-        let (keys, new) = (keys.sorted { self[$0].firstOwner < self[$1].firstOwner }, Key(number: generator.unique()))
-        guard !keys.isEmpty else { return self[new] = Value(&generator) }
+        let (keys, new) = (
+            keys.sorted { self[$0].firstOwner < self[$1].firstOwner }, Key(number: generator.unique())
+        )
+        guard !keys.isEmpty else {
+            self[new] = Value(&generator)
+            return
+        }
         let key = keys[generator.below(keys.count)]
         switch generator.below(7) {
         case 0: self[key] = nil

@@ -106,7 +106,8 @@ final class RegistrySchemaTests {
         let earlier = #"{"holder":{"state":"object","state.byID":"array","state.byID.*":"unknown"}}"#
         try earlier.write(toFile: file, atomically: false, encoding: .utf8)
         try await expect(Program<Stock<Int>, NoDeclarations>())
-        try await expect(Program<Stock<String>, NoDeclarations>(), "state.byID.*.* changed from Int to String")
+        try await expect(
+            Program<Stock<String>, NoDeclarations>(), "state.byID.*.* changed from Int to String")
         try await expect(Program<Reused, NoDeclarations>(), "declared as removed")
     }
 

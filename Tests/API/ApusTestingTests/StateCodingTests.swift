@@ -32,7 +32,8 @@ struct StateCodingTests {
         change(&loaded.state)
         let plain = try PayloadCoding.encode(loaded.state)
         try loaded.unreadValues?.reattach(to: plain, of: State.self)
-        let bytes = try loaded.unreadValues?.storedForm(of: plain, coding, limit: 1 << 20) ?? coding.storedForm(plain)
+        let bytes =
+            try loaded.unreadValues?.storedForm(of: plain, coding, limit: 1 << 20) ?? coding.storedForm(plain)
         return String(decoding: bytes, as: UTF8.self).replacing("\"", with: "'")
     }
 
@@ -71,17 +72,23 @@ struct StateCodingTests {
     func defaultsKeepIdentity() throws {
         struct Row: Defaulted { var id = UUID(), name = "" }
         struct Table: DurableState { var rows: [Row] = [] }
-        let json = try jsonAfterTurn("{'rows':[{'name':'a','tag':1},{'name':'a','tag':2}]}") { (table: inout Table) in
+        let json = try jsonAfterTurn("{'rows':[{'name':'a','tag':1},{'name':'a','tag':2}]}") {
+            (table: inout Table) in
             table.rows[1].name = "b"
         }
-        #expect(json.contains("'name':'a','tag':1") && json.contains("'name':'b','tag':2") && !json.contains("$apus"))
+        #expect(
+            json.contains("'name':'a','tag':1") && json.contains("'name':'b','tag':2")
+                && !json.contains("$apus"))
     }
 
     @Test("Values that were set aside keep their key, are bounded, and are erased by a removal")
     func setAsideValuesAreBounded() throws {
-        struct Erasing: DurableState { static let propertyChanges: [PropertyChange] = [.removed("byName"), .removed("byName.*.tag")] }
+        struct Erasing: DurableState {
+            static let propertyChanges: [PropertyChange] = [.removed("byName"), .removed("byName.*.tag")]
+        }
         let large = "{'count':0,'name':'b','tag':'\(String(repeating: "x", count: SetAsideValues.bytesMax))'}"
-        let json = try jsonAfterTurn("{'byName':{'a':\(item("a", 1)),'b':\(large)}}") { (board: inout Board) in
+        let json = try jsonAfterTurn("{'byName':{'a':\(item("a", 1)),'b':\(large)}}") {
+            (board: inout Board) in
             board.byName = ["c": Item(name: "c")]
         }
         let object = "{'key':'a','path':'byName.*','unread':[['byName','*','tag']],'value':\(item("a", 1))}"

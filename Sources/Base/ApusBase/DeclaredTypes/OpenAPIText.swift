@@ -164,7 +164,7 @@ package enum OpenAPIText {
         case .formatted(let format): ["type": "string", "format": .string(format)]
         case .literals(let texts): ["enum": .array(texts.map { .string($0) })]
         case .array(let element): ["type": "array", "items": schema(element)]
-        case .numbers(let constants): ["enum": .array(constants.map(\.value))]
+        case .numbers(let constants): ["type": "number", "enum": .array(constants.map(\.value))]
         case .cases(let cases): ["anyOf": .array(cases.map { object([$0], isWhole: true) })]
         case .pairs(let key, let value): ["type": "array", "items": ["anyOf": [schema(key), schema(value)]]]
         case .map(let value): ["type": "object", "additionalProperties": schema(value)]

@@ -104,7 +104,10 @@ struct ChildLinkTests {
             _ = try await result(node)
             return [try await result(node, "child", "c")] + node.effects.distinctNames
         }
-        #expect(seen == (input == "0" ? ["run_cancelled", "wait", "undo"] : [#""mailed bob""#, "wait", "undo", "bob"]))
+        #expect(
+            seen
+                == (input == "0"
+                    ? ["run_cancelled", "wait", "undo"] : [#""mailed bob""#, "wait", "undo", "bob"]))
     }
 
     @Test("W60: a parent does not cancel another actor that has its child's key")

@@ -133,8 +133,14 @@ struct TypeProbeTests {
             TypeProbe.shape(of: Order.self)
                 == .object(
                     [
-                        .init(name: "id", shape: .formatted("uuid")), .init(name: "status", shape: .literals(["open", "done"])),
-                        .init(name: "level", shape: .numbers([.init(name: "low", value: .integer(1), text: "1"), .init(name: "high", value: .integer(2), text: "2")])),
+                        .init(name: "id", shape: .formatted("uuid")),
+                        .init(name: "status", shape: .literals(["open", "done"])),
+                        .init(
+                            name: "level",
+                            shape: .numbers([
+                                .init(name: "low", value: .integer(1), text: "1"),
+                                .init(name: "high", value: .integer(2), text: "2"),
+                            ])),
                         .init(name: "colour", shape: .literals(["red", "green"])),
                         .init(name: "lines", shape: .array(line)), .init(name: "byName", shape: .map(line)),
                         .init(name: "next", shape: .array(.reference(1))),

@@ -29,7 +29,8 @@ struct DataChanges {
             let found = try await ReplayChecker.mismatch(
                 of: SavedRun(line: saved.body.description), for: kinds)
             try verify(
-                (found != nil) == (status != nil || ["dossier/unread", "dossier/replaced"].contains(path) || isRollback),
+                (found != nil)
+                    == (status != nil || ["dossier/unread", "dossier/replaced"].contains(path) || isRollback),
                 "the deploy check predicts every stall and rejection", "\(path): \(found ?? "compatible")")
         }
     }
