@@ -12,7 +12,7 @@ struct RecordReader: Sendable {
     let path: HistoryPath
     let name: String
 
-    func value<Value: Codable & Sendable>(of result: OperationResult, as type: Value.Type) throws -> Value {
+    func value<Value: Decodable & Sendable>(of result: OperationResult, as type: Value.Type) throws -> Value {
         switch result {
         // The cast is safe because the operation just returned a `Value`. `as?` would add a metadata lookup.
         case .fresh(let value): return value as! Value
@@ -21,11 +21,14 @@ struct RecordReader: Sendable {
     }
 
     /// Decodes a recorded value, which is the body of `message` if that is set.
-    func read<Value: Codable>(
+    func read<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8], message: TakenMessage? = nil
     ) throws -> Value {
         let value = try read(type, message: message) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
-        driver.checkRecorded(bytes, as: type, subject: "the recorded value of \"\(name)\"")
+        if let report = driver.reportFinding, let type = type as? any Codable.Type {
+            DeployFinding.findings(in: bytes, as: type, subject: "the recorded value of \"\(name)\"")
+                .forEach(report)
+        }
         return value
     }
 
@@ -72,14 +75,6 @@ extension RecordReader {
 }
 
 extension RunDriver {
-    /// During a deploy check, reports the members of a recorded value that `Value` does not decode.
-    func checkRecorded<Value: Codable>(
-        _ bytes: [UInt8], as type: Value.Type, subject: @autoclosure () -> String
-    ) {
-        guard let report = reportFinding else { return }
-        DeployFinding.findings(in: bytes, as: type, subject: subject()).forEach(report)
-    }
-
     /// Stalls the run because a recorded value cannot be decoded. Returns the error to throw.
     func stall<Value>(
         _ what: String, expectedType type: Value.Type, _ error: any Error, in scope: WorkflowCore.Node
