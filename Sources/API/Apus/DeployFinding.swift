@@ -34,7 +34,7 @@ package struct DeployFinding: Hashable, Sendable {
         in stored: [UInt8], as type: Value.Type, subject: String
     ) -> [DeployFinding] {
         guard let trace = try? PayloadCoding.trace(type, in: stored),
-            let tree = try? ValueTree(stored, trace, removed: StateCoding.shared(for: type).removals)
+            let tree = try? ValueTree(stored, trace, removed: removals(in: trace))
         else { return [] }
         var (unread, setAside): (UnreadValues, [String]) = (UnreadValues(tree: tree), [])
         // Ignore the members that the type encodes without decoding them.
@@ -47,10 +47,21 @@ package struct DeployFinding: Hashable, Sendable {
             guard trace.lacksMemberAtAnyDepth else { return DeployFinding(text, .warning) }
             return DeployFinding(
                 """
-                \(text); if you renamed it, keep its stored name with CodingKeys; otherwise conform \
-                \(type) to DurableState and add `.removed("\(path)")` to its `propertyChanges`
+                \(text); if you renamed it, keep its stored name with CodingKeys; otherwise conform its type \
+                to DurableState and declare it as `.removed` in `propertyChanges`
                 """, .unread, inRollback: "\(text); this is harmless if the newer release added the property")
         }
+    }
+
+    /// Returns the removals that the types in a value declare, with paths from the value's root.
+    private static func removals(in trace: DecodingTrace) -> [PropertyChange] {
+        let own = (trace.value as? any DurableState).map { StateCoding.shared(for: type(of: $0)).removals }
+        var paths = Set((own ?? []).map(\.path))
+        for (name, child) in trace.children {
+            let component = trace.form == .plain && Int(name) == nil ? name : "*"
+            paths.formUnion(removals(in: child).map { [component] + $0.path })
+        }
+        return paths.map { PropertyChange(path: $0, formerName: nil) }
     }
 
     /// Checks the state of a connection, which reads as `init()` if it cannot be decoded. Runs user code.

@@ -106,7 +106,7 @@ private struct Keeper<Value: Quote>: DurableActor {
         var value: Value?
         switch place {
         case .runResult: return try await workflow.step("end") { true } ? Self.original : nil
-        case .stepResult: value = try await workflow.step("quote") { Box(value: Self.original) }.value
+        case .stepResult: value = try await workflow.step("quote") { Self.original }
         case .takenMessage: value = try await workflow.next("take", from: \.values).body
         default: break
         }

@@ -95,7 +95,8 @@ struct GeneratedTypeTests {
 
     private static func withoutOneMember(_ json: JSONValue) -> [JSONValue] {
         if case .object(let members) = json {
-            return members.sorted { $0.key < $1.key }.flatMap { name, member in
+            // Keep struct keys whole, because JSON Schema cannot tell alternating keys from values.
+            return members.filter { $0.key != "zones" }.sorted { $0.key < $1.key }.flatMap { name, member in
                 ([nil] + withoutOneMember(member)).map { replacement in
                     var copy = json
                     copy[name] = replacement

@@ -186,7 +186,12 @@ extension Optional: Generated where Wrapped: Generated {
     init(_ generator: inout Generator) { self = generator.below(5) == 0 ? nil : Wrapped(&generator) }
 
     mutating func edit(_ generator: inout Generator) {
-        if generator.below(4) == 0 { self = Self(&generator) } else { self?.edit(&generator) }
+        // Never replace a value directly: under a dictionary key, a replacement is an edit.
+        if generator.below(4) == 0 {
+            self = self == nil ? Wrapped(&generator) : nil
+        } else {
+            self?.edit(&generator)
+        }
     }
 
     func cards(in other: Self) -> [(owner: Int, card: Int?)] { other.flatMap { self?.cards(in: $0) } ?? [] }
