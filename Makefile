@@ -148,13 +148,14 @@ soak: ## Check that disk and memory level off on three nodes with kills (MINUTES
 	@$(call build_release,announced apus)
 	Tests/Soak/soak.py "$(RELEASE)" --minutes $(MINUTES) $(if $(RATE),--rate $(RATE))
 
-drills: deps ## Run the disaster recovery runbook on three nodes under load (option: ONLY)
+drills: deps ## Run the disaster recovery runbook on three nodes under load (options: ONLY, PARTITIONS, SEAWEEDFS)
 	@./Scripts/install-missing python3
 	@for product in announced apus; do $(BUILD) --product $$product || exit 1; done
 	@# Unpack Debian's package instead of installing it, which would start a Prometheus server.
 	@cd $(TEST_FOLDER)/debug && { command -v promtool || test -x promtool || { apt-get download -qq prometheus && \
 		dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x --strip-components 3 ./usr/bin/promtool; }; } > /dev/null
-	python3 -B Tests/Soak/drills.py $(TEST_FOLDER)/debug $(if $(ONLY),--only $(ONLY))
+	python3 -B Tests/Soak/drills.py $(TEST_FOLDER)/debug $(if $(ONLY),--only $(ONLY)) \
+		$(if $(PARTITIONS),--partitions $(PARTITIONS)) $(if $(SEAWEEDFS),--seaweedfs $(SEAWEEDFS))
 
 fuzz: deps ## Fuzz every decoder for SECONDS_EACH=10 seconds
 	@./Scripts/install-missing python3

@@ -222,8 +222,8 @@ let package = Package(
         module(
             "ApusBackup", in: "Storage",
             [
-                "ApusBase", "ApusCrypto", "ApusProtocol", "ApusReplicationCore", "ApusStorage",
-                "ApusTransport", logging,
+                "ApusActorCore", "ApusBase", "ApusCrypto", "ApusProtocol", "ApusReplicationCore",
+                "ApusStorage", "ApusTransport", "ApusWorkflowCore", logging,
             ]),
         module(
             "ApusS3", in: "Storage",

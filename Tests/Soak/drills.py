@@ -15,12 +15,14 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from soak import TOKEN, Failure, Node, free_ports, wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
+BUCKET = "backups"
 KEYS = [f"c{number}" for number in range(32)]
 LOSS_SECONDS_MAX = 5
 OUTAGE_ALERTS = "ApusNodeAway|ApusNodeNotMember|ApusMajorityLost|ApusPartitionsWithoutOwner"
@@ -44,18 +46,59 @@ def scrape(node: Node) -> dict[str, str]:
     return dict(re.findall(r"^(\w+) (\S+)$", text, re.MULTILINE), up="1")
 
 
+@contextmanager
+def seaweedfs(program: Path) -> Iterator[dict[str, str]]:
+    """Runs a SeaweedFS server with an empty bucket on loopback, and yields the environment of its clients."""
+    ports = free_ports()
+    with tempfile.TemporaryDirectory(prefix="apus-s3-") as folder, ExitStack() as stack:
+        command = [str(program), "server", "-s3", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]
+        command += ["-master.volumeSizeLimitMB=64", "-master.telemetry=false", "-volume.max=64"]
+        command += ["-s3.port.iceberg=0"]
+        numbers = {service: next(ports) for service in ("master", "volume", "filer", "s3")}
+        for service, port in numbers.items():
+            command += [f"-{service}.port={port}", f"-{service}.port.grpc={next(ports)}"]
+        log = stack.enter_context(Path(folder, "log").open("wb"))
+        server = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
+        stack.callback(server.wait)
+        stack.callback(server.kill)
+
+        def put(path: str, body: bytes = b"") -> bool:
+            if server.poll() is not None:
+                raise Failure(f"SeaweedFS exited:\n{Path(folder, 'log').read_text()[-2000:]}")
+            connection = http.client.HTTPConnection("127.0.0.1", numbers["s3"], timeout=30)
+            try:
+                connection.request("PUT", path, body)
+                return connection.getresponse().status == 200
+            except OSError:
+                return False
+            finally:
+                connection.close()
+
+        wait_for("the bucket", lambda: put(f"/{BUCKET}"))
+        wait_for("the first upload", lambda: put(f"/{BUCKET}/ready", b"ready"))
+        yield {
+            "AWS_ENDPOINT_URL": f"http://127.0.0.1:{numbers['s3']}",
+            "AWS_REGION": "us-east-1",
+            "AWS_ACCESS_KEY_ID": "drill",
+            "AWS_SECRET_ACCESS_KEY": "drill",
+        }
+
+
 class Drill:
     """A cluster, and clients that increment counters on it."""
 
-    def __init__(self, programs: Path, folder: Path) -> None:
+    def __init__(self, programs: Path, folder: Path, partitions: int, s3: dict[str, str]) -> None:
         self.folder: Path = folder
+        self.partitions: int = partitions
+        self.s3: dict[str, str] = s3
         ports = free_ports()
         self.nodes: list[Node] = [Node(programs, folder / f"node{n}", ports) for n in (1, 2, 3)]
-        self.environment: dict[str, str] = self.nodes[0].environment | {
+        self.environment: dict[str, str] = self.nodes[0].environment | s3
+        self.environment |= {
             "PATH": f"{programs}:{self.nodes[0].environment['PATH']}",
             "NODES": " ".join(node.url for node in self.nodes),
             "APUS_NODE": self.nodes[1].url,
-            "BACKUPS": str(folder / "backups"),
+            "BACKUPS": f"s3://{BUCKET}/{folder.name}" if s3 else str(folder / "backups"),
             "DATA": str(folder / "node1-new"),
         }
         self.attempts: dict[str, int] = dict.fromkeys(KEYS, 0)
@@ -87,19 +130,21 @@ class Drill:
 
     def start(self, node: Node, suffix: str = "") -> None:
         node.directory = Path(f"{node.directory}{suffix}")
+        node.environment |= self.s3
         node.start("--backup-to", self.environment["BACKUPS"])
         wait_for("a node to listen", lambda: node.request("GET", "/healthz")[0])
 
     def begin(self, options: str = "") -> None:
         for node in self.nodes:
             self.start(node)
-        self.shell(f"deploy/cluster-init --partitions 8 {options} $NODES")
+        self.shell(f"deploy/cluster-init --partitions {self.partitions} {options} $NODES")
         self.await_health()
         self.clients = [threading.Thread(target=self.write, args=(n,)) for n in range(3)]
         for client in self.clients:
             client.start()
         wait_for("writes to all counters", lambda: len({key for _, key, _ in self.acknowledged}) == len(KEYS))
         time.sleep(3 * LOSS_SECONDS_MAX)
+        self.shell('apus backup verify "$BACKUPS"')
 
     def write(self, index: int) -> None:
         while True:
@@ -254,11 +299,21 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=Path, help="the directory that contains announced and apus")
     parser.add_argument("--only", nargs="+", choices=DRILLS, default=list(DRILLS))
+    parser.add_argument("--partitions", type=int, default=8)
+    parser.add_argument(
+        "--seaweedfs", type=Path, metavar="WEED", help="back up to S3, served by this program"
+    )
     options = parser.parse_args()
+    with ExitStack() as stack:
+        s3 = stack.enter_context(seaweedfs(options.seaweedfs.resolve())) if options.seaweedfs else {}
+        return run(options.only, options.programs.resolve(), options.partitions, s3)
+
+
+def run(names: list[str], programs: Path, partitions: int, s3: dict[str, str]) -> int:
     status = 0
-    for name in options.only:
+    for name in names:
         print(name, flush=True)
-        drill = Drill(options.programs.resolve(), Path(tempfile.mkdtemp(prefix="apus-drill-")))
+        drill = Drill(programs, Path(tempfile.mkdtemp(prefix="apus-drill-")), partitions, s3)
         try:
             DRILLS[name](drill)
         except Failure as failure:

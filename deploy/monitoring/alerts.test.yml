@@ -218,11 +218,18 @@ tests:
     interval: 1m
     input_series:
       - { series: 'apus_backup_lag_seconds{job="apus", instance="a:7420"}', values: 1x20 60+60x130 }
+      - { series: 'apus_backup_problems{job="apus", instance="a:7420"}', values: 0x20 1x130 }
       - { series: 'apus_backup_gaps_total{job="apus", instance="a:7420"}', values: 0x20 1x130 }
       - { series: 'apus_backup_failures_total{job="apus", instance="a:7420"}', values: 0x20 1+1x130 }
       - { series: 'apus_backup_last_success_timestamp_seconds{job="apus", instance="a:7420"}', values: 1x150 }
       - { series: 'apus_backup_last_success_timestamp_seconds{job="apus", instance="b:7420"}', values: _x20 0x130 }
     alert_rule_test:
+      - { eval_time: 19m, alertname: ApusBackupProblem }
+      - eval_time: 21m
+        alertname: ApusBackupProblem
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 has found a problem in the continuous backup" }
       - { eval_time: 19m, alertname: ApusBackupLag }
       - { eval_time: 19m, alertname: ApusBackupIncomplete }
       - { eval_time: 90m, alertname: ApusBackupGap }

@@ -140,6 +140,11 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "the continuous backup of {{ $labels.instance }} is more than 30 seconds behind"
+      - alert: ApusBackupProblem
+        expr: apus_backup_problems > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has found a problem in the continuous backup"
       - alert: ApusBackupGap
         # A node can find a gap before its first scrape.
         expr: apus_backup_gaps_total > 0 unless apus_backup_gaps_total == apus_backup_gaps_total offset 1h

@@ -35,7 +35,8 @@ extension Sections {
         for node in nodes { try await node.stop() }
         guard let timeline = try await Timeline.all(in: store).first else { throw BenchError("no backup") }
         let start = ContinuousClock.now
-        _ = try await TimelineRestore(Catalog(timeline), at: .max, into: store.location).run()
+        let catalog = try await Catalog(timeline)
+        _ = try await TimelineRestore(catalog, at: catalog.lastUpload, into: store.location).run()
         let speed = megabytes / ((ContinuousClock.now - start) / .seconds(1))
         let (rates, frequency) = (seconds.map { Double(30_000 * rounds) / $0 }, uploads / seconds[1])
         return [

@@ -1,4 +1,5 @@
 import Apus
+import ApusBackup
 import ApusBase
 import ApusGateway
 import ApusRuntime
@@ -93,7 +94,10 @@ public enum ApusNode {
         }
         let name = await signals.next()
         printLine("\(name): stopping")
-        try await stop()
+        do { try await stop() } catch {
+            printError("the stop was not clean: \(error)")
+            exit(1)
+        }
         printLine("stopped")
     }
 
@@ -121,7 +125,11 @@ public enum ApusNode {
             printError("stopping after a fatal error: \(failure)")
             _exit(failure.exitCode)
         }
-        return (node.port, node.securePort, node.stop)
+        let stop: () async throws -> Void = {
+            await node.stop()
+            try node.backup?.requireFinished()
+        }
+        return (node.port, node.securePort, stop)
     }
 
     /// Writes a line to the standard output at once. Unlike `print`, this does not wait for the stream's

@@ -146,7 +146,10 @@ package final class MemberNode: Sendable {
         let isStopped = phase.withLock { phase in
             if case .stopped = phase { return true }
             phase = .member(member)
-            backup?.start { [maps = member.control.maps] in (maps.map?.access, maps.map?.settings.document) }
+            backup?.start { [maps = member.control.maps] in
+                let map = maps.map
+                return (map?.access, map?.settings.document, map?.version.rawValue)
+            }
             return false
         }
         guard !isStopped else { return await member.stop() }
@@ -186,7 +189,9 @@ package final class MemberNode: Sendable {
             member, store: store, logger: settings.logger,
             makeHost: { driver, carrier in
                 let host = ActorHost(
-                    kinds: settings.kinds, store: TappedStore.wrapping(driver, for: backup),
+                    kinds: settings.kinds,
+                    store: TappedStore.wrapping(
+                        driver, for: backup, flushTimeout: settings.configuration.backupTimeout),
                     clock: settings.configuration.clock,
                     settings: settings.configuration.settings, carrier: carrier, logger: settings.logger,
                     onFailure: { settings.onFailure(.member(.store($0))) })
@@ -242,11 +247,14 @@ package final class MemberNode: Sendable {
         await gateway.stop(within: settings.configuration.stopTimeout)
         await backup?.flush(within: settings.configuration.backupTimeout)
         await endMembership()?.stop()
+        backup?.stop()
     }
 
     /// Simulates a crash for tests: the node hands nothing over and notifies no other node.
     package func simulateCrash() async {
-        await endMembership()?.abandon()
+        let member = endMembership()
+        backup?.stop()
+        await member?.abandon()
         await gateway.stop(within: .zero)
     }
 
@@ -257,7 +265,6 @@ package final class MemberNode: Sendable {
             defer { phase = .stopped }
             return phase
         }
-        backup?.stop()
         switch last {
         case .waiting(let task): task.cancel()
         case .member(let member): return member

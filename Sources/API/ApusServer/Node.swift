@@ -151,7 +151,8 @@ package final class Node: Sendable {
         let host = ActorHost(
             kinds: kinds,
             store: TappedStore.wrapping(
-                SingleNodeStore(store, unmarkedVersion: configuration.formatVersion), for: backup),
+                SingleNodeStore(store, unmarkedVersion: configuration.formatVersion), for: backup,
+                flushTimeout: configuration.backupTimeout),
             clock: configuration.clock, settings: configuration.settings, logger: logger, onFailure: onFailure
         )
         do {
@@ -163,7 +164,7 @@ package final class Node: Sendable {
                 service: host, access: access, backups: backups, host: configuration.host,
                 port: configuration.port,
                 configuration: try configuration.gatewayConfiguration(kinds, logger), logger: logger)
-            backup?.start { (access.table, nil) }
+            backup?.start { (access.table, nil, nil) }
             return Node(
                 host: host, gateway: gateway, store: store, backup: backup, configuration: configuration)
         } catch {
@@ -175,11 +176,12 @@ package final class Node: Sendable {
     package func metrics() async -> [NodeMetric] { await gateway.metrics() }
 
     /// Stops gracefully: drains pending requests, stops all actors and closes the store.
+    /// - Throws: `OperatorFailure` if the continuous backup lacks the last changes.
     package func stop() async throws {
         await gateway.stop(within: configuration.stopTimeout)
         await backup?.flush(within: configuration.backupTimeout)
-        backup?.stop()
         try await host.stop()
+        try backup?.requireFinished()
     }
 
     /// Simulates a crash for tests: actors are not saved and pending requests get no response.

@@ -3,6 +3,7 @@ import ApusBase
 import ApusRuntime
 import ApusStorage
 import Logging
+import Synchronization
 
 /// Wraps a store and forwards the actor host's records and partition ownership changes to the continuous
 /// backup. A node without a continuous backup does not use this wrapper.
@@ -10,20 +11,31 @@ final class TappedStore: StoreOnDisk {
     let base: PartitionStore
     private let store: any StoreOnDisk
     private let tap: RecordTap
+    private let backup: ContinuousBackup
+    private let flushTimeout: Duration
 
-    private init(_ store: any StoreOnDisk, _ tap: RecordTap) {
-        (base, self.store, self.tap) = (store.base, store, tap)
+    private init(_ store: any StoreOnDisk, _ backup: ContinuousBackup, _ flushTimeout: Duration) {
+        (base, self.store, tap, self.backup, self.flushTimeout) = (
+            store.base, store, backup.tap, backup, flushTimeout
+        )
     }
 
-    static func wrapping(_ store: any StoreOnDisk, for backup: ContinuousBackup?) -> any HostStore {
-        if let backup { TappedStore(store, backup.tap) } else { store }
+    static func wrapping(
+        _ store: any StoreOnDisk, for backup: ContinuousBackup?, flushTimeout: Duration
+    ) -> any HostStore {
+        if let backup { TappedStore(store, backup, flushTimeout) } else { store }
     }
 
     var backlogBytes: Int { store.backlogBytes }
     var startsEmptyLogs: Bool { store.startsEmptyLogs }
     var formatVersion: FormatVersion { store.formatVersion }
     func isLowOnDisk(_ partition: PartitionID) -> Bool { store.isLowOnDisk(partition) }
-    func close() throws(StoreError) { try store.close() }
+
+    /// Ships the last records first. The host closes its store after its last commit.
+    func close() throws(StoreError) {
+        backup.finish(within: flushTimeout)
+        try store.close()
+    }
 
     func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
         store.confirmRead(partition, reply)
@@ -57,12 +69,18 @@ final class TappedStore: StoreOnDisk {
 extension NodeConfiguration {
     func continuousBackup(of store: PartitionStore, origin: [UInt8], logger: Logger) -> ContinuousBackup? {
         backup.map { [clock] in
-            ContinuousBackup($0, store: store, directory: dataDirectory, origin: origin, logger: logger) {
-                clock.reading().wall.rawValue
+            let steady = Mutex(SteadyClock(clock.reading()))
+            return ContinuousBackup(
+                $0, store: store, directory: dataDirectory, origin: origin, logger: logger
+            ) {
+                steady.withLock { steady in
+                    let reading = clock.reading()
+                    return (steady.smooth(reading).wall.rawValue, reading.wall.rawValue)
+                }
             }
         }
     }
 
     /// How long a graceful stop waits for the continuous backup to upload its pending records.
-    var backupTimeout: Duration { min(stopTimeout, .seconds(3)) }
+    var backupTimeout: Duration { min(stopTimeout, .seconds(5)) }
 }

@@ -7,6 +7,8 @@ import Foundation
 package struct S3Listing {
     /// The objects, by the last segment of their keys.
     var files: [String: StoredFile] = [:]
+    /// The last segments of the common prefixes.
+    var folders: [String] = []
     /// The token for the next page, or `nil` on the last page.
     var continuationToken: String?
 
@@ -26,6 +28,12 @@ package struct S3Listing {
             }
             let name = String(key.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
             if !name.isEmpty { files[name] = StoredFile(bytes: size, modified: time ?? Date()) }
+        }
+        rest = bytes[...]
+        while let entry = Self.element("CommonPrefixes", in: rest) {
+            rest = rest[entry.endIndex...]
+            folders += (Self.text(of: "Prefix", in: entry) ?? "").split(separator: "/").suffix(1).map(
+                String.init)
         }
         guard Self.text(of: "IsTruncated", in: bytes[...]) == "true" else { return }
         guard let token = Self.text(of: "NextContinuationToken", in: bytes[...]) else { return nil }

@@ -69,6 +69,9 @@ struct S3Store: BackupStore {
                 page.continuationToken == nil || page.continuationToken != query["continuation-token"]
             else { throw .ended("cannot list \(location): \(signer.endpoint) did not return an S3 listing") }
             files.merge(page.files) { $1 }
+            for name in page.folders where !directory.isEmpty && files[name] == nil {
+                files[name] = StoredFile(bytes: 0, modified: Date())
+            }
             guard let next = page.continuationToken else { return files }
             query["continuation-token"] = next
         }
@@ -89,6 +92,12 @@ struct S3Store: BackupStore {
                     method, key: name.map(folder.key), query: query, headers: headers, body: body, as: key,
                     at: Date())
                 call.answerBytesMax = 1 << 30
+                // Resend an unanswered request soon, and wait longer each time. Sending the body counts as
+                // idle time, so allow for a slow link.
+                let sending = Duration.seconds(Double(body.count) / 131_072)
+                (call.idleTimeout, call.timeout) = (
+                    .seconds(3) + waited * 8 + sending, .seconds(300) + sending
+                )
                 let response = try await transport.perform(call)
                 guard waited < Self.retryPeriod else { return response }
                 if !response.isTemporaryAWSError {

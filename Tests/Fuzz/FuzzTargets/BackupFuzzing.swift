@@ -28,6 +28,7 @@ extension FuzzTarget {
     /// Fuzzes backup manifests and S3 listings. A manifest must not name a file outside its folder.
     static let backupDocuments = FuzzTarget("BackupDocuments", corpus: backupTexts.map { Array($0.utf8) }) {
         _ = S3Listing($0)
+        _ = Heartbeat.decode($0)
         if let file = Generation.decode($0)?.files.first(where: { $0.contains("/") }) {
             return "a generation names a file elsewhere: \(file)"
         }
@@ -44,6 +45,10 @@ extension FuzzTarget {
         """
         {"format":2,"release":"","cluster":"c","partitions":1,"seed":"","parts":[{"partition":0,"position":1,\
         "hash":"1","bytes":4096,"index":"ab","packs":["cd"]}]}
+        """,
+        """
+        {"format":1,"time":3,"generation":2,"processStart":1,"retention":9,"isFinal":false,\
+        "marks":{"0":{"position":1,"completeAt":3}}}
         """,
         """
         <ListBucketResult><IsTruncated>true</IsTruncated><Contents><Key>p/a&amp;&#x62;</Key><Size>7</Size>\

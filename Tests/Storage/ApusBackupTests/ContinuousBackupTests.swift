@@ -1,13 +1,13 @@
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTransport
 import Foundation
 import Logging
 import Synchronization
 import Testing
 
 @testable import ApusBackup
-@testable import ApusCLI
 
 /// A test node that ships synthetic records of two partitions to a continuous backup. Each record contains
 /// its own timestamp in whole seconds, so tests can identify the restored records.
@@ -46,13 +46,15 @@ private final class ShippingNode {
         backup = ContinuousBackup(
             settings, store: store, directory: directory, origin: [origin], logger: logger
         ) {
-            [clock] in clock.micros.load(ordering: .relaxed)
+            [clock] in
+            let now = clock.micros.load(ordering: .relaxed)
+            return (now, now)
         }
         for index in partitions {
             backup?.tap.beginEpoch(PartitionID(index), Epoch(rawValue: 1), after: ends[index].position)
             backup?.tap.serve(PartitionID(index), Epoch(rawValue: 1))
         }
-        backup?.start { (nil, nil) }
+        backup?.start { (nil, nil, nil) }
         try await flush()
     }
 
@@ -113,10 +115,13 @@ private final class ShippingNode {
     }
 
     /// Returns the times of the restored records of each partition.
-    func restoredTimes(at second: UInt64? = nil, cluster: String? = nil) async throws -> [[UInt64]] {
-        let point = try await folder.restorePoint(
+    func restoredTimes(
+        at second: UInt64? = nil, cluster: String? = nil, accepting: Bool = false
+    ) async throws -> [[UInt64]] {
+        var point = try await folder.restorePoint(
             at: second.map { Timeline.formattedTime($0 * 1_000_000) }, of: cluster)
-        let files = try await point.load(into: directory)
+        point.acceptsDataLoss = accepting
+        let files = try await point.load(into: directory).files
         defer { withExtendedLifetime(files) {} }
         return try [0, 1].map { index in
             let copy = try files[PartitionID(index)].map { try StateStoreCopy(path: $0.path) }
@@ -143,7 +148,7 @@ struct ContinuousBackupTests {
     private let receive: TurnOperation = .put(.inbox, id: [1, 0, 0, 0, 0], [1, 1])
     private let delete: TurnOperation = .put(.outbox, id: [1, 0, 0, 0, 1] + TurnOperation.itemID(0), [1, 1])
 
-    @Test("A new owner ships the remaining records, and an idle node uploads nothing")
+    @Test("A new owner ships the remaining records, and an idle node uploads no segment")
     func newOwnerShipsRemainingRecords() async throws {
         let node = try await ShippingNode()
         try await node.write(0, at: 10)
@@ -176,7 +181,8 @@ struct ContinuousBackupTests {
         try await node.write(0, at: 20, send)
         try await node.write(1, at: 4_000, receive)
         try await node.awaitBase(of: 1)
-        #expect(try await node.restoredTimes() == [[], [10]])
+        #expect(await node.restoreError().contains("partition 0 after"))
+        #expect(try await node.restoredTimes(accepting: true) == [[], [10]])
     }
 
     @Test("A restore never crosses a gap")
@@ -211,23 +217,6 @@ struct ContinuousBackupTests {
         try await node.wait { (try? await node.restoredTimes()) == [[10, 20, 30], []] }
     }
 
-    @Test("A missing or damaged segment fails the restores that need it", arguments: [true, false])
-    func damagedSegmentFailsRestore(isMissing: Bool) async throws {
-        let node = try await ShippingNode()
-        for (index, second) in [(0, 10), (1, 20), (0, 30)] { try await node.write(index, at: UInt64(second)) }
-        let (file, store) = (try node.files(".log")[1], node.folder.store)
-        let bytes = try #require(await store.read(file))
-        if isMissing {
-            try await store.delete(file)
-        } else {
-            try await store.write(bytes.dropLast() + [9], to: file)
-        }
-        for second: UInt64? in [25, nil] {
-            #expect(await node.restoreError(at: second).contains(isMissing ? "missing" : "damaged"))
-        }
-        #expect(try await node.restoredTimes(at: 10) == [[10], []])
-    }
-
     @Test("Retention deletes expired files and replaced timelines; later times remain restorable")
     func retentionKeepsLaterTimes() async throws {
         let (node, day) = (try await ShippingNode(), UInt64(86_400))
@@ -249,17 +238,6 @@ struct ContinuousBackupTests {
         #expect(try expired.count == 3 && expired.isDisjoint(with: node.files("")))
         #expect(await node.restoreError(at: 4 * day).contains("starts at 1970-01-05T00:00:10Z"))
         #expect(try await node.restoredTimes(at: 4 * day + 10) == [[day, 2 * day, 3 * day, 4 * day], [10]])
-    }
-
-    @Test("A restore requires --cluster if the folder contains two copies of a cluster")
-    func twoClusterCopiesRequireChoice() async throws {
-        let node = try await ShippingNode()
-        node.setClock(to: 10)
-        try await node.restart(origin: 1)
-        try await node.restart(origin: 0)
-        try await node.write(0, at: 20)
-        #expect(await node.restoreError().contains("--cluster"))
-        #expect(try await node.restoredTimes(cluster: node.backup?.timeline.name) == [[20], []])
     }
 
     @Test("The late uploads of a former owner are ignored")

@@ -131,15 +131,15 @@ struct FuzzTests {
         "ApusBackup/Pages/PageIndex": "PageIndex",
         "ApusBackup/Continuous/Segment": "BackupSegment",
         "ApusBackup/Continuous/Generation": "BackupDocuments",
+        "ApusBackup/Continuous/Heartbeat": "BackupDocuments",
         "ApusBackup/BackupManifest": "BackupDocuments",
         "ApusStorage/PartitionStore/Formats/Witness": "Witness",
         "Apus/Evolution/EvolvingValue": "JSONObject",
         // The following files need no target of their own, because they read only verified rows and records.
-        "ApusBackup/Continuous/MessageCount": "JournalRecord",
+        "ApusBackup/Restore/MessageCount": "JournalRecord",
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",
         "ApusRuntime/MemoryStore/NodeStore": "JournalRecord",
         "ApusStorage/PartitionStore/Formats/RowEntries": "RecordRun",
-        "ApusStorage/PartitionStore/MessageNumberAligner": "JournalRecord",
         "ApusStorage/PartitionStore/State/StateFile": "JournalRecord",
     ]
 

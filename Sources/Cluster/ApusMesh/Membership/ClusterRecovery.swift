@@ -29,8 +29,11 @@ package struct ClusterRecovery: Sendable {
     package private(set) var choices: [Choice] = []
     /// Messages about damaged or missing files, for the operator. Damaged files are not used.
     package private(set) var warnings: [String] = []
+    /// The encoded access tokens of each restored backup, and of the surviving nodes, whose `directory`
+    /// is nil. `time` is the time of the source's newest record.
+    package private(set) var tokenSources:
+        [(directory: String?, tokens: [UInt8], mapVersion: UInt64?, time: UInt64)] = []
     private var origin: StagedBackup.Origin?
-    private var accessTokens: [UInt8]?
     private var map: ClusterMap?
     private var locks: [DirectoryLock] = []
 
@@ -50,16 +53,22 @@ package struct ClusterRecovery: Sendable {
                     "\(directory) is not a member according to the newest partition map: omit it")
             }
             origin?.settings = try? Array(JSONEncoder().encode(map.settings.document))
-            accessTokens = map.access.encoded()
+            let replicas = sources.filter { $0.identity != nil }.flatMap(\.replicas.values)
+            tokenSources.append(
+                (nil, map.access.encoded(), map.version.rawValue, replicas.map(\.end.time).max() ?? 0))
         } else {
             warnings.append("no partition map survives; check the new cluster's settings and access tokens")
         }
         choices = (0..<(origin?.ring.partitionCount ?? 0)).map { choose(PartitionID($0), from: sources) }
     }
 
-    /// Stages the chosen replicas in an empty data directory.
-    package func write(to directory: String) throws(StoreError) {
-        guard let origin else { throw .configuration("specify at least one data directory") }
+    /// Stages the chosen replicas in an empty data directory. `repair` receives the exported state stores and
+    /// a directory for new files, before they are staged.
+    package func write(
+        to directory: String, accessTokens: [UInt8]?,
+        repair: (inout [PartitionID: String], _ scratch: String) throws -> Void
+    ) throws {
+        guard let origin else { throw StoreError.configuration("specify at least one data directory") }
         let staged = StagedBackup(directory: directory)
         let scratch = try staged.makeDownloadDirectory()
         defer { try? FileManager.default.removeItem(atPath: scratch) }
@@ -70,6 +79,7 @@ package struct ClusterRecovery: Sendable {
             try replica.export(to: path)
             files[PartitionID(number)] = path
         }
+        try repair(&files, scratch)
         try staged.stage(
             origin, files, accessTokens: accessTokens, moving: true,
             restartsRetention: choices.contains { $0.condition == .stale })
@@ -88,7 +98,9 @@ package struct ClusterRecovery: Sendable {
             throw .configuration("\(directory) belongs to cluster \(own.cluster), not to \(origin.cluster)")
         }
         if origin?.settings == nil { origin = own }
-        accessTokens = try staged.accessTokens() ?? accessTokens
+        if let tokens = try staged.accessTokens() {
+            tokenSources.append((directory, tokens, nil, found.replicas.values.map(\.end.time).max() ?? 0))
+        }
         warnings += found.faults
         guard let identity = found.identity, identity.role == .member else { return found }
         if let bytes = try StoreFile.read(MemberFiles(directory).mapPath),

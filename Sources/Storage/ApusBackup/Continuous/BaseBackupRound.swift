@@ -18,10 +18,14 @@ final class BaseBackupRound: Sendable {
     /// Removes and returns the entries whose new base backups are durable.
     func takeFinished() -> [Int: Generation.Entry] { state.withLock { exchange(&$0.finished, with: [:]) } }
 
-    func run(_ entries: [Int: Generation.Entry]) async {
+    /// Backs up the partitions without reusing the files at the paths in `damaged`.
+    func run(_ entries: [Int: Generation.Entry], replacing damaged: Set<String>) async {
         var failure: (any Error)?
         do {
-            let existing = try await backup.timeline.store.list(backup.timeline.archive.directory)
+            let directory = backup.timeline.archive.directory
+            let existing = try await backup.timeline.store.list(directory).filter {
+                !damaged.contains(directory + "/" + $0.key)
+            }
             // Collect errors instead of throwing, so that one failed partition does not stop the others.
             let failures: [(any Error)?] = try await Array(entries).mapConcurrently(width: 2) {
                 [self] partition, entry in
@@ -43,7 +47,7 @@ final class BaseBackupRound: Sendable {
     private func backUp(
         _ partition: Int, after previous: Generation.Base?, _ existing: [String: StoredFile]
     ) async throws -> Generation.Base? {
-        let (start, archive) = (backup.now(), backup.timeline.archive)
+        let (start, archive) = (backup.clock().now, backup.timeline.archive)
         guard let committed = backup.tap.ownership(of: partition)?.commitPosition else { return nil }
         if committed.rawValue == previous?.position ?? 0,
             previous?.part?.files.contains(where: { existing[$0] == nil }) != true
@@ -72,7 +76,7 @@ final class BaseBackupRound: Sendable {
             }
         }
         defer { reader.end() }
-        let (header, time) = (reader.header, backup.now())
+        let (header, time) = (reader.header, backup.clock().now)
         // Reject a snapshot that is behind the committed position. This can happen because the store reuses
         // the snapshot of a backup or transfer that is already in progress.
         guard header.mark.position >= committed else {

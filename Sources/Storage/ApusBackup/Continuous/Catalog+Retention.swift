@@ -2,68 +2,76 @@ import ApusTransport
 import Foundation
 
 extension Catalog {
-    /// Deletes the files that are not needed to restore to `horizon` or any later time. Safe to interrupt at
-    /// any point.
+    /// Deletes the files that are not needed to restore to `horizon` or any later time (D67). Safe to
+    /// interrupt at any point.
     func deleteFiles(before horizon: UInt64) async throws {
-        if let name = damagedGenerations.first {
-            let file = timeline.store.path(timeline.file(name))
-            throw OperatorFailure.ended(
-                "no backups were deleted, because \(file) is damaged; remove that file")
-        }
         // Limit `horizon` to the last restorable time. Otherwise, a long backup outage would cause the only
         // usable backups to be deleted.
         guard let period = restorablePeriods().last else { return }
         let horizon = min(horizon, period.upperBound)
-        var needed = Set(generations.map(\.name).filter { $0.time >= horizon })
+        var needed = Set((generations.map(\.name) + lostGenerations).filter { $0.time >= horizon })
         if let current = generations.last(where: { $0.name.time <= horizon }) { needed.insert(current.name) }
+        var remainingParts: [BackupManifest.Part] = []
         for (partition, all) in chains {
-            let start = chain(of: partition, at: horizon)?.bases.last
+            let bases = chain(of: partition, at: horizon)?.bases ?? []
+            let start = bases.last
             if let start { needed.insert(start.generation) }
-            for name in all.flatMap(\.startPositions.keys)
+            if let part = start?.base.part, all.last?.bases.last?.base.part == part,
+                bases[0].base.part != part
+            {
+                remainingParts.append(part)
+            }
+            for name in all.flatMap(\.startPositions.keys) + lostGenerations
             where (generationEndTimes[name] ?? lastUploads[name.node] ?? 0) + Timeline.skewMax >= start?.base
                 .time ?? 0
             {
                 needed.insert(name)
             }
         }
-        if needed.count < generations.count {
-            try await timeline.write(
-                Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
-            try await deleteGenerations(except: needed)
+        guard needed.count < generations.count + lostGenerations.count else { return }
+        // A base backup must be intact before it becomes its partition's only one.
+        for part in remainingParts {
+            guard let file = try await timeline.damagedFile(of: part) else { continue }
+            throw OperatorFailure.ended("\(timeline.store.path(file)) is missing or damaged")
         }
-        guard restorablePeriods().contains(where: { $0.lowerBound <= horizon }) else { return }
-        for other in try await Timeline.all(in: timeline.store)
-        where other.cluster == timeline.cluster && other.name != timeline.name {
-            // Delete only timelines that ended before this one began. Any others belong to another copy of
-            // the cluster.
-            let replaced = try await Catalog(other)
-            guard replaced.lastUpload < startedAt, replaced.startedAt < startedAt else { continue }
-            try await other.write(Timeline.Marker(startedAt: replaced.startedAt, earliest: .max))
-            try await replaced.deleteGenerations(except: [])
-            try await other.store.delete(other.markerFile)
-        }
+        try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
+        try await deleteGenerations(except: needed)
+    }
+
+    /// Deletes the whole timeline. Its heartbeats remain until the end, so that a later audit can finish an
+    /// interrupted deletion.
+    func deleteTimeline() async throws {
+        try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: .max))
+        try await deleteGenerations(except: [])
+        try await timeline.store.delete(timeline.markerFile)
     }
 
     private func deleteGenerations(except needed: Set<Generation.Name>) async throws {
-        let (store, parts) = (timeline.store, timeline.archive.directory)
+        let store = timeline.store
         let listed = try await store.list(timeline.directory + "/generations")
         var (used, released) = (Set<String>(), [String: Date]())
-        for (name, generation) in generations {
+        for (name, files) in generations.map({ ($0.name, $0.contents.files) })
+            + lostGenerations.map({ ($0, []) })
+        {
             guard !needed.contains(name) else {
-                used.formUnion(generation.files)
+                used.formUnion(files)
                 continue
             }
-            for file in generation.files { released[file] = listed["\(name).json"]?.modifiedAt }
+            for file in files { released[file] = listed["\(name).json"]?.modifiedAt }
             let log = timeline.logDirectory(name)
             try await delete(Array(store.list(log).keys), in: log)
             try await store.delete(timeline.file(name))
         }
-        // Delete a file that no generation lists only if it is over a day old, because a base backup in
-        // progress may need it.
-        let unused = try await store.list(parts).filter { name, file in
-            needed.isEmpty || !used.contains(name) && file.modifiedAt <= released[name] ?? Date() - 86_400
+        // Delete a file that no generation lists only if it is a day older than the newest generation,
+        // because a base backup in progress may need it. Both times come from the store's clock.
+        let limit = (listed.values.map(\.modifiedAt).max() ?? .distantPast) - 86_400
+        let unused = try await store.list(timeline.archive.directory).filter { name, file in
+            needed.isEmpty || !used.contains(name) && file.modifiedAt <= released[name] ?? limit
         }
-        try await delete(Array(unused.keys), in: parts)
+        try await delete(Array(unused.keys), in: timeline.archive.directory)
+        for node in lastUploads.keys where !needed.contains(where: { $0.node == node }) {
+            try await store.delete(timeline.heartbeatFile(of: node))
+        }
     }
 
     private func delete(_ files: [String], in directory: String) async throws {

@@ -14,59 +14,101 @@ package struct Catalog: Sendable {
         /// For each generation that shipped part of the chain, the log position at which that generation
         /// started.
         var startPositions: [Generation.Name: UInt64] = [:]
+        /// For each generation of a former owner, the time at which its successor continued. Later statements
+        /// of a former owner prove nothing, because it may not have noticed the failover.
+        var trustedUntil: [Generation.Name: UInt64] = [:]
+        /// The marks in generation files and heartbeats. Segments contain further marks.
+        var marks: [ShippingMark] = []
     }
 
     package let timeline: Timeline
     package let startedAt: UInt64
     /// The earliest time that is still within retention. Files for earlier times may have been deleted.
     let earliestTime: UInt64
+    let heartbeats: [UInt64: Heartbeat]
     private(set) var generations: [(name: Generation.Name, contents: Generation)] = []
-    /// The generations whose files cannot be decrypted or decoded.
-    private(set) var damagedGenerations: [Generation.Name] = []
+    /// The generations whose files are damaged, or are missing although a segment or a heartbeat refers to
+    /// them.
+    private(set) var lostGenerations: [Generation.Name] = []
     private(set) var lastUploads: [UInt64: UInt64] = [:]
     private(set) var chains: [Int: [Chain]] = [:]
     /// For each generation that has ended, the time at which its node started the next generation.
     private(set) var generationEndTimes: [Generation.Name: UInt64] = [:]
+    private var epochs: [Int: UInt64] = [:]
 
     package var lastUpload: UInt64 { lastUploads.values.max() ?? 0 }
     var partitions: [Int] { Array(0..<(generations.last?.contents.manifest.partitions ?? 1)) }
 
-    package init(_ timeline: Timeline) async throws {
+    /// Reads a timeline's metadata, except for the generations that ended before `start`.
+    package init(_ timeline: Timeline, since start: UInt64 = 0) async throws {
         self.timeline = timeline
-        let names = try await timeline.generations()
+        // A node writes a generation before any file that refers to it, so list the generations last.
+        heartbeats = try await timeline.heartbeats()
+        let logs = try await timeline.generationsWithLogs()
+        var known = Set(try await timeline.generations())
+        // Some object stores keep listing a folder after its last file was deleted.
+        for name in logs where !known.contains(name) {
+            if try await !timeline.segments(of: name).isEmpty { known.insert(name) }
+        }
+        let all = known.union(heartbeats.map { Generation.Name(time: $1.generation, node: $0) }).sorted()
+        var (latest, ends) = ([UInt64: Generation.Name](), [Generation.Name: UInt64]())
+        for name in all {
+            if let previous = latest.updateValue(name, forKey: name.node) { ends[previous] = name.time }
+        }
+        let names = all.filter { ends[$0] ?? .max >= start }
         let files = try await names.mapConcurrently(width: 16) { name in
-            try await timeline.readUnlessDamaged(timeline.file(name)).map(Generation.decode)
+            try await timeline.readUnlessDamaged(timeline.file(name)).flatMap(Generation.decode)
         }
         // Read the marker last. Retention advances `earliest` before it deletes files, so the marker then
         // accounts for any file that was deleted during the reads above.
         let marker = try await timeline.marker()
-        (startedAt, earliestTime) = (marker?.startedAt ?? 0, marker?.earliest ?? 0)
-        lastUploads = try await timeline.lastUploads(among: names)
-        var (epochs, latest) = ([Int: UInt64](), [UInt64: Generation.Name]())
-        for case (let name, let file?) in zip(names, files) {
-            guard let generation = file else {
-                damagedGenerations.append(name)
-                continue
-            }
-            guard generation.version ?? 0 <= FormatVersion.current.rawValue else {
-                throw OperatorFailure.ended(
-                    "\(timeline.name) was created by a newer release; use that release's `apus` tool")
-            }
-            generations.append((name, generation))
-            if let previous = latest.updateValue(name, forKey: name.node) {
-                generationEndTimes[previous] = name.time
-            }
-            for (partition, entry) in generation.entries where entry.epoch >= epochs[partition] ?? 0 {
-                epochs[partition] = entry.epoch
-                Self.add(entry, of: name, to: &chains[partition, default: []])
+        (startedAt, earliestTime) = (marker?.startedAt ?? all.first?.time ?? 0, marker?.earliest ?? 0)
+        generationEndTimes = ends
+        for (node, name) in latest {
+            let last = try await timeline.segments(of: name).last?.end ?? name.time
+            lastUploads[node] = max(last, heartbeats[node]?.time ?? 0)
+        }
+        for (name, file) in zip(names, files) {
+            if let file { try add(file, named: name) } else { lostGenerations.append(name) }
+        }
+        for (node, heartbeat) in heartbeats {
+            let name = Generation.Name(time: heartbeat.generation, node: node)
+            for (partition, var mark) in heartbeat.marks {
+                guard let index = chains[partition]?.lastIndex(where: { $0.startPositions[name] != nil })
+                else { continue }
+                mark.completeAt = min(mark.completeAt, chains[partition]?[index].trustedUntil[name] ?? .max)
+                chains[partition]?[index].marks.append(mark)
             }
         }
     }
 
-    private static func add(_ entry: Generation.Entry, of name: Generation.Name, to chains: inout [Chain]) {
+    private mutating func add(_ generation: Generation, named name: Generation.Name) throws {
+        guard generation.version ?? 0 <= FormatVersion.current.rawValue else {
+            throw OperatorFailure.ended(
+                "\(timeline.name) was created by a newer release; use that release's `apus` tool")
+        }
+        generations.append((name, generation))
+        for (partition, entry) in generation.ended ?? [:] where entry.epoch >= epochs[partition] ?? 0 {
+            guard let last = chains[partition]?.indices.last else { continue }
+            chains[partition]?[last].marks.append(entry.mark)
+        }
+        for (partition, entry) in generation.entries where entry.epoch >= epochs[partition] ?? 0 {
+            let isNewOwner = epochs.updateValue(entry.epoch, forKey: partition) != entry.epoch
+            Self.add(entry, of: name, isNewOwner: isNewOwner, to: &chains[partition, default: []])
+        }
+    }
+
+    private static func add(
+        _ entry: Generation.Entry, of name: Generation.Name, isNewOwner: Bool, to chains: inout [Chain]
+    ) {
         var chain =
             chains.firstIndex { $0.gap == entry.gap }.map { chains.remove(at: $0) } ?? Chain(gap: entry.gap)
+        if isNewOwner {
+            chain.trustedUntil.merge(chain.startPositions.mapValues { _ in entry.completeAt }) { old, _ in old
+            }
+        }
         chain.startPositions[name] = entry.position
+        chain.marks.append(entry.mark)
         if let base = entry.base {
             if chain.bases.last?.base == base { chain.bases.removeLast() }
             chain.bases.append((base, name))
@@ -76,9 +118,9 @@ package struct Catalog: Sendable {
 
     /// Returns the time ranges that can be restored, in order. The last range ends at `UInt64.max` unless a
     /// gap is still open.
-    /// - Parameter partition: The partition to restore, or `nil` for the ranges common to all partitions.
-    package func restorablePeriods(of partition: Int? = nil) -> [ClosedRange<UInt64>] {
-        (partition.map { [$0] } ?? partitions).reduce([earliestTime ... .max]) { common, partition in
+    /// - Parameter selected: The partitions to restore, or `nil` for all.
+    package func restorablePeriods(of selected: [Int]? = nil) -> [ClosedRange<UInt64>] {
+        (selected ?? partitions).reduce([earliestTime ... .max]) { common, partition in
             var (own, end) = ([ClosedRange<UInt64>](), UInt64.max)
             for chain in (chains[partition] ?? []).reversed() {
                 if let start = chain.bases.first?.base.time, start <= end { own.insert(start...end, at: 0) }
@@ -90,11 +132,14 @@ package struct Catalog: Sendable {
         }
     }
 
-    /// Returns the cluster's identity, access tokens and settings as of `time`.
-    package func manifest(at time: UInt64) -> BackupManifest? {
+    /// Returns the generation that has the cluster's identity, access tokens and settings as of `time`. The
+    /// map version decides, because a node with an outdated map can write the newest generation.
+    func metadata(at time: UInt64) -> Generation? {
         let complete = generations.filter { $0.contents.manifest.accessTokens != nil }
-        return (complete.last { $0.name.time <= time } ?? complete.first ?? generations.last)?.contents
-            .manifest
+        let newest = complete.filter { $0.name.time <= time }.max {
+            ($0.contents.mapVersion ?? 0, $0.name) < ($1.contents.mapVersion ?? 0, $1.name)
+        }
+        return (newest ?? complete.first ?? generations.last)?.contents
     }
 
     /// Returns the chain from which to restore a partition to `time`, or nil if there is none. The result
@@ -107,50 +152,50 @@ package struct Catalog: Sendable {
         return chain
     }
 
-    /// Lists the segments needed to replay each chain from its last base backup up to `time`, in upload
-    /// order.
-    func segments(of chains: [Int: Chain], through time: UInt64) async throws -> [Segment.Name] {
+    /// Whether a generation's segments can contain records of a chain. A lost generation can have records of
+    /// any partition, which the hash chain then verifies.
+    func mayContinue(_ chain: Chain, _ name: Generation.Name) -> Bool {
+        chain.startPositions[name] != nil
+            || name.time >= chain.gap?.after ?? 0 && lostGenerations.contains(name)
+    }
+
+    /// Lists the segments that can follow the last base backup of each chain, in upload order.
+    func segments(of chains: [Int: Chain]) async throws -> [Segment.Name] {
         var starts: [Generation.Name: UInt64] = [:]
         for chain in chains.values {
             let start = max(chain.bases.last?.base.time ?? 0, Timeline.skewMax) - Timeline.skewMax
-            for name in chain.startPositions.keys where generationEndTimes[name] ?? .max >= start {
+            for name in Array(chain.startPositions.keys) + lostGenerations
+            where generationEndTimes[name] ?? .max >= start {
                 starts[name] = min(starts[name] ?? start, start)
             }
         }
         let lists = try await Array(starts).mapConcurrently(width: 16) { name, start in
-            let all = try await timeline.segments(of: name)
-            // Check that the segments on either side of `time` are consecutive. A restore stops reading at
-            // `time`, so it would not notice that its last segment is missing.
-            let past = all.last { $0.end <= time }
-            if let next = all.first(where: { $0.end > time }), past?.end ?? name.time < time,
-                next.sequence != past.map({ $0.sequence + 1 }) ?? 0
-            {
-                throw OperatorFailure.ended(
-                    "the file before \(timeline.store.path(timeline.file(next))) is missing")
-            }
-            return all.filter { $0.end >= start && $0.start <= time }
+            try await timeline.segments(of: name).filter { $0.end >= start }
         }
         return lists.joined().sorted {
             ($0.end, $0.generation, $0.sequence) < ($1.end, $1.generation, $1.sequence)
         }
     }
 
-    /// Returns a warning for each node whose uploads stopped more than a minute before `time`. A restore may
-    /// lack the later changes to that node's partitions.
-    func warnings(at time: UInt64) -> [String] {
-        var stale: [UInt64: (count: Int, time: UInt64)] = [:]
-        for chains in chains.values {
-            guard let name = chains.last?.startPositions.keys.max(),
-                let last = generationEndTimes[name] ?? lastUploads[name.node],
-                last + 60_000_000 < min(time, lastUpload)
-            else { continue }
-            stale[name.node] = ((stale[name.node]?.count ?? 0) + 1, min(stale[name.node]?.time ?? last, last))
+    /// Whether the node of a generation writes heartbeats.
+    func hasHeartbeats(_ name: Generation.Name) -> Bool {
+        generations.last { $0.name == name }?.contents.hasHeartbeats == true
+    }
+
+    /// Returns the last owner of a partition if the backup should have had news of the partition between
+    /// `provenUntil` and `time`.
+    func silentOwner(of partition: Int, provenUntil: UInt64, at time: UInt64) -> UInt64? {
+        guard let last = chains[partition]?.last?.startPositions.keys.max() else { return nil }
+        let end = generationEndTimes[last]
+        if let heartbeat = heartbeats[last.node], heartbeat.isFinal, heartbeat.generation >= last.time,
+            end ?? heartbeat.time >= heartbeat.time - min(heartbeat.time, Timeline.silenceMax)
+        {
+            return nil
         }
-        return stale.sorted { $0.key < $1.key }.map { node, stale in
-            """
-            \(stale.count) partitions, last owned by node \(node), have no uploads after \
-            \(Timeline.formattedTime(stale.time)); unless they were idle, their later changes are missing
-            """
+        guard let end else {
+            return hasHeartbeats(last) && provenUntil &+ Timeline.silenceMax < time ? last.node : nil
         }
+        // The node has released the partition, so the next owner should have continued at once.
+        return (hasHeartbeats(last) ? provenUntil : end) &+ Timeline.handoverMax < time ? last.node : nil
     }
 }

@@ -2,6 +2,7 @@ import ApusBase
 import ApusCrypto
 import ApusProtocol
 import ApusStorage
+import ApusTransport
 import Dispatch
 import Foundation
 import Logging
@@ -23,12 +24,29 @@ package final class ContinuousBackup: Sendable {
         package init(destination: any BackupStore) { self.destination = destination }
     }
 
-    /// Returns the current access tokens and cluster settings, which are backed up along with the partitions.
-    package typealias Metadata = @Sendable () -> (AccessTable?, ClusterRequest.Settings?)
+    /// Returns the current access tokens and cluster settings, which are backed up along with the partitions,
+    /// and the version of the partition map that contains them.
+    package typealias Metadata = @Sendable () -> (AccessTable?, ClusterRequest.Settings?, mapVersion: UInt64?)
+    /// The clock that timestamps the records, which never jumps, and the system clock.
+    package typealias Reading = (now: UInt64, system: UInt64)
+    typealias Repair = (partitions: Set<Int>, files: Set<String>)
 
     private struct State {
         var task: Task<Void, Never>?
-        var metadata: Metadata = { (nil, nil) }
+        /// The shipper's pause between two rounds, which a flush cancels.
+        var pause: Task<Void, Never>?
+        var metadata: Metadata = { (nil, nil, nil) }
+        /// The start of the last flush, and of the last round that ended with a heartbeat.
+        var flushedAt: ContinuousClock.Instant?
+        var heartbeatAt: ContinuousClock.Instant?
+        var isFinishing: Bool = false
+        /// Whether `finish` has shipped all changes.
+        var isFinished: Bool = false
+        var shipped: (Generation.Name, [Int: Generation.Entry])?
+        var uploadedSegments: [Segment.Name: Int] = [:]
+        var repair: Repair?
+        /// The instant at which each problem was last seen, by its summary.
+        var problems: [String: ContinuousClock.Instant] = [:]
         /// The instant before which all changes can be restored, or nil until every partition has a base
         /// backup.
         var completeAt: ContinuousClock.Instant?
@@ -56,7 +74,8 @@ package final class ContinuousBackup: Sendable {
     let timeline: Timeline
     let store: PartitionStore
     let directory: String
-    let now: @Sendable () -> UInt64
+    let clock: @Sendable () -> Reading
+    let startedAt: UInt64
     private let logger: Logger
     private let createdAt: ContinuousClock.Instant = .now
     private let state: Mutex<State> = Mutex(State(tokens: (nil, nil)))
@@ -69,14 +88,15 @@ package final class ContinuousBackup: Sendable {
     ///   - origin: The bytes from which the timeline's name is derived. They must be equal on all nodes of
     ///     the cluster, and must change after a restore.
     ///   - logger: The node's logger.
-    ///   - now: The clock that timestamps the records.
+    ///   - clock: The node's clocks.
     package init(
         _ settings: Settings, store: PartitionStore, directory: String, origin: [UInt8], logger: Logger,
-        now: @escaping @Sendable () -> UInt64
+        clock: @escaping @Sendable () -> Reading
     ) {
-        (self.settings, self.store, self.directory, self.logger, self.now) = (
-            settings, store, directory, logger, now
+        (self.settings, self.store, self.directory, self.logger, self.clock) = (
+            settings, store, directory, logger, clock
         )
+        startedAt = clock().now
         let suffix = HashFunction.sha256.hash(origin).prefix(6).hex
         timeline = Timeline(store: settings.destination, name: "\(store.identity.cluster).\(suffix)")
         tap = RecordTap(partitionCount: store.identity.ring.partitionCount, bytesMax: settings.bufferBytes)
@@ -89,62 +109,109 @@ package final class ContinuousBackup: Sendable {
         }
     }
 
-    /// Waits until all changes committed so far can be restored.
-    /// - Returns: False if `limit` elapsed first, or if the task was cancelled.
+    /// Waits until all changes committed so far can be restored, and a heartbeat states that.
+    /// - Returns: False if changes were still missing after `limit`, or when the task was cancelled.
     @discardableResult
     package func flush(within limit: Duration) async -> Bool {
         let (start, served, tokens) = (
             ContinuousClock.now, tap.servedPartitions, state.withLock { $0.metadata }().0
         )
-        while !state.withLock({
-            $0.shippedPartitions == served && $0.tokens.table == tokens || $0.completeAt ?? start > start
-        }) {
-            guard .now < start + limit, (try? await Task.sleep(for: .milliseconds(5))) != nil else {
-                return false
+        guard state.withLock({ $0.task != nil }) else { return served.isEmpty }
+        state.withLock { state in
+            state.flushedAt = start
+            return state.pause
+        }?.cancel()
+        while true {
+            let (isShipped, isStated) = state.withLock {
+                (
+                    $0.shippedPartitions == served && $0.tokens.table == tokens
+                        || $0.completeAt ?? start > start,
+                    $0.heartbeatAt ?? start > start
+                )
             }
+            guard !(isShipped && isStated), .now < start + limit,
+                (try? await Task.sleep(for: .milliseconds(5))) != nil
+            else { return isShipped }
         }
-        return true
+    }
+
+    /// Ships the last records and stops. Call it after the last commit, while the store is still open. It
+    /// blocks the calling thread, like closing the store.
+    package func finish(within limit: Duration) {
+        let done = DispatchSemaphore(value: 0)
+        state.withLock { $0.isFinishing = true }
+        Task(executorPreference: BlockingExecutor()) { [self] in
+            let isFinished = await flush(within: limit)
+            state.withLock { $0.isFinished = isFinished }
+            done.signal()
+        }
+        done.wait()
+        stop()
+    }
+
+    /// Logs and throws an error unless `finish` has shipped all changes.
+    package func requireFinished() throws(OperatorFailure) {
+        guard !state.withLock({ $0.isFinished }) else { return }
+        let text = """
+            the node stopped before the continuous backup in \(timeline.store.location) had its last \
+            changes; keep the data directory, and start the node again to upload them
+            """
+        logger.error("\(text)")
+        throw .ended(text)
     }
 
     /// Stops without waiting. The next owner of each partition ships the remaining records from its journal.
     package func stop() {
-        state.withLock { state in
-            state.metadata = { (nil, nil) }
-            return state.task.take()
-        }?.cancel()
+        let tasks = state.withLock { state in
+            state.metadata = { (nil, nil, nil) }
+            return [state.task.take(), state.pause]
+        }
+        for task in tasks { task?.cancel() }
     }
 
     private func run() async {
         await withDiscardingTaskGroup { tasks in
-            tasks.addTask { await self.applyRetention() }
+            tasks.addTask { await self.audit() }
+            tasks.addTask { await self.watchLag() }
             var shipper = Shipper(self)
             while !Task.isCancelled {
-                let next = ContinuousClock.now + settings.uploadInterval
+                let (start, next) = (ContinuousClock.now, ContinuousClock.now + settings.uploadInterval)
                 do { if try await shipper.performRound(&tasks) { continue } } catch {
                     report("the continuous backup is delayed", error)
                 }
-                try? await Task.sleep(until: next)
+                let pause = Task { _ = try? await Task.sleep(until: next) }
+                state.withLock { state in
+                    state.pause = pause
+                    if state.flushedAt ?? start > start { pause.cancel() }
+                }
+                await pause.value
             }
         }
     }
 
-    /// Periodically deletes expired backup files. Only the owner of partition 0 does this, on behalf of the
-    /// whole cluster.
-    private func applyRetention() async {
-        var due: UInt64 = 0
-        while (try? await Task.sleep(for: settings.uploadInterval * 10)) != nil {
-            let time = now()
-            guard time >= due, tap.ownership(of: 0) != nil, lastSuccess != nil else { continue }
-            due = time + UInt64(settings.baseInterval.wholeMicroseconds)
-            let horizon = time - min(time, UInt64(settings.retention.wholeMicroseconds))
-            do { try await Catalog(timeline).deleteFiles(before: horizon) } catch {
-                report("cannot delete expired backups", error)
+    private func audit() async {
+        var auditor = Auditor(self)
+        while (try? await Task.sleep(for: settings.uploadInterval * 20)) != nil {
+            do { try await auditor.run() } catch {
+                alert("cannot read the continuous backup back", "\(error)")
             }
         }
     }
 
-    func manifest() -> BackupManifest {
-        let (identity, (table, replication)) = (store.identity, state.withLock { $0.metadata }())
+    /// Reports stuck uploads. It has its own task, because the other tasks may be waiting for the store.
+    private func watchLag() async {
+        while (try? await Task.sleep(for: .seconds(5))) != nil {
+            guard case let lag = ContinuousClock.now - state.withLock({ $0.completeAt ?? createdAt }),
+                lag > .seconds(30)
+            else { continue }
+            alert(
+                "the continuous backup is behind",
+                "\(timeline.store.location) lacks the last \(lag.components.seconds) s of changes")
+        }
+    }
+
+    func manifest() -> (BackupManifest, mapVersion: UInt64?) {
+        let (identity, (table, replication, version)) = (store.identity, state.withLock { $0.metadata }())
         let tokens = state.withLock { state in
             if state.tokens.table != table {
                 (state.tokens, state.shippedPartitions) = ((table, table.map { Data($0.encoded()) }), nil)
@@ -157,7 +224,29 @@ package final class ContinuousBackup: Sendable {
             seed: "\(StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1))", parts: [],
             accessTokens: tokens)
         manifest.settings = replication
-        return manifest
+        return (manifest, version)
+    }
+
+    // MARK: State shared by the shipper and the auditor
+
+    /// The current generation and the progress of its partitions, as far as they are uploaded.
+    var shipped: (Generation.Name, [Int: Generation.Entry])? {
+        get { state.withLock { $0.shipped } }
+        set { state.withLock { $0.shipped = newValue } }
+    }
+
+    var isFinishing: Bool { state.withLock { $0.isFinishing } }
+    var awaitsHeartbeat: Bool { state.withLock { $0.flushedAt ?? createdAt >= $0.heartbeatAt ?? createdAt } }
+
+    func didSendHeartbeat(asOf time: ContinuousClock.Instant) { state.withLock { $0.heartbeatAt = time } }
+    func takeUploadedSegments() -> [Segment.Name: Int] {
+        state.withLock { exchange(&$0.uploadedSegments, with: [:]) }
+    }
+    func takeRepair() -> Repair? { state.withLock { $0.repair.take() } }
+
+    /// Requests a new generation, and new base backups of the partitions that do not use these files.
+    func requestRepair(of partitions: Set<Int>, replacing files: Set<String>) {
+        state.withLock { $0.repair = (partitions, files) }
     }
 
     // MARK: Monitoring
@@ -168,8 +257,9 @@ package final class ContinuousBackup: Sendable {
         }
     }
 
-    func didUpload(bytes: Int) {
+    func didUpload(_ segment: Segment.Name?, bytes: Int) {
         state.withLock { state in
+            if let segment { state.uploadedSegments[segment] = bytes }
             state.counts.uploads += 1
             state.counts.bytes += bytes
         }
@@ -178,6 +268,13 @@ package final class ContinuousBackup: Sendable {
     func didFindGap(_ cause: String) {
         state.withLock { $0.counts.gaps += 1 }
         logger.error("the continuous backup has a gap, because \(cause); starting new base backups")
+    }
+
+    /// Reports a problem that needs the operator's attention. The metric counts it for two minutes.
+    func alert(_ summary: String, _ detail: String) {
+        guard !Task.isCancelled else { return }
+        state.withLock { $0.problems[summary] = .now }
+        report(summary, OperatorFailure.ended(detail))
     }
 
     func report(_ summary: String, _ error: any Error) {
@@ -200,14 +297,19 @@ package final class ContinuousBackup: Sendable {
 
     package func metrics() -> [NodeMetric] {
         let (completeAt, counts) = state.withLock { ($0.completeAt ?? createdAt, $0.counts) }
+        let problems = state.withLock { $0.problems.values.count { .now - $0 < .seconds(120) } }
         return [
+            NodeMetric(
+                "apus_backup_problems", .gauge,
+                "Kinds of problems that the node found in its continuous backup in the last two minutes.",
+                Double(problems)),
             NodeMetric(
                 "apus_backup_lag_seconds", .gauge,
                 "Time since the continuous backup last had all of this node's changes.",
                 (ContinuousClock.now - completeAt) / .seconds(1)),
             NodeMetric(
                 "apus_backup_uploads_total", .counter,
-                "Uploads of the continuous backup, without base backups.",
+                "Uploads of the continuous backup, without base backups and heartbeats.",
                 Double(counts.uploads)),
             NodeMetric(
                 "apus_backup_uploaded_bytes_total", .counter,
@@ -215,7 +317,7 @@ package final class ContinuousBackup: Sendable {
                 Double(counts.bytes)),
             NodeMetric(
                 "apus_backup_failures_total", .counter,
-                "Failed uploads, base backups and deletions of the continuous backup.",
+                "Failed uploads, checks, base backups and deletions of the continuous backup.",
                 Double(counts.failures)),
             NodeMetric(
                 "apus_backup_gaps_total", .counter,

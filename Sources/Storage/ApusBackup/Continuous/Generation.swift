@@ -53,6 +53,8 @@ package struct Generation: Codable, Sendable {
         /// The time before which all committed records have been shipped.
         var completeAt: UInt64
 
+        var mark: ShippingMark { ShippingMark(position: position, completeAt: completeAt) }
+
         mutating func beginGap(resumingAfter position: LogPosition, isFork: Bool) {
             let open = base == nil ? gap : nil
             gap = Gap(
@@ -62,19 +64,43 @@ package struct Generation: Codable, Sendable {
         }
     }
 
+    /// The node's clocks at the start of a generation.
+    struct Clock: Codable, Sendable {
+        /// The largest difference between the system clock and the clock of the records that is ignored.
+        static let toleranceMicros: UInt64 = 1_000_000
+
+        /// The time at which the node's process started.
+        var processStart: UInt64
+        /// The system clock. All other times in a backup come from the clock of the records.
+        var systemTime: UInt64
+
+        /// Returns what remains of an offset between the two clocks, which `SteadyClock` reduces by 1% of the
+        /// elapsed time.
+        static func offset(_ offset: Int64, after elapsed: Int64) -> Int64 {
+            offset.signum() * max(0, abs(offset) - max(0, elapsed) / 100)
+        }
+    }
+
     /// The cluster's identity, access tokens and settings. Its `parts` array is empty.
     var manifest: BackupManifest
     /// The format version that the node's data directory is marked with.
     var version: UInt8?
     /// The entries by partition number.
     var entries: [Int: Entry] = [:]
+    /// The final entries of the partitions that the node released, or that began a gap, since its previous
+    /// generation. This property and the next two need format version 5.
+    var ended: [Int: Entry]?
+    var clock: Clock?
+    /// The version of the partition map from which the access tokens were read.
+    var mapVersion: UInt64?
 
+    var hasHeartbeats: Bool { version ?? 0 >= FormatVersion.v5.rawValue }
     package var files: [String] { entries.values.flatMap { $0.base?.part?.files ?? [] } }
 
     /// Decodes a generation file. Returns nil if the file is damaged.
     package static func decode(_ bytes: [UInt8]) -> Generation? {
         guard let found = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
-            found.manifest.origin != nil,
+            found.manifest.origin != nil, found.clock?.systemTime ?? 0 < Timeline.timeMax,
             found.entries.allSatisfy({
                 0..<found.manifest.partitions ~= $0 && $1.base?.part?.isValid != false
             })

@@ -15,7 +15,9 @@ struct Shipper {
     /// The shipping progress of each partition. Files that are queued in `uploads` already count as shipped.
     private var entries: [Int: Generation.Entry] = [:]
     /// The files to write, in order. A failed upload is repeated unchanged.
-    private var uploads: [(file: String, bytes: [UInt8])] = []
+    private var uploads: [(file: String, bytes: [UInt8], segment: Segment.Name?)] = []
+    /// The final entries that the next generation records.
+    private var ended: [Int: Generation.Entry] = [:]
     private var generation: (name: Generation.Name, contents: Generation)?
     private var needsGeneration: Bool = false
     private var segment: Segment = Segment()
@@ -29,6 +31,9 @@ struct Shipper {
     private var baseFailures: Int = 0
     private var bytesSinceBases: Int = 0
     private var nextFolderCheck: ContinuousClock.Instant = .now
+    private var nextHeartbeat: ContinuousClock.Instant = .now
+    /// The clocks at the start of the current generation.
+    private var generationClock: ContinuousBackup.Reading = (0, 0)
 
     init(_ backup: ContinuousBackup) { (self.backup, timeline) = (backup, backup.timeline) }
 
@@ -37,24 +42,43 @@ struct Shipper {
     mutating func performRound(_ tasks: inout DiscardingTaskGroup) async throws -> Bool {
         try await upload()
         try await checkFolder()
-        let (start, now, served) = (ContinuousClock.now, backup.now(), backup.tap.servedPartitions)
+        let (start, clock, served) = (ContinuousClock.now, backup.clock(), backup.tap.servedPartitions)
+        let (now, isFinal) = (clock.now, backup.isFinishing)
         try await adopt(served, now: now)
         collectBaseBackups()
-        let isFull = try await queueSegment(served, now: now)
+        let isFull = try await queueSegment(served, clock: clock)
         try await upload()
+        if let generation { backup.shipped = (generation.name, entries) }
         startBaseBackups(now: now, &tasks)
         let isComplete = entries.values.allSatisfy { $0.base != nil }
         let oldest = min(now, entries.values.map(\.completeAt).min() ?? now)
         if isComplete { backup.didShip(isFull ? nil : served, asOf: start - .microseconds(now - oldest)) }
+        if nextHeartbeat <= start || backup.awaitsHeartbeat {
+            try await sendHeartbeat(at: now, isFinal: isFinal && isComplete && !isFull)
+            nextHeartbeat = start + backup.settings.uploadInterval * 2.5
+            backup.didSendHeartbeat(asOf: start)
+        }
         return isFull
     }
 
+    private func sendHeartbeat(at now: UInt64, isFinal: Bool) async throws {
+        guard let (name, contents) = generation, contents.hasHeartbeats, isFinal || !entries.isEmpty else {
+            return
+        }
+        let heartbeat = Heartbeat(
+            time: now, generation: name.time, processStart: backup.startedAt,
+            retention: UInt64(backup.settings.retention.wholeMicroseconds), isFinal: isFinal,
+            marks: entries.mapValues(\.mark))
+        try await timeline.write(
+            Array(JSONEncoder().encode(heartbeat)), to: timeline.heartbeatFile(of: name.node))
+    }
+
     private mutating func upload() async throws {
-        while let (file, bytes) = uploads.first {
+        while let (file, bytes, segment) = uploads.first {
             try Task.checkCancellation()
             try await timeline.write(bytes, to: file)
             uploads.removeFirst()
-            backup.didUpload(bytes: bytes.count)
+            backup.didUpload(segment, bytes: bytes.count)
         }
     }
 
@@ -66,16 +90,19 @@ struct Shipper {
             try await timeline.store.read(timeline.file(name), range: 0..<1) == nil
         {
             backup.didFindGap("its files were deleted")
+            backup.alert(
+                "files of the continuous backup were deleted", timeline.store.path(timeline.file(name)))
             (generation, entries) = (nil, [:])
         }
         if generation == nil {
             try await timeline.store.create()
             try await timeline.store.requireMatchingKey()
-            if try await timeline.marker() == nil {
-                try await timeline.write(Timeline.Marker(startedAt: backup.now()))
-            }
         }
-        nextFolderCheck = .now + backup.settings.uploadInterval * 60
+        if try await timeline.marker() == nil {
+            let first = try await timeline.generations().first?.time
+            try await timeline.write(Timeline.Marker(startedAt: first ?? backup.clock().now))
+        }
+        nextFolderCheck = .now + backup.settings.uploadInterval * 30
     }
 
     /// Stops shipping partitions that the node no longer serves, and starts shipping newly acquired
@@ -84,7 +111,7 @@ struct Shipper {
         let isMember = backup.store.identity.role == .member
         func epoch(_ own: RecordTap.Ownership) -> UInt64 { isMember ? own.epoch.rawValue : 0 }
         for (partition, entry) in entries where served[partition].map(epoch) != entry.epoch {
-            (entries[partition], needsGeneration) = (nil, true)
+            (entries[partition], ended[partition], needsGeneration) = (nil, entry, true)
         }
         let new = served.filter { entries[$0.key] == nil }
         guard !new.isEmpty else { return }
@@ -104,8 +131,10 @@ struct Shipper {
 
     /// Queues the next segment for upload, preceded by a new generation file if one is needed.
     /// - Returns: Whether the segment is full.
-    private mutating func queueSegment(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws -> Bool
-    {
+    private mutating func queueSegment(
+        _ served: [Int: RecordTap.Ownership], clock: ContinuousBackup.Reading
+    ) async throws -> Bool {
+        let now = clock.now
         var (runs, room, gaps) = ([Int: [SealedRecord]](), Self.segmentBytes, 0)
         for (partition, entry) in entries.sorted(by: { $0.value.completeAt < $1.value.completeAt }) {
             guard let own = served[partition], own.commitPosition.rawValue != entry.position, room > 0 else {
@@ -117,6 +146,7 @@ struct Shipper {
                 runs[partition] = run
             } else if backup.tap.ownership(of: partition)?.epoch == own.epoch {
                 let isFork = !run.isEmpty || own.commitPosition.rawValue < entry.position
+                ended[partition] = entry
                 entries[partition]?.beginGap(resumingAfter: own.commitPosition, isFork: isFork)
                 (needsGeneration, gaps) = (true, gaps + 1)
             }
@@ -125,7 +155,7 @@ struct Shipper {
         try Task.checkCancellation()
         if gaps > 0 { backup.didFindGap("the journal cannot continue \(gaps) partitions") }
         lastTime = max(lastTime, now)
-        try queueGeneration()
+        try queueGeneration(clock: clock)
         for (partition, var entry) in entries {
             if let last = runs[partition]?.last {
                 (entry.position, entry.hash) = (last.position.rawValue, last.hash)
@@ -141,7 +171,7 @@ struct Shipper {
         var next = segment
         (next.batches, next.completeAt) = (Array(runs.values), entries.values.map(\.completeAt).min() ?? 0)
         let name = Segment.Name(generation: generation.name, sequence: sequence, start: start, end: lastTime)
-        uploads.append((timeline.file(name), next.encoded()))
+        uploads.append((timeline.file(name), next.encoded(), name))
         sequence += 1
         bytesSinceBases += Self.segmentBytes - room
         return room <= 0
@@ -172,10 +202,19 @@ struct Shipper {
         return run
     }
 
-    private mutating func queueGeneration() throws {
-        let identity = backup.store.identity
-        let next = Generation(
-            manifest: backup.manifest(), version: identity.markedVersion?.rawValue, entries: entries)
+    private mutating func queueGeneration(clock: ContinuousBackup.Reading) throws {
+        let (identity, (manifest, mapVersion)) = (backup.store.identity, backup.manifest())
+        var next = Generation(manifest: manifest, version: identity.markedVersion?.rawValue, entries: entries)
+        if next.hasHeartbeats {
+            (next.ended, next.mapVersion) = (ended, mapVersion)
+            next.clock = Generation.Clock(processStart: backup.startedAt, systemTime: clock.system)
+            // Record each step of the system clock, so that a restore can convert its times (D68).
+            let old = generationClock
+            let expected = Generation.Clock.offset(
+                Int64(old.system) - Int64(old.now), after: Int64(clock.now) - Int64(old.now))
+            let step = (Int64(clock.system) - Int64(clock.now) - expected).magnitude
+            if step > Generation.Clock.toleranceMicros, !entries.isEmpty { needsGeneration = true }
+        }
         if let old = generation?.contents, !entries.isEmpty,
             old.version != next.version || old.manifest.accessTokens != next.manifest.accessTokens
                 || old.manifest.settings != next.manifest.settings
@@ -185,7 +224,8 @@ struct Shipper {
         guard needsGeneration else { return }
         lastTime += 1
         let name = Generation.Name(time: lastTime, node: identity.node.rawValue)
-        uploads.append((timeline.file(name), Array(try JSONEncoder().encode(next))))
+        uploads.append((timeline.file(name), Array(try JSONEncoder().encode(next)), nil))
+        (ended, generationClock, nextHeartbeat) = ([:], clock, .now - .seconds(3_600))
         (generation, needsGeneration, segment, sequence) = ((name, next), false, Segment(), 0)
     }
 
@@ -199,14 +239,17 @@ struct Shipper {
         let hasManyRecordsToReplay =
             bytesSinceBases > max(1 << 30, entries.values.reduce(0) { $0 + ($1.base?.part?.bytes ?? 0) })
         let isDue = entries.values.contains { $0.position > $0.base?.position ?? 0 && age($0) >= interval }
+        let repair = backup.takeRepair()
+        if repair != nil { needsGeneration = true }
         let selected = entries.filter {
-            $1.base == nil || hasManyRecordsToReplay || isDue && age($1) >= interval / 2
+            $1.base == nil || repair?.partitions.contains($0) == true || hasManyRecordsToReplay
+                || isDue && age($1) >= interval / 2
         }
         guard !selected.isEmpty else { return }
         if hasManyRecordsToReplay || isDue { bytesSinceBases = 0 }
         let round = BaseBackupRound(backup)
         (baseRound, basesDue) = (round, .now + .seconds(60))
-        tasks.addTask { await round.run(selected) }
+        tasks.addTask { await round.run(selected, replacing: repair?.files ?? []) }
     }
 
     private mutating func collectBaseBackups() {

@@ -15,6 +15,13 @@ package struct Timeline: Sendable {
     static let root: String = "continuous"
     /// The tolerated difference between the nodes' clocks, in microseconds.
     static let skewMax: UInt64 = 300_000_000
+    /// The longest time without news of a partition that a restore accepts, in microseconds. It covers the
+    /// interval between heartbeats, a slow upload, and small differences between clocks.
+    static let silenceMax: UInt64 = 10_000_000
+    /// The same limit for a partition that its owner has released.
+    static let handoverMax: UInt64 = 3_000_000
+    /// A bound on all times in a backup, so that calculations with them cannot overflow.
+    static let timeMax: UInt64 = 1 << 61
 
     let store: any BackupStore
     /// The timeline's name, in the form `CLUSTER-ID.SUFFIX`.
@@ -25,12 +32,20 @@ package struct Timeline: Sendable {
     var directory: String { Self.root + "/" + name }
     var archive: PartitionArchive { PartitionArchive(store: store, directory: directory + "/parts") }
 
+    /// Lists the timelines in a backup folder, including any whose marker is missing.
     package static func all(in store: any BackupStore) async throws(OperatorFailure) -> [Timeline] {
-        try await store.list(root).keys.sorted().compactMap { file in
-            file.wholeMatch(of: /([0-9a-f-]+\.[0-9a-f]+)\.json/).map {
-                Self(store: store, name: String($0.1))
+        let files = try await store.list(root)
+        let names = files.keys.compactMap { $0.wholeMatch(of: /([0-9a-f-]+\.[0-9a-f]+)(?:\.json)?/)?.1 }
+        var found: [Timeline] = []
+        for timeline in Set(names).sorted().map({ Self(store: store, name: String($0)) }) {
+            if files[timeline.name + ".json"] == nil,
+                try await store.list(timeline.directory + "/generations").isEmpty
+            {
+                continue
             }
+            found.append(timeline)
         }
+        return found
     }
 
     /// Formats a time so that `--at` accepts it.
@@ -45,6 +60,7 @@ package struct Timeline: Sendable {
         "\(logDirectory(name.generation))/\(name.sequence)-\(name.start)-\(name.end).log"
     }
     func logDirectory(_ generation: Generation.Name) -> String { "\(directory)/log/\(generation)" }
+    func heartbeatFile(of node: UInt64) -> String { "\(directory)/nodes/\(node).json" }
 
     func write(_ bytes: [UInt8], to file: String) async throws {
         try await store.write(bytes, to: file)
@@ -55,42 +71,82 @@ package struct Timeline: Sendable {
         try await write(Array(JSONEncoder().encode(marker)), to: markerFile)
     }
 
+    /// Reads the marker. Returns nil if it is missing or damaged.
     func marker() async throws -> Marker? {
-        guard let bytes = try await store.read(markerFile) else { return nil }
-        guard let marker = try? JSONDecoder().decode(Marker.self, from: Data(bytes)), marker.format == 1
-        else {
-            throw OperatorFailure.ended("\(store.path(markerFile)) is damaged, or from a newer release")
+        struct Head: Decodable { var format: Int }
+        let data = Data(try await readUnlessDamaged(markerFile) ?? [])
+        guard (try? JSONDecoder().decode(Head.self, from: data))?.format ?? 1 == 1 else {
+            throw OperatorFailure.ended("\(store.path(markerFile)) was created by a newer release")
         }
-        return marker
+        return try? JSONDecoder().decode(Marker.self, from: data)
     }
 
     /// Lists the generations, the oldest first.
     func generations() async throws -> [Generation.Name] {
-        try await fileNameNumbers(in: directory + "/generations", count: 2, suffix: ".json")
-            .map { Generation.Name(time: $0[0], node: $0[1]) }
+        try await numberedFiles(in: directory + "/generations", count: 2, suffix: ".json")
+            .map { Generation.Name(time: $0.numbers[0], node: $0.numbers[1]) }
+    }
+
+    /// Lists the generations that have a folder of segments.
+    func generationsWithLogs() async throws -> [Generation.Name] {
+        try await numberedFiles(in: directory + "/log", count: 2, suffix: "")
+            .map { Generation.Name(time: $0.numbers[0], node: $0.numbers[1]) }
     }
 
     /// Lists the segments of a generation, the oldest first.
     func segments(of generation: Generation.Name) async throws -> [Segment.Name] {
-        try await fileNameNumbers(in: logDirectory(generation), count: 3, suffix: ".log")
-            .map { Segment.Name(generation: generation, sequence: $0[0], start: $0[1], end: $0[2]) }
+        try await segmentFiles(of: generation).map(\.name)
     }
 
-    private func fileNameNumbers(in directory: String, count: Int, suffix: String) async throws -> [[UInt64]]
+    func segmentFiles(of generation: Generation.Name) async throws -> [(name: Segment.Name, file: StoredFile)]
     {
-        try await store.list(directory).keys.filter { $0.hasSuffix(suffix) }
-            .map { $0.dropLast(suffix.count).split(separator: "-").compactMap { UInt64($0) } }
-            .filter { $0.count == count && $0.allSatisfy { $0 < 1 << 62 } }
-            .sorted { $0.lexicographicallyPrecedes($1) }
+        try await numberedFiles(in: logDirectory(generation), count: 3, suffix: ".log").map { numbers, file in
+            (
+                Segment.Name(
+                    generation: generation, sequence: numbers[0], start: numbers[1], end: numbers[2]), file
+            )
+        }
     }
 
-    /// Returns the time of each node's last upload.
-    func lastUploads(among generations: [Generation.Name]) async throws -> [UInt64: UInt64] {
-        var times: [UInt64: UInt64] = [:]
-        for name in generations.reversed() where times[name.node] == nil {
-            times[name.node] = try await segments(of: name).last?.end ?? name.time
+    private func numberedFiles(
+        in directory: String, count: Int, suffix: String
+    ) async throws -> [(numbers: [UInt64], file: StoredFile)] {
+        var found: [(numbers: [UInt64], file: StoredFile)] = []
+        for (name, file) in try await store.list(directory) where name.hasSuffix(suffix) {
+            let words = name.dropLast(suffix.count).split(separator: "-")
+            let numbers = words.compactMap { UInt64($0) }.filter { $0 < Self.timeMax }
+            if words.count == count, numbers.count == count { found.append((numbers, file)) }
         }
-        return times
+        return found.sorted { $0.numbers.lexicographicallyPrecedes($1.numbers) }
+    }
+
+    /// Reads the intact heartbeats, by node.
+    func heartbeats() async throws -> [UInt64: Heartbeat] {
+        let nodes = try await numberedFiles(in: directory + "/nodes", count: 1, suffix: ".json")
+        let found = try await nodes.map { $0.numbers[0] }.mapConcurrently(width: 16) { node in
+            try await readUnlessDamaged(heartbeatFile(of: node)).flatMap(Heartbeat.decode).map { (node, $0) }
+        }
+        return Dictionary(found.compactMap { $0 }) { $1 }
+    }
+
+    /// Reads a segment. Returns nil if it is missing or damaged.
+    func segment(_ name: Segment.Name) async throws -> Segment? {
+        try await readUnlessDamaged(file(name)).flatMap { try? Segment.decode($0) }
+    }
+
+    /// Downloads and verifies a segment, or a file of a base backup, whose name contains its digest.
+    func isIntact(_ file: String) async throws -> Bool {
+        guard let bytes = try await readUnlessDamaged(file) else { return false }
+        if file.hasSuffix(".log") { return (try? Segment.decode(bytes)) != nil }
+        return file.contains("-\(PageDigest.hexDigest(of: bytes)).")
+    }
+
+    /// Returns the first file of a base backup that is missing or damaged.
+    func damagedFile(of part: BackupManifest.Part) async throws -> String? {
+        for file in part.files.map({ archive.directory + "/" + $0 }) {
+            if try await !isIntact(file) { return file }
+        }
+        return nil
     }
 
     /// Finds how far the previous owners shipped these partitions. Damaged files are skipped, so the result
@@ -98,7 +154,7 @@ package struct Timeline: Sendable {
     /// - Returns: The progress by partition, and the latest timestamp seen in a file name, which new file
     ///   names must follow.
     func progress(of partitions: Set<Int>) async throws -> (entries: [Int: Generation.Entry], time: UInt64) {
-        let names = try await generations()
+        let (heartbeats, names) = (try await heartbeats(), try await generations())
         var (found, time) = ([Int: Generation.Entry](), names.last?.time ?? 0)
         var depths: [UInt64: Int] = [:]
         for name in names.reversed() {
@@ -113,7 +169,7 @@ package struct Timeline: Sendable {
             }
             var last = Segment()
             if !newer.isEmpty, let segment = try await segments(of: name).last {
-                last = try await readUnlessDamaged(file(segment)).flatMap { try? Segment.decode($0) } ?? last
+                last = try await self.segment(segment) ?? last
                 time = max(time, segment.end)
             }
             for (partition, var entry) in newer {
@@ -121,6 +177,11 @@ package struct Timeline: Sendable {
                     (entry.position, entry.hash) = (end.position, end.hash)
                 }
                 entry.completeAt = max(entry.completeAt, last.completeAt)
+                if let heartbeat = heartbeats[name.node], heartbeat.generation == name.time,
+                    let mark = heartbeat.marks[partition], mark.position == entry.position
+                {
+                    entry.completeAt = max(entry.completeAt, mark.completeAt)
+                }
                 found[partition] = entry
             }
         }

@@ -133,11 +133,11 @@ package struct PartitionArchive: Sendable {
     }
 
     private func corruptionError(_ name: String, _ detail: String) -> OperatorFailure {
-        let remedy =
-            directory == Self.directory
-            ? "create a new one with `apus backup create --full`"
-            : "delete it, and the next base backup replaces it"
         let path = store.path(directory + "/" + name)
-        return .ended("\(path) is damaged: \(detail); later backups can share this file, so \(remedy)")
+        return .ended(
+            """
+            \(path) is damaged: \(detail); restore another backup with --at; later backups can share this \
+            file, so if the cluster is running, create a new one with `apus backup create --full`
+            """)
     }
 }

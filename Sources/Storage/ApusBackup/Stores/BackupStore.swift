@@ -22,7 +22,7 @@ package protocol BackupStore: Sendable {
     func sync(_ directory: String) async throws(OperatorFailure)
 
     /// Lists the files in a directory, keyed by file name. Pass an empty string for the root of the backup
-    /// folder.
+    /// folder. Below the root, the result includes subdirectories.
     func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile]
 
     /// Deletes a file if it exists.

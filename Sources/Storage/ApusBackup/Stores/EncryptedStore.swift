@@ -81,7 +81,7 @@ extension BackupStore {
         for name in names {
             let start = try await files.read(name, range: 0..<16) ?? []
             let found = start.starts(with: EncryptedStore.magic) ? start : nil
-            guard found != nil || start.first == UInt8(ascii: "{") else { continue }
+            guard found?.count == 16 || start.first == UInt8(ascii: "{") else { continue }
             if found == encrypted?.prefix { return }
             let problem =
                 switch (found, encrypted) {

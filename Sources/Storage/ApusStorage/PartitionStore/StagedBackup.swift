@@ -106,10 +106,7 @@ package struct StagedBackup {
                 throw .io(operation: "copying", path: source, reason: error.localizedDescription)
             }
         }
-        var messages = MessageNumberAligner()
-        for partition in tables.keys { try messages.readOutbox(of: partition, at: path(of: partition)) }
         for partition in tables.keys.sorted() {
-            try messages.alignInbox(of: partition, at: path(of: partition))
             try Self.resetEpoch(path(of: partition), restartsRetention: restartsRetention)
         }
         if let settings = origin.settings { try StoreFile.replace(settingsPath, with: settings) }

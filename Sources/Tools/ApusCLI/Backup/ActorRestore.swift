@@ -35,7 +35,9 @@ struct ActorRestore {
             throw OperatorFailure.ended(
                 "\(address) was unavailable during backup \(name); choose an earlier backup with --at")
         }
-        backupFile = try await point.load(only: partition, into: NSTemporaryDirectory())[partition]
+        let outcome = try await point.load(only: partition, into: NSTemporaryDirectory())
+        outcome.report.print()
+        backupFile = outcome.files[partition]
         return try image(in: backupFile, of: name)
     }
 

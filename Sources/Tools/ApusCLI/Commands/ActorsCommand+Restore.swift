@@ -30,6 +30,9 @@ extension ActorsCommand {
         @Flag(help: "Revert the last restore of this actor.")
         var undo = false
 
+        @Flag(help: "Restore the actor even if the backup may lack some of its changes.")
+        var acceptDataLoss: Bool = false
+
         @Flag(help: "Perform the restore instead of previewing it.")
         var yes = false
 
@@ -53,7 +56,9 @@ extension ActorsCommand {
                 var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
                 let cluster =
                     if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
-                let point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
+                var point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
+                point?.acceptsDataLoss = acceptDataLoss
+                if let point { Console.print(point.summary) }
                 let name = point?.name
                 let image =
                     if let point { try await restore.image(in: point) } else {

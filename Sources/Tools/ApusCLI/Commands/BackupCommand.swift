@@ -10,14 +10,6 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup", abstract: "Back up and restore actor data.",
         subcommands: [Create.self, List.self, Verify.self, Restore.self])
 
-    /// Throws if partitions were unavailable during a backup.
-    private static func requireComplete(_ name: String, _ unavailable: [UInt32]?, _ advice: String) throws {
-        guard let unavailable, !unavailable.isEmpty else { return }
-        let numbers = unavailable.map { "\($0)" }.joined(separator: ", ")
-        throw OperatorFailure.ended(
-            "backup \(name) is partial: it has older data or none for partitions \(numbers); \(advice)")
-    }
-
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Back up a running node, or the whole cluster that it belongs to.",
@@ -105,8 +97,14 @@ struct BackupCommand: AsyncParsableCommand {
                         \(others.joined(separator: ", ")); --keep does not delete those
                         """)
                 }
-                try BackupCommand.requireComplete(
-                    made.name, made.unavailablePartitions, "see `apus cluster partitions --troubled`")
+                guard made.unavailablePartitions.isEmpty else {
+                    let numbers = made.unavailablePartitions.map { "\($0)" }.joined(separator: ", ")
+                    throw OperatorFailure.ended(
+                        """
+                        backup \(made.name) is partial: it has older data or none for partitions \(numbers); \
+                        see `apus cluster partitions --troubled`
+                        """)
+                }
                 if let keep { try await folder.pruneToNewest(keep, of: made.cluster) }
             }
         }
@@ -189,18 +187,13 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
+                try await folder.requireSingleCluster(matching: source.cluster)
                 let point = try await folder.restorePoint(at: time.at, of: source.cluster)
-                let (name, manifest) = (point.name, point.manifest)
-                _ = try manifest.accessTable()
-                if point.continuousBackup != nil {
-                    let files = try await point.load(into: NSTemporaryDirectory())
-                    return Console.print("\(name) is intact: \(files.count) partitions")
-                }
-                _ = try await manifest.parts.mapConcurrently {
-                    _ = try await folder.archive.load($0, into: NSTemporaryDirectory(), isAnonymous: true)
-                }
-                try BackupCommand.requireComplete(name, manifest.unavailable, "its files are intact")
-                Console.print("\(name) is intact: \(manifest.parts.count) partitions")
+                Console.print(point.summary)
+                let (count, report) = try await point.verify()
+                report.print()
+                let verdict = report.damagedFiles.isEmpty ? "is intact" : "can be restored"
+                Console.print("\(point.name) \(verdict): \(count) partitions")
             }
         }
     }
@@ -225,7 +218,7 @@ struct BackupCommand: AsyncParsableCommand {
             completion: .directory)
         var data: String
 
-        @Flag(help: "Restore a backup during which some partitions were unavailable.")
+        @Flag(help: "Restore the backup even if it is incomplete, and list what is missing.")
         var acceptDataLoss: Bool = false
 
         @OptionGroup(title: "Backup storage") var s3: S3Options
@@ -246,15 +239,12 @@ struct BackupCommand: AsyncParsableCommand {
                 {
                     throw OperatorFailure.ended("\(error)")
                 }
-                try await source.requireSingleCluster(in: folder)
-                let point = try await folder.restorePoint(at: time.at, of: source.cluster)
-                let (name, manifest) = (point.name, point.manifest)
-                if !acceptDataLoss {
-                    try BackupCommand.requireComplete(
-                        name, manifest.unavailable, "choose another with --at, or pass --accept-data-loss")
-                }
-                let tokens = try manifest.accessTable()
-                try await point.restore(into: data)
+                try await folder.requireSingleCluster(matching: source.cluster)
+                var point = try await folder.restorePoint(at: time.at, of: source.cluster)
+                point.acceptsDataLoss = acceptDataLoss
+                Console.print(point.summary)
+                let (name, tokens) = (point.name, try point.manifest.accessTable())
+                try await point.restore(into: data).print()
                 Console.print(
                     [
                         "restored backup \(name) into \(data); start a node with --data \(data)",
@@ -297,17 +287,14 @@ struct BackupCluster: ParsableArguments {
             "Use a backup of this cluster, as shown by `apus backup list`. A prefix is enough.",
             valueName: "id"))
     var cluster: String?
+}
 
-    /// Throws if the backups of several clusters match. Choosing the newest would be unsafe: after a data
-    /// loss, it may be a backup of the empty replacement node.
-    func requireSingleCluster(in folder: BackupFolder) async throws(OperatorFailure) {
-        let candidates = try await folder.clusters().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
-        guard candidates.count > 1 else { return }
-        throw .ended(
-            """
-            \(folder.path) has backups of several clusters (\(candidates.joined(separator: ", "))); see \
-            `apus backup list`, and choose one with --cluster
-            """)
+extension RestoreReport {
+    func print() {
+        for line in shortfalls { Console.printError("warning: data loss: \(line)") }
+        for line in notes { Console.printError("warning: \(line)") }
+        guard let completeUntil else { return }
+        Console.print("all changes before \(Timeline.formattedTime(completeUntil)) are included")
     }
 }
 

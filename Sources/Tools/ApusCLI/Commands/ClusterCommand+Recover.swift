@@ -1,6 +1,7 @@
 import ApusBackup
 import ApusBase
 import ApusMesh
+import ApusProtocol
 import ApusStorage
 import ArgumentParser
 import Foundation
@@ -51,6 +52,12 @@ extension ClusterCommand {
             let recovery = try ClusterRecovery(directories: directories)
             for warning in recovery.warnings { Console.printError("warning: \(warning)") }
             Console.print(ClusterRecovery.Condition.allCases.flatMap { Self.report($0, recovery.choices) })
+            let access = AccessSource.newestTokens(
+                of: try recovery.tokenSources.map {
+                    try AccessSource(
+                        directory: $0.directory, tokens: $0.tokens, mapVersion: $0.mapVersion, time: $0.time)
+                })
+            for line in access.findings { Console.print(line) }
             guard let data else { return Console.print("nothing was written; to recover, add --data FOLDER") }
             guard acceptDataLoss || recovery.choices.allSatisfy({ $0.condition == .complete }) else {
                 throw OperatorFailure.ended(
@@ -59,7 +66,9 @@ extension ClusterCommand {
                     --accept-data-loss
                     """)
             }
-            try recovery.write(to: data)
+            try recovery.write(to: data, accessTokens: access.table?.encoded()) { files, scratch in
+                for line in try MessageRepair.run(on: &files, scratch: scratch) { Console.print(line) }
+            }
             Console.print(
                 "recovered into \(data); start a node with --data \(data), and run `apus cluster init`")
         }

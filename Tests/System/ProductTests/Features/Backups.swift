@@ -9,8 +9,8 @@ struct Backups: Feature {
         case create, restoreAll
         /// Creates a backup in S3. Later backups go there too.
         case createInBucket
-        /// Flushes the continuous backup, and makes the current time the target of later point-in-time
-        /// restores.
+        /// Flushes the continuous backup, verifies that it is complete, and makes the current time the target
+        /// of later point-in-time restores.
         case markTime
         /// Restores one actor, selected by this index modulo the number of actors in the backup.
         case restoreActor(Int)
@@ -92,6 +92,7 @@ struct Backups: Feature {
         }
         let time = Timeline.formattedTime(deployment.clock.reading().wall.rawValue + 500_000)
         let options = ["--at", time, "--backup-key-file", deployment.backupKeyFile]
+        try await world.runCLI(["backup", "verify", deployment.shippingFolder] + options, port: nil)
         latest = Backup(of: world, in: deployment.shippingFolder, options: options)
         try await deployment.advance(by: .seconds(1))
     }

@@ -235,7 +235,10 @@ final class Deployment {
         guard let running = slots[node].running.take() else { return }
         defer { services.disconnect(running.services) }
         switch running.process {
-        case .single(let node): try await node.stop()
+        case .single(let node):
+            // The short stop timeout may not cover the last upload on a busy machine.
+            await node.backup?.flush(within: Self.timeout)
+            try await node.stop()
         case .member(let node): await node.stop()
         }
     }

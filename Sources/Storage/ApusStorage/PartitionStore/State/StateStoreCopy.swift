@@ -9,6 +9,9 @@ package final class StateStoreCopy: Sendable {
         file = Mutex(try StateFile(path: path, what: path, isImmutable: true))
     }
 
+    /// The last applied record.
+    package var end: LogEnd { file.withLock { $0.appliedEnd } }
+
     /// Returns a page of actors, in the order of their addresses.
     package func actors(limit: Int, after: ActorAddress?) throws(StoreError) -> [StoredActor] {
         try file.withLock { file throws(StoreError) in try file.actors(kind: nil, limit: limit, after: after)

@@ -18,8 +18,10 @@ struct ConsistentCut {
         /// The time up to which this partition may have lost records, or 0 if it lost none. Records of other
         /// partitions from before this time are accepted even if they depend on lost records.
         var forkedAt: UInt64 = 0
-        /// The highest position known to exist in the partition's log, used to detect missing records.
-        var expectedPosition: UInt64 = 0
+        /// The time before which every committed record is known to have been received.
+        var provenUntil: UInt64 = 0
+        /// The marks beyond `position`, which show that more records exist.
+        var unreachedMarks: [ShippingMark] = []
         /// Whether the log accepts no more records, because it passed the restore time or too many of its
         /// records were blocked.
         var isClosed: Bool = false
@@ -28,8 +30,25 @@ struct ConsistentCut {
         /// Records that depend on a record of another partition that has not been accepted yet.
         var blockedRecords: RecordBatch.SubSequence = []
 
-        var hasMissingRecords: Bool {
-            !isClosed && (position < expectedPosition || !outOfOrderBatches.isEmpty)
+        /// Returns the time up to which a restore to `time` is proven to be complete.
+        func completeUntil(_ time: UInt64) -> UInt64 { isClosed ? time : min(provenUntil, time) }
+
+        func isComplete(at time: UInt64) -> Bool {
+            completeUntil(time) == time && !hasMissingRecords(at: time)
+        }
+
+        /// Whether records are known to exist that were not received, and that may be from before `time`.
+        func hasMissingRecords(at time: UInt64) -> Bool {
+            let times = unreachedMarks.map(\.completeAt) + outOfOrderBatches.map { $0[0].record.time }
+            return !isClosed && times.contains { $0 <= time || provenUntil < time }
+        }
+
+        mutating func expect(_ mark: ShippingMark) {
+            if mark.position <= position {
+                provenUntil = max(provenUntil, mark.completeAt)
+            } else if unreachedMarks.last != mark {
+                unreachedMarks.append(mark)
+            }
         }
     }
 
@@ -59,35 +78,37 @@ struct ConsistentCut {
     /// restore is consistent only if this list is empty.
     var conflicts: [MessageCount.Key] { baseCounts.filter { !isSatisfied($0, at: .max) }.map(\.key) }
 
-    mutating func expect(_ position: UInt64, of partition: Int) {
-        if position > logs[partition]?.expectedPosition ?? .max {
-            logs[partition]?.expectedPosition = position
-        }
-    }
+    mutating func expect(_ mark: ShippingMark, of partition: Int) { logs[partition]?.expect(mark) }
 
     /// Adds a batch of consecutive records of one partition. Batches can overlap, and can arrive in any
     /// order.
     mutating func add(_ run: RecordBatch) {
-        guard let first = run.first?.record, first.time <= time else { return }
+        guard let first = run.first?.record else { return }
         let partition = Int(first.partition.rawValue)
         guard logs[partition]?.isClosed == false, var log = logs.removeValue(forKey: partition) else {
             return
         }
-        log.outOfOrderBatches.append(run)
+        let before = log.position
+        log.outOfOrderBatches.append(first.time <= time ? run : [run[0]])
         while let index = log.outOfOrderBatches.firstIndex(where: {
             $0[0].record.position.rawValue &- 1 <= log.position
         }) {
             for entry in log.outOfOrderBatches.remove(at: index)
             where entry.record.position.rawValue > log.position {
-                if entry.record.time > time { log.isClosed = true }
-                guard !log.isClosed, entry.record.previousHash == log.hash else {
-                    log.expectedPosition = max(log.expectedPosition, entry.record.position.rawValue)
+                guard log.isClosed || entry.record.previousHash == log.hash else {
+                    log.expect(ShippingMark(position: entry.record.position.rawValue, completeAt: 0))
                     break
                 }
+                if entry.record.time > time { log.isClosed = true }
+                guard !log.isClosed else { break }
                 (log.position, log.hash) = (entry.record.position.rawValue, entry.record.hash)
                 log.blockedRecords.append(entry)
                 blockedBytes += entry.record.bytes.count
             }
+        }
+        if log.position > before, let last = log.blockedRecords.last?.record.time {
+            log.provenUntil = max(log.provenUntil, max(last, 1) - 1)
+            for mark in exchange(&log.unreachedMarks, with: []) { log.expect(mark) }
         }
         logs[partition] = log
         blockedPartitions.insert(partition)

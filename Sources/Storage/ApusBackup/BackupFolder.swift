@@ -1,40 +1,39 @@
-import ApusBackup
-import ApusS3
+import ApusTransport
 import Foundation
 
 /// A backup folder, on disk or in a bucket. It contains one manifest per backup, named after the backup's
 /// time, and the partition files in `parts/`.
-struct BackupFolder: Sendable {
+package struct BackupFolder: Sendable {
     /// A backup, or the reason why its manifest is unusable.
-    struct Entry: Sendable {
-        var name: String
-        var manifest: Result<BackupManifest, OperatorFailure>
+    package struct Entry: Sendable {
+        package var name: String
+        package var manifest: Result<BackupManifest, OperatorFailure>
     }
 
-    let store: any BackupStore
+    package let store: any BackupStore
 
-    init(store: any BackupStore) { self.store = store }
-    init(path: String) { store = LocalStore(location: path) }
+    package init(store: any BackupStore) { self.store = store }
+    package init(path: String) { store = LocalStore(location: path) }
 
-    var path: String { store.location }
-    var archive: PartitionArchive { PartitionArchive(store: store) }
+    package var path: String { store.location }
+    package var archive: PartitionArchive { PartitionArchive(store: store) }
 
     // MARK: Finding backups
 
     /// Returns the names of the backups, oldest first.
-    func backupNames() async throws(OperatorFailure) -> [String] {
+    package func backupNames() async throws(OperatorFailure) -> [String] {
         try await store.list("").keys.filter { $0.hasSuffix("Z.json") }.map { String($0.dropLast(5)) }
             .sorted()
     }
 
-    func manifest(_ name: String) async throws(OperatorFailure) -> BackupManifest {
+    package func manifest(_ name: String) async throws(OperatorFailure) -> BackupManifest {
         let file = name + ".json"
         guard let bytes = try await store.read(file) else { throw .ended("cannot read \(store.path(file))") }
         return try BackupManifest.decode(bytes, path: store.path(file))
     }
 
     /// Returns all backups, oldest first.
-    func backups() async throws(OperatorFailure) -> [Entry] {
+    package func backups() async throws(OperatorFailure) -> [Entry] {
         var entries: [Entry] = []
         for name in try await backupNames() {
             do { entries.append(Entry(name: name, manifest: .success(try await manifest(name)))) } catch {
@@ -45,7 +44,7 @@ struct BackupFolder: Sendable {
     }
 
     /// The newest readable backup of a cluster.
-    func newestManifest(of cluster: String) async throws(OperatorFailure) -> BackupManifest? {
+    package func newestManifest(of cluster: String) async throws(OperatorFailure) -> BackupManifest? {
         for name in try await backupNames().reversed() {
             if let manifest = try? await manifest(name), manifest.cluster == cluster { return manifest }
         }
@@ -54,7 +53,9 @@ struct BackupFolder: Sendable {
 
     /// Returns the name of the newest backup at or before `time`. A partial time, such as a date alone,
     /// includes that whole period. `cluster` restricts the search to cluster IDs with that prefix.
-    func backupName(at time: String?, of cluster: String? = nil) async throws(OperatorFailure) -> String {
+    package func backupName(
+        at time: String?, of cluster: String? = nil
+    ) async throws(OperatorFailure) -> String {
         var known = try await backupNames()
         if let cluster {
             // Keep unreadable backups as candidates, so that selecting one reports its error.
@@ -82,12 +83,12 @@ struct BackupFolder: Sendable {
 
     /// Parses the time in a backup's name. For a snapshot backup, this is its completion time, rounded down
     /// to a second.
-    static func time(of name: String) -> Date? {
+    package static func time(of name: String) -> Date? {
         RestorePoint.parseTime(name).map { Date(timeIntervalSince1970: Double($0) / 1e6) }
     }
 
     /// The IDs of the clusters that have valid backups here, sorted. Throws if a manifest is inaccessible.
-    func clusters() async throws(OperatorFailure) -> [String] {
+    package func clusters() async throws(OperatorFailure) -> [String] {
         try await store.requireMatchingKey()
         var clusters = Set(try await Timeline.all(in: store).map(\.cluster))
         for name in try await backupNames() {
@@ -120,7 +121,7 @@ struct BackupFolder: Sendable {
 
     /// Writes the manifest, which completes the backup. The partition files must already be stored.
     /// - Returns: The name of the backup.
-    func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
+    package func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
         try await store.sync(PartitionArchive.directory)
         // Check that all files still exist. Another command's `--keep`, or a bucket lifecycle rule, can
         // delete files during a backup.
@@ -139,7 +140,7 @@ struct BackupFolder: Sendable {
 
     /// Returns a backup name derived from `time`. If another cluster's backup already has that name, advances
     /// the time by one second until the name is free.
-    func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
+    package func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
         let taken = Set(try await backupNames())
         var time = time
         while true {
@@ -152,7 +153,7 @@ struct BackupFolder: Sendable {
 
     /// Deletes all but the newest `count` backups of a cluster, and then the files that no remaining backup
     /// uses.
-    func pruneToNewest(_ count: Int, of cluster: String) async throws {
+    package func pruneToNewest(_ count: Int, of cluster: String) async throws {
         var all: [(name: String, manifest: BackupManifest)] = []
         for entry in try await backups() {
             do { all.append((entry.name, try entry.manifest.get())) } catch {
@@ -182,7 +183,7 @@ struct BackupFolder: Sendable {
 
     /// Deletes temporary files that interrupted backups left behind. `files` is the directory listing taken
     /// before the current backup started.
-    func deleteAbandonedFiles(among files: [String: StoredFile]) async {
+    package func deleteAbandonedFiles(among files: [String: StoredFile]) async {
         for (name, file) in files where name.hasSuffix(".new") && Self.isBackupFile(name) {
             if -file.modifiedAt.timeIntervalSinceNow > 4 {
                 try? await store.delete(PartitionArchive.directory + "/" + name)
@@ -193,13 +194,5 @@ struct BackupFolder: Sendable {
     /// Whether Apus created this file. Files of other applications in a shared bucket must never be deleted.
     private static func isBackupFile(_ name: String) -> Bool {
         name.wholeMatch(of: /\d+-[0-9a-f-]+\.(db|index|pages)(\.new)?|apus-[0-9A-F-]+\.new/) != nil
-    }
-}
-
-extension S3Options {
-    func folder(
-        at location: String, environment: [String: String] = ProcessInfo.processInfo.environment
-    ) throws(OperatorFailure) -> BackupFolder {
-        BackupFolder(store: try store(at: location, environment: environment))
     }
 }

@@ -44,6 +44,15 @@ struct MessageCount: Sendable {
         }
     }
 
+    /// Returns the counts that a partition's state store contains.
+    static func all(in store: StateStoreCopy, of partition: Int) throws -> [Self] {
+        try [ItemSpace.inbox, .outbox].flatMap { space in
+            try store.items(of: .partition, space: space).flatMap {
+                try all(inItem: $0.id, $0.body, space, of: partition)
+            }
+        }
+    }
+
     /// Returns the counts that a record changes.
     static func all(in record: SealedRecord) throws -> [Self] {
         guard record.bytes[1] == JournalRecord.Kind.turn.rawValue else { return [] }

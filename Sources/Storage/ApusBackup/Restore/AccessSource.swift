@@ -1,0 +1,54 @@
+import ApusProtocol
+import ApusStorage
+
+/// The access tokens of one source of a recovery: the surviving nodes, or a restored backup (D70).
+package struct AccessSource: Sendable {
+    var name: String
+    var table: AccessTable
+    /// The version of the partition map from which the tokens were read, if it is known.
+    var mapVersion: UInt64?
+    /// The time of the source's newest record.
+    var time: UInt64
+
+    /// Describes the surviving nodes, or the restored backup in `directory`.
+    package init(directory: String?, tokens: [UInt8], mapVersion: UInt64?, time: UInt64) throws {
+        let stored = try directory.flatMap { try StoreFile.read(Self.versionFile(in: $0)) }
+        (name, table, self.time) = (directory ?? "the surviving nodes", try AccessTable.decode(tokens), time)
+        self.mapVersion = mapVersion ?? stored.flatMap { UInt64(String(decoding: $0, as: UTF8.self)) }
+    }
+
+    /// The file in which a restore stores the map version of its tokens.
+    static func versionFile(in directory: String) -> String { directory + "/restore/map-version" }
+
+    /// Map versions start again in each timeline, so they count only if the records do not contradict them.
+    private func isNewer(than other: AccessSource) -> Bool {
+        guard let mapVersion, let version = other.mapVersion else { return time > other.time }
+        return mapVersion > version && time >= other.time
+    }
+
+    /// Chooses the tokens of the newest source. If no source is clearly the newest, keeps only the tokens
+    /// that all sources allow, and every revocation of a JWT subject.
+    /// - Returns: The tokens, and a description of any differences for the operator.
+    package static func newestTokens(of sources: [AccessSource]) -> (table: AccessTable?, findings: [String])
+    {
+        guard Set(sources.map(\.table)).count > 1 else { return (sources.first?.table, []) }
+        let newest = sources.first { one in
+            sources.allSatisfy { $0.table == one.table || one.isNewer(than: $0) }
+        }
+        let grants = sources.flatMap(\.table.grants)
+        var table = newest?.table ?? AccessTable()
+        for grant in grants.sorted(by: { $0.createdAt < $1.createdAt })
+        where newest == nil && (grant.scopes.isEmpty || sources.allSatisfy { $0.table[grant.digest] != nil })
+        {
+            table.add(grant)
+        }
+        let omitted = Set(grants.filter { table[$0.digest] == nil }.map { $0.name.isEmpty ? $0.id : $0.name })
+        let choice =
+            newest.map { "access tokens are taken from the newest source, \($0.name)" }
+            ?? "no source is clearly the newest, so only the access tokens that all sources have are kept"
+        return (
+            table,
+            [choice + (omitted.isEmpty ? "" : "; omitted: " + omitted.sorted().joined(separator: ", "))]
+        )
+    }
+}

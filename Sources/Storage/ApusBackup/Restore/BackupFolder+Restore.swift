@@ -1,0 +1,154 @@
+import ApusBase
+import ApusStorage
+import ApusTransport
+import Foundation
+
+extension BackupFolder {
+    func restorePoint(named name: String) async throws(OperatorFailure) -> RestorePoint {
+        RestorePoint(folder: self, name: name, manifest: try await manifest(name))
+    }
+
+    /// Returns the continuous backups, oldest first. If `cluster` is given, only backups whose names start
+    /// with it are included.
+    package func catalogs(of cluster: String? = nil) async throws -> [Catalog] {
+        try await Timeline.all(in: store).filter { $0.name.hasPrefix(cluster?.lowercased() ?? "") }
+            .mapConcurrently { try await Catalog($0) }.filter { $0.earliestTime < .max }
+            .sorted { $0.startedAt < $1.startedAt }
+    }
+
+    /// Throws if the backups of several clusters match. Choosing the newest would be unsafe: after a data
+    /// loss, it may be a backup of the empty replacement node.
+    package func requireSingleCluster(matching cluster: String?) async throws(OperatorFailure) {
+        let candidates = try await clusters().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
+        guard candidates.count > 1 else { return }
+        throw .ended(
+            """
+            \(path) has backups of several clusters (\(candidates.joined(separator: ", "))); see \
+            `apus backup list`, and choose one with --cluster
+            """)
+    }
+
+    /// Returns the newest restore point at or before the requested time.
+    /// - Parameters:
+    ///   - text: The value of `--at`, or nil for the newest data.
+    ///   - cluster: The value of `--cluster`.
+    ///   - actor: The actor, when restoring a single one. Gaps in other partitions are then ignored.
+    package func restorePoint(
+        at text: String?, of cluster: String?, for actor: ActorAddress? = nil
+    ) async throws -> RestorePoint {
+        try await store.requireMatchingKey()
+        if let text, try await backupNames().contains(text) {
+            return try await restorePoint(named: backupName(at: text, of: cluster))
+        }
+        let catalogs = try await catalogs(of: cluster)
+        let wall = text.flatMap(RestorePoint.parseTime)
+        if let wall { try Self.requirePast(wall, catalogs) }
+        guard !catalogs.isEmpty else {
+            return try await restorePoint(named: backupName(at: text, of: cluster))
+        }
+        if let text, wall == nil { throw Self.invalidTimeError(text) }
+        let second = wall.map { String(Timeline.formattedTime($0).prefix(19)) }
+        var snapshot = try? await restorePoint(named: backupName(at: second, of: cluster))
+        if actor != nil, text == nil {
+            guard let snapshot else { throw OperatorFailure.ended("specify the time to restore with --at") }
+            return snapshot
+        }
+        var skipped = RestoreReport()
+        for (index, catalog) in catalogs.enumerated().reversed() {
+            var report = skipped
+            let time = wall.map { catalog.recordTime(at: $0, &report) } ?? .max
+            guard catalog.startedAt <= time || index == 0 else { continue }
+            if let snapshot, snapshot.manifest.unavailable == nil,
+                RestorePoint.parseTime(snapshot.name) ?? 0 > catalog.lastUpload
+            {
+                break
+            }
+            let partition = actor.flatMap {
+                catalog.metadata(at: time)?.manifest.origin?.ring.partition(of: $0)
+            }
+            var periods = catalog.restorablePeriods(of: partition.map { [Int($0.rawValue)] })
+            // Without an older backup, the best result omits the partitions that have no base backup.
+            if periods.isEmpty, index == 0, snapshot == nil, !catalog.generations.isEmpty {
+                periods = catalog.restorablePeriods(
+                    of: catalog.partitions.filter { catalog.chain(of: $0, at: .max) != nil })
+            }
+            guard let period = periods.last(where: { $0.lowerBound <= time }) else {
+                let start = periods.first.map { "starts at \(Timeline.formattedTime($0.lowerBound))" }
+                let problem =
+                    "the continuous backup \(catalog.timeline.name) \(start ?? "lacks some base backups")"
+                guard index > 0 || snapshot != nil else { throw OperatorFailure.ended(problem) }
+                let text = problem + "; using an older backup"
+                if start != nil, index == 0 {
+                    skipped.warnings.append(text)
+                } else {
+                    skipped.shortfalls.append(text)
+                }
+                continue
+            }
+            try Self.requireNoConcurrentBackup(of: catalog, among: catalogs[..<index], at: time)
+            let end = try Self.end(
+                of: period, among: periods, in: catalog, for: wall.map { _ in time }, &report)
+            guard let manifest = catalog.metadata(at: end)?.manifest else { continue }
+            return RestorePoint(
+                folder: self, name: Timeline.formattedTime(end), manifest: manifest,
+                continuousBackup: (catalog, end), report: report)
+        }
+        snapshot?.report = skipped
+        if let snapshot { return snapshot }
+        return try await restorePoint(named: backupName(at: second, of: cluster))
+    }
+
+    private static func requirePast(_ time: UInt64, _ catalogs: [Catalog]) throws(OperatorFailure) {
+        let present = catalogs.map(\.lastUpload).reduce(UInt64(Date().timeIntervalSince1970 * 1e6), max)
+        guard time > present + Timeline.silenceMax else { return }
+        throw .ended(
+            """
+            \(Timeline.formattedTime(time)) is in the future; --at is in UTC unless it has an offset, as in \
+            2027-01-31T16:30+02:00
+            """)
+    }
+
+    /// Returns the time to restore within a period, and reports if that is earlier than requested.
+    private static func end(
+        of period: ClosedRange<UInt64>, among periods: [ClosedRange<UInt64>], in catalog: Catalog,
+        for time: UInt64?, _ report: inout RestoreReport
+    ) throws -> UInt64 {
+        let end = min(time ?? .max, period.upperBound, max(catalog.lastUpload, period.lowerBound))
+        if time ?? .max > period.upperBound {
+            let next = periods.first { $0.lowerBound > period.upperBound }
+            let gap =
+                "the continuous backup has a gap after \(Timeline.formattedTime(period.upperBound))"
+                + (next.map { " until \(Timeline.formattedTime($0.lowerBound))" } ?? "")
+            guard time == nil else { throw OperatorFailure.ended("\(gap); choose another time with --at") }
+            report.shortfalls.append(gap)
+        } else if let time, time > end + Timeline.silenceMax {
+            // Without heartbeats, the backup of an idle cluster also ends early.
+            let text = "the backup has no uploads after \(Timeline.formattedTime(end))"
+            let isProof = catalog.generations.last?.contents.hasHeartbeats == true
+            if isProof { report.shortfalls.append(text) } else { report.warnings.append(text) }
+        }
+        return end
+    }
+
+    /// Throws if an older continuous backup kept uploading after `catalog` started. This happens if two
+    /// copies of a cluster, such as production and staging, share the folder. Backups that stopped at least a
+    /// day before the restore point are ignored.
+    private static func requireNoConcurrentBackup(
+        of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
+    ) throws {
+        let day: UInt64 = 86_400_000_000
+        for other in older
+        where other.lastUpload > catalog.startedAt && other.lastUpload + day > min(time, catalog.lastUpload) {
+            throw OperatorFailure.ended(
+                """
+                the continuous backups \(other.timeline.name) and \(catalog.timeline.name) overlap; see \
+                `apus backup list`, and choose one with --cluster
+                """)
+        }
+    }
+
+    static func invalidTimeError(_ text: String) -> OperatorFailure {
+        .ended(
+            #""\#(text)" is not a valid time; expected a UTC time such as 2027-01-31 or "2027-01-31 14:30""#)
+    }
+}

@@ -1,0 +1,115 @@
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import ApusTransport
+import Foundation
+
+/// The data that a command restores: a backup from `apus backup create`, or a time in a continuous backup.
+package struct RestorePoint: Sendable {
+    let folder: BackupFolder
+    package let name: String
+    /// The backup's manifest. For a continuous backup, it lists no partition files.
+    package let manifest: BackupManifest
+    var continuousBackup: (catalog: Catalog, time: UInt64)?
+    /// The findings of choosing this point.
+    var report: RestoreReport = RestoreReport()
+    /// Whether to restore the data even if it is incomplete.
+    package var acceptsDataLoss: Bool = false
+
+    /// The cluster, timeline and time that were chosen.
+    package var summary: String {
+        let timeline = continuousBackup.map { ", timeline \($0.catalog.timeline.name)" } ?? ""
+        return "cluster \(manifest.cluster)\(timeline), time \(name)"
+    }
+
+    /// Assembles the state store files in `directory` and verifies them. Loads all partitions unless
+    /// `partition` is given.
+    /// - Throws: `OperatorFailure` if the data is incomplete, unless `acceptsDataLoss` is set.
+    package func load(
+        only partition: PartitionID? = nil, into directory: String
+    ) async throws -> TimelineRestore.Outcome {
+        guard let (catalog, time) = continuousBackup else {
+            let report = try accepted(snapshotReport(for: partition))
+            let parts = manifest.parts.filter { partition == nil || $0.partition == partition?.rawValue }
+            let files = try await parts.mapConcurrently {
+                (PartitionID(rawValue: $0.partition), try await folder.archive.load($0, into: directory))
+            }
+            return TimelineRestore.Outcome(files: Dictionary(uniqueKeysWithValues: files), report: report)
+        }
+        let restore = TimelineRestore(catalog, at: time, into: directory)
+        var outcome = try await restore.run(only: partition.map { Int($0.rawValue) })
+        if !outcome.report.shortfalls.isEmpty, try await catalog.timeline.marker()?.earliest ?? 0 > time {
+            throw OperatorFailure.ended("\(name) expired during the restore; choose a later time with --at")
+        }
+        outcome.report = try accepted(outcome.report)
+        return outcome
+    }
+
+    /// Verifies all data in the temporary directory, and returns the number of partitions that have any.
+    package func verify() async throws -> (partitionCount: Int, report: RestoreReport) {
+        _ = try manifest.accessTable()
+        guard continuousBackup == nil else {
+            let outcome = try await load(into: NSTemporaryDirectory())
+            return (outcome.files.count, outcome.report)
+        }
+        _ = try await manifest.parts.mapConcurrently {
+            _ = try await folder.archive.load($0, into: NSTemporaryDirectory(), isAnonymous: true)
+        }
+        return (manifest.parts.count, try accepted(snapshotReport(for: nil)))
+    }
+
+    /// Verifies the data, and prepares an empty data directory from it.
+    @discardableResult
+    package func restore(into data: String) async throws -> RestoreReport {
+        guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
+        let (staged, tokens) = (StagedBackup(directory: data), try manifest.accessTable())
+        do {
+            // The files are assembled on the data directory's volume, and then moved into place.
+            let directory = try staged.makeDownloadDirectory()
+            defer { try? FileManager.default.removeItem(atPath: directory) }
+            var outcome = try await load(into: directory)
+            defer { withExtendedLifetime(outcome) {} }
+            var paths = outcome.files.mapValues(\.path)
+            outcome.report.warnings += try MessageRepair.run(on: &paths, scratch: directory)
+            try staged.stage(origin, paths, accessTokens: tokens?.encoded(), moving: true)
+            if let (catalog, time) = continuousBackup, let version = catalog.metadata(at: time)?.mapVersion {
+                try StoreFile.replace(AccessSource.versionFile(in: data), with: Array("\(version)".utf8))
+            }
+            return outcome.report
+        } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
+    }
+
+    private func snapshotReport(for partition: PartitionID?) -> RestoreReport {
+        let lacking = (manifest.unavailable ?? []).filter { partition?.rawValue ?? $0 == $0 }.map { Int($0) }
+        let text = "the backup is partial: it has older data or none for \(RestoreReport.phrase(lacking))"
+        return RestoreReport(shortfalls: lacking.isEmpty ? [] : [text])
+    }
+
+    /// Adds the findings of choosing this point, and throws unless the shortfalls are accepted.
+    private func accepted(_ found: RestoreReport) throws(OperatorFailure) -> RestoreReport {
+        var all = found
+        all.shortfalls += report.shortfalls
+        all.warnings += report.warnings
+        guard acceptsDataLoss || all.shortfalls.isEmpty else { throw all.failure(of: name) }
+        return all
+    }
+
+    /// Parses a time into microseconds since 1970. Omitted fields are zero, and the default zone is UTC.
+    static func parseTime(_ text: String) -> UInt64? {
+        // Backup names separate hours, minutes and seconds with hyphens. In a time that contains colons, a
+        // hyphen starts the UTC offset instead.
+        let mark = text.contains(":") ? ":" : "-"
+        let clock = #"[T ](\d\d)(?:\#(mark)(\d\d)(?:\#(mark)(\d\d)(?:[.,](\d+))?)?)?"#
+        let pattern = #"(\d{4}-\d\d-\d\d)(?:\#(clock)(?: ?([+-])([01]\d)(?::?([0-5]\d))?)?)? ?(?:Z|UTC)?"#
+        let trimmed = text.uppercased().trimmingCharacters(in: .whitespacesAndNewlines)
+        guard let match = try? Regex(pattern).asciiOnlyDigits().wholeMatch(in: trimmed) else { return nil }
+        let fields = match.output.map { String($0.substring ?? "00") }
+        let plain = "\(fields[1])T\(fields[2]):\(fields[3]):\(fields[4])Z"
+        guard let date = try? Date(plain, strategy: .iso8601), date.formatted(.iso8601) == plain,
+            let fraction = Int((fields[5] + "00000").prefix(6)), let hours = Int(fields[7]),
+            let minutes = Int(fields[8])
+        else { return nil }
+        let offset: Int = (fields[6] == "-" ? -60 : 60) * (hours * 60 + minutes)
+        return UInt64(exactly: (Int(date.timeIntervalSince1970) - offset) * 1_000_000 + fraction)
+    }
+}

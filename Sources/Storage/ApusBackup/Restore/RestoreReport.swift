@@ -1,0 +1,30 @@
+import ApusTransport
+
+/// The findings of a restore, for the operator.
+package struct RestoreReport: Sendable {
+    /// The reasons why the restored data may lack changes. A restore fails unless the operator accepts them.
+    package var shortfalls: [String] = []
+    /// Findings that need no consent, such as a corrected clock.
+    package var warnings: [String] = []
+    /// The paths of the files that could not be read. If they cost data, there is also a shortfall.
+    package var damagedFiles: [String] = []
+    /// The time before which every change is proven to be included. Only a continuous backup has one.
+    package var completeUntil: UInt64?
+
+    /// The warnings, and one line for each damaged file.
+    package var notes: [String] { damagedFiles.map { "\($0) is missing or damaged" } + warnings }
+
+    /// Returns the error of a restore whose shortfalls were not accepted.
+    func failure(of name: String) -> OperatorFailure {
+        let earlier = completeUntil.map { ", such as \(Timeline.formattedTime($0))" } ?? ""
+        return .ended(
+            (["backup \(name) is incomplete:"] + (shortfalls + notes).map { "  " + $0 } + [
+                "choose another time with --at\(earlier), or pass --accept-data-loss to restore what exists"
+            ]).joined(separator: "\n"))
+    }
+
+    static func phrase(_ partitions: [Int]) -> String {
+        (partitions.count == 1 ? "partition " : "partitions ")
+            + partitions.sorted().map(String.init).joined(separator: ", ")
+    }
+}

@@ -1,0 +1,205 @@
+import ApusBase
+import ApusStorage
+import ApusTransport
+import Foundation
+
+/// Performs a point-in-time restore: loads each partition's base backup, replays the later records onto it,
+/// and determines how far the result is proven to be complete (D65).
+package struct TimelineRestore: Sendable {
+    package struct Outcome: Sendable {
+        /// The state stores of the partitions that are not empty.
+        package var files: [PartitionID: ScratchFile] = [:]
+        package var report: RestoreReport = RestoreReport()
+    }
+
+    private struct Download: Sendable {
+        var name: Segment.Name
+        var isDamaged: Bool = false
+        var marks: [Int: ShippingMark] = [:]
+        var runs: [ConsistentCut.RecordBatch] = []
+    }
+
+    /// The total size of the records that are applied in one batch.
+    private static let batchBytes: Int = 64 << 20
+    /// The time within which a sender normally deletes an acknowledged message, in microseconds.
+    private static let settlingTime: UInt64 = 60_000_000
+
+    private let catalog: Catalog
+    private let time: UInt64
+    private let directory: String
+    private var timeline: Timeline { catalog.timeline }
+
+    /// Prepares a restore to `time`, which must be in one of the catalog's `restorablePeriods`. The state
+    /// stores are written to the local `directory`.
+    package init(_ catalog: Catalog, at time: UInt64, into directory: String) {
+        (self.catalog, self.time, self.directory) = (catalog, time, directory)
+    }
+
+    /// Restores only `partition`. If `partition` is `nil`, restores all partitions to a mutually consistent
+    /// state. Missing and damaged files are not errors; the outcome reports them.
+    package func run(only partition: Int? = nil) async throws -> Outcome {
+        let partitions = partition.map { [$0] } ?? catalog.partitions
+        var (chains, damagedParts) = ([Int: Catalog.Chain](), [String]())
+        for partition in partitions { chains[partition] = catalog.chain(of: partition, at: time) }
+        while true {
+            var (cut, files, damaged) = (
+                ConsistentCut(at: time), [PartitionID: ScratchFile](), [Segment.Name]()
+            )
+            do {
+                files = try await loadBases(of: &chains, &damagedParts)
+                try start(&cut, chains, files)
+                damaged = try await replay(chains, &cut, &files)
+            } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
+            // If a base backup depends on records that another partition never shipped, retry from an older
+            // base backup.
+            var isFinal = true
+            for conflict in cut.conflicts {
+                let limit = cut.logs[conflict.peer]?.time ?? 0
+                while let bases = chains[conflict.partition]?.bases, bases.count > 1,
+                    bases[bases.count - 1].base.time &+ Self.settlingTime > limit
+                {
+                    chains[conflict.partition]?.bases.removeLast()
+                    isFinal = false
+                }
+            }
+            guard isFinal else { continue }
+            let review = CompletenessReview(catalog: catalog, time: time, chains: chains, cut: cut)
+            return Outcome(
+                files: files,
+                report: review.report(on: partitions, damaged: damaged, damagedParts: damagedParts))
+        }
+    }
+
+    /// Loads the newest intact base backup of each chain (D69). Removes the newer ones from the chain, and
+    /// removes a chain that has none.
+    private func loadBases(
+        of chains: inout [Int: Catalog.Chain], _ damaged: inout [String]
+    ) async throws -> [PartitionID: ScratchFile] {
+        let loaded = try await Array(chains).mapConcurrently { partition, chain in
+            var (bases, damaged, file) = (chain.bases, [String](), ScratchFile?.none)
+            while file == nil, let part = bases.last?.base.part {
+                do { file = try await timeline.archive.load(part, into: directory) } catch {
+                    guard let path = try await timeline.damagedFile(of: part) else { throw error }
+                    damaged.append(path)
+                    bases.removeAll { $0.base.part?.files.contains { path.hasSuffix("/" + $0) } == true }
+                }
+            }
+            return (partition: partition, bases: bases, damaged: damaged, file: file)
+        }
+        var files: [PartitionID: ScratchFile] = [:]
+        for result in loaded {
+            chains[result.partition]?.bases = result.bases
+            if result.bases.isEmpty { chains[result.partition] = nil }
+            files[PartitionID(result.partition)] = result.file
+            damaged += result.damaged
+        }
+        return files
+    }
+
+    private func start(
+        _ cut: inout ConsistentCut, _ chains: [Int: Catalog.Chain], _ files: [PartitionID: ScratchFile]
+    ) throws {
+        for (partition, chain) in chains {
+            guard let base = chain.bases.last?.base else { continue }
+            var log = ConsistentCut.Log(position: base.position, hash: base.hash, time: base.time)
+            if chain.gap?.isFork == true { log.forkedAt = chain.bases[0].base.time &+ Self.settlingTime }
+            // The time of an empty base backup proves nothing, because it can follow the first records.
+            if base.part != nil { log.provenUntil = base.time }
+            // Of the marks after the restore time, the lowest proves as much as all of them.
+            let next = chain.marks.filter { $0.completeAt > time }.min { $0.position < $1.position }
+            for mark in chain.marks where mark.completeAt <= time || mark == next { log.expect(mark) }
+            let counts = try files[PartitionID(partition)].map {
+                try MessageCount.all(in: StateStoreCopy(path: $0.path), of: partition)
+            }
+            cut.start(partition, at: log, counts: counts ?? [])
+        }
+    }
+
+    /// Replays the segments up to the restore time, and then reads as many later segments as it takes to
+    /// decide whether each partition is complete.
+    /// - Returns: The damaged segments.
+    private func replay(
+        _ chains: [Int: Catalog.Chain], _ cut: inout ConsistentCut, _ files: inout [PartitionID: ScratchFile]
+    ) async throws -> [Segment.Name] {
+        let all = try await catalog.segments(of: chains)
+        var (names, later) = (all.filter { $0.start <= time }[...], all.filter { $0.start > time }[...])
+        var (undecided, damaged) = (chains, [Segment.Name]())
+        while true {
+            var batch = Array(names.prefix(16))
+            names = names.dropFirst(batch.count)
+            if batch.isEmpty {
+                undecided = undecided.filter { cut.logs[$0.key]?.isComplete(at: time) == false }
+                later = later.drop { name in
+                    !undecided.values.contains { catalog.mayContinue($0, name.generation) }
+                }
+                guard let next = later.popFirst() else { break }
+                batch = [next]
+            }
+            for segment in try await batch.mapConcurrently(width: 16, { try await download($0, for: chains) })
+            {
+                if segment.isDamaged { damaged.append(segment.name) }
+                for run in segment.runs { cut.add(run) }
+                for (partition, mark) in segment.marks {
+                    cut.expect(mark, of: partition)
+                    if mark.completeAt > time { undecided[partition] = nil }
+                }
+            }
+            cut.advance()
+            if cut.acceptedBytes >= Self.batchBytes { try await apply(cut.takeAccepted(), &files) }
+        }
+        try await apply(cut.takeAccepted(), &files)
+        return damaged
+    }
+
+    /// Downloads a segment, and returns its records and marks for the given chains.
+    private func download(_ name: Segment.Name, for chains: [Int: Catalog.Chain]) async throws -> Download {
+        var result = Download(name: name)
+        var segment = try await timeline.segment(name)
+        if segment == nil {
+            result.isDamaged = true
+            // The name of a damaged segment still proves that nothing changed since the previous segment.
+            let previous = try await timeline.segments(of: name.generation).last {
+                $0.sequence < name.sequence
+            }
+            guard name.start > time, previous.map({ $0.sequence + 1 }) ?? 0 == name.sequence else {
+                return result
+            }
+            segment = if let previous { try await timeline.segment(previous) } else { Segment() }
+            segment = segment.map { Segment(completeAt: name.start - 1, logEnds: $0.logEnds) }
+        }
+        guard let segment else { return result }
+        let chains = chains.filter { catalog.mayContinue($1, name.generation) }
+        result.runs = try segment.batches.filter { chains[Int($0[0].partition.rawValue)] != nil }
+            .map { try $0.map { ($0, try MessageCount.all(in: $0)) } }
+        for (partition, chain) in chains {
+            let start = chain.startPositions[name.generation]
+            guard let position = segment.logEnds[partition]?.position ?? start else { continue }
+            // Without its generation, a segment does not show whether its node still owned the partition.
+            let limit = start == nil ? 0 : chain.trustedUntil[name.generation] ?? .max
+            result.marks[partition] = ShippingMark(
+                position: position, completeAt: min(segment.completeAt, limit))
+        }
+        return result
+    }
+
+    private func apply(
+        _ records: [Int: [SealedRecord]], _ files: inout [PartitionID: ScratchFile]
+    ) async throws {
+        guard !records.isEmpty else { return }
+        let empty = try StagedBackup.emptyStateStore(scratch: "\(directory)/apus-\(UUID()).new")
+        // Find the format version in use at `time`. Compare `completeAt` instead of each generation's start
+        // time, which can be one round later than the first record in the new format.
+        let known = catalog.generations.filter {
+            $0.contents.entries.values.contains { $0.completeAt <= time }
+        }
+        let version = known.compactMap(\.contents.version).max().map(FormatVersion.init(rawValue:))
+        let changed = try await Array(records).mapConcurrently { [files] number, records in
+            let partition = PartitionID(number)
+            let file = try files[partition] ?? ScratchFile(in: directory)
+            if files[partition] == nil { try file.write(empty, at: 0) }
+            try StagedBackup.replay(records, into: file.path, version: version)
+            return (partition, file)
+        }
+        files.merge(changed) { $1 }
+    }
+}
