@@ -10,7 +10,7 @@ package struct RestorePoint: Sendable {
     package let name: String
     /// The backup's manifest. For a continuous backup, it lists no partition files.
     package let manifest: BackupManifest
-    var continuousBackup: (catalog: Catalog, time: UInt64)?
+    package var continuousBackup: (catalog: Catalog, time: UInt64)?
     /// The findings of choosing this point.
     var report: RestoreReport = RestoreReport()
     /// Whether to restore the data even if it is incomplete.

@@ -62,11 +62,15 @@ struct VerifyCommand: AsyncParsableCommand {
                 Console.printError("copying the data of \(node.location)")
                 _ = try await BackupRun(from: node, to: folder, rate: nil).run(isTemporary: true)
             }
-            let point = try await folder.restorePoint(at: time.at, of: source.cluster)
+            var point = try await folder.restorePoint(at: time.at, of: source.cluster)
             let manifest = point.manifest
             check.cluster = manifest.cluster
             if point.continuousBackup != nil {
-                try perform(&check, on: Array(await point.load(into: scratch).values), in: scratch)
+                // Nothing is restored, so check the data that exists, and print what is missing.
+                point.acceptsDataLoss = true
+                let outcome = try await point.load(into: scratch)
+                outcome.report.print()
+                try perform(&check, on: Array(outcome.files.values), in: scratch)
             }
             var (batch, bytes) = ([ScratchFile](), 0)
             for (number, part) in zip(1..., manifest.parts) {
