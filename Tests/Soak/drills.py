@@ -53,7 +53,14 @@ def seaweedfs(program: Path) -> Iterator[dict[str, str]]:
     with tempfile.TemporaryDirectory(prefix="apus-s3-") as folder, ExitStack() as stack:
         command = [str(program), "server", "-s3", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]
         command += ["-master.volumeSizeLimitMB=64", "-master.telemetry=false", "-volume.max=64"]
-        command += ["-s3.port.iceberg=0"]
+        # The anonymous identity creates the bucket. The server still verifies signed requests.
+        keys = [{"accessKey": "drill", "secretKey": "drill"}]
+        identities = [
+            {"name": "anonymous", "actions": ["Admin"]},
+            {"name": "drill", "actions": ["Read", "Write", "List"], "credentials": keys},
+        ]
+        Path(folder, "s3.json").write_text(json.dumps({"identities": identities}))
+        command += ["-s3.port.iceberg=0", f"-s3.config={folder}/s3.json"]
         numbers = {service: next(ports) for service in ("master", "volume", "filer", "s3")}
         for service, port in numbers.items():
             command += [f"-{service}.port={port}", f"-{service}.port.grpc={next(ports)}"]

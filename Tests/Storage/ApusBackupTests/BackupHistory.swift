@@ -133,7 +133,8 @@ final class BackupHistory {
         body.append(.ofPartition(.put(.call, id: TurnOperation.itemID(now), [0])))
         let (partition, position) = (PartitionID(index), ends[index].position.next)
         let (bytes, hash) = body.sealed(
-            partition: partition, epoch: epoch, position: position, time: now, previousHash: ends[index].hash)
+            partition: partition, epoch: Epoch(rawValue: 1), position: position, time: now,
+            previousHash: ends[index].hash)
         (ends[index].position, ends[index].hash) = (position, hash)
         model[index].append(now)
         let records = [SealedRecord(partition: partition, position: position, hash: hash, bytes: bytes)]

@@ -210,6 +210,22 @@ struct BackupPropertyTests {
         #expect(found.records == [history.model[0], [], []])
     }
 
+    @Test("D66: a node and a restore both notice a copy of a data directory that writes to the same timeline")
+    func copiedDirectoryIsNoticed() async throws {
+        let history = try await BackupHistory()
+        history.advance(seconds: 20)
+        let copy = history.start(0, in: history.folder)
+        defer { copy.stop() }
+        history.serve(0, on: copy)
+        try await history.ship([copy])
+        history.advance(seconds: 15)
+        try await history.write(0)
+        try await history.ship()
+        try await audit([copy])
+        #expect(problems(copy) == 1)
+        #expect(await failure { _ = try await history.restore(from: history.folder) }.contains("two copies"))
+    }
+
     @Test("D67: a node that starts with its clock a month ahead deletes nothing")
     func wrongClockAtStartDeletesNothing() async throws {
         let history = try await BackupHistory()

@@ -6,6 +6,7 @@ struct CompletenessReview {
     let catalog: Catalog
     let time: UInt64
     let chains: [Int: Catalog.Chain]
+    let segments: [Segment.Name]
     let cut: ConsistentCut
 
     /// - Parameters:
@@ -47,8 +48,22 @@ struct CompletenessReview {
             }
         }
         report.damagedFiles += (damagedParts + damaged.map { timeline.file($0) }).map(timeline.store.path)
+        if let start = startOfSecondWriter {
+            report.shortfalls.append(
+                "since \(Timeline.formattedTime(start)), two copies of a data directory have uploaded"
+            )
+            report.completeUntil = report.completeUntil.map { min($0, start - 1) }
+        }
         report.warnings += warnings(about: partitions)
         return report
+    }
+
+    /// The earliest time at which a node started a generation while its previous one was still being written.
+    private var startOfSecondWriter: UInt64? {
+        let beats = catalog.heartbeats.map { (Generation.Name(time: $1.generation, node: $0), $1.time) }
+        return (segments.map { ($0.generation, $0.end) } + beats).compactMap { generation, writtenAt in
+            catalog.generationEndTimes[generation].flatMap { $0 + Timeline.silenceMax < writtenAt ? $0 : nil }
+        }.filter { $0 <= time }.min()
     }
 
     /// Returns the time up to which a partition is complete, and the reason if that is too early.

@@ -52,7 +52,7 @@ package struct MessageRepair {
         [flow] + TurnOperation.itemID(UInt64(peer)).suffix(4) + TurnOperation.itemID(number)
     }
 
-    /// Advances each sender that is behind its receiver.
+    /// Advances each sender that is behind its receiver, and each receiver that has lost messages.
     /// - Returns: For each partition, the peers with which it disagrees.
     private mutating func alignStreams() -> [Int: Set<Int>] {
         var (peers, lost, repeated) = ([Int: Set<Int>](), UInt64(0), UInt64(0))
@@ -62,20 +62,22 @@ package struct MessageRepair {
             }
             peers[key.partition, default: []].insert(key.peer)
             peers[key.peer, default: []].insert(key.partition)
-            guard key.stage == .received else {
-                lost += value - limit
-                continue
-            }
-            repeated += value - limit
+            counts[bound] = value
             var watermark = ByteWriter()
-            watermark.byte(OutboxCore.version)
+            watermark.byte(key.stage == .received ? OutboxCore.version : InboxCore.version)
             watermark.varint(value)
             let first = Self.outboxID(key.flow, key.partition, 0)
-            operations[key.peer, default: []] += [
-                .deleteRange(.outbox, from: first, through: Self.outboxID(key.flow, key.partition, value)),
-                .put(.outbox, id: first, watermark.bytes),
-            ]
-            counts[bound] = value
+            if key.stage == .received {
+                repeated += value - limit
+                operations[key.peer, default: []] += [
+                    .deleteRange(
+                        .outbox, from: first, through: Self.outboxID(key.flow, key.partition, value)),
+                    .put(.outbox, id: first, watermark.bytes),
+                ]
+            } else {
+                lost += value - limit
+                operations[key.peer, default: []].append(.put(.inbox, id: first.dropLast(8), watermark.bytes))
+            }
         }
         if !peers.isEmpty {
             findings.append(

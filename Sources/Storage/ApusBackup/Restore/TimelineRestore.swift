@@ -45,10 +45,12 @@ package struct TimelineRestore: Sendable {
             var (cut, files, damaged) = (
                 ConsistentCut(at: time), [PartitionID: ScratchFile](), [Segment.Name]()
             )
+            let segments: [Segment.Name]
             do {
                 files = try await loadBases(of: &chains, &damagedParts)
                 try start(&cut, chains, files)
-                damaged = try await replay(chains, &cut, &files)
+                segments = try await catalog.segments(of: chains)
+                damaged = try await replay(segments, chains, &cut, &files)
             } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
             // If a base backup depends on records that another partition never shipped, retry from an older
             // base backup.
@@ -63,7 +65,8 @@ package struct TimelineRestore: Sendable {
                 }
             }
             guard isFinal else { continue }
-            let review = CompletenessReview(catalog: catalog, time: time, chains: chains, cut: cut)
+            let review = CompletenessReview(
+                catalog: catalog, time: time, chains: chains, segments: segments, cut: cut)
             return Outcome(
                 files: files,
                 report: review.report(on: partitions, damaged: damaged, damagedParts: damagedParts))
@@ -119,9 +122,9 @@ package struct TimelineRestore: Sendable {
     /// decide whether each partition is complete.
     /// - Returns: The damaged segments.
     private func replay(
-        _ chains: [Int: Catalog.Chain], _ cut: inout ConsistentCut, _ files: inout [PartitionID: ScratchFile]
+        _ all: [Segment.Name], _ chains: [Int: Catalog.Chain], _ cut: inout ConsistentCut,
+        _ files: inout [PartitionID: ScratchFile]
     ) async throws -> [Segment.Name] {
-        let all = try await catalog.segments(of: chains)
         var (names, later) = (all.filter { $0.start <= time }[...], all.filter { $0.start > time }[...])
         var (undecided, damaged) = (chains, [Segment.Name]())
         while true {
