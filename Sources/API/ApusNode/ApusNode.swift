@@ -1,4 +1,5 @@
 import Apus
+import ApusBackup
 import ApusBase
 import ApusGateway
 import ApusRuntime
@@ -100,7 +101,10 @@ public enum ApusNode {
         }
         let name = await signals.next()
         printLine("\(name): stopping")
-        try await stop()
+        do { try await stop() } catch {
+            printError("the stop was not clean: \(error)")
+            exit(1)
+        }
         printLine("stopped")
     }
 
@@ -128,7 +132,11 @@ public enum ApusNode {
             printError("stopping after a fatal error: \(failure)")
             _exit(failure.exitCode)
         }
-        return (node.port, node.securePort, node.stop)
+        let stop: () async throws -> Void = {
+            await node.stop()
+            try node.backup?.requireFinished()
+        }
+        return (node.port, node.securePort, stop)
     }
 
     /// Writes a line to the standard output. Unlike `print`, this waits neither for the stream's reader nor
