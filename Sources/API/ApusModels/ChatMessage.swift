@@ -48,6 +48,12 @@ public struct ChatMessage: Hashable, Sendable, Codable {
         }
     }
 
+    /// Whether the message contains nothing but whitespace and reasoning. Providers reject such a message.
+    package var isBlank: Bool {
+        text.allSatisfy(\.isWhitespace) && toolCalls.isEmpty && toolResults.isEmpty && files.isEmpty
+            && !hasServerToolParts
+    }
+
     /// The tool results in `parts`, in order.
     public var toolResults: [ToolResult] {
         parts.compactMap { if case .toolResult(let result) = $0 { result } else { nil } }

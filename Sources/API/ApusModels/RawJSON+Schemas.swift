@@ -13,7 +13,7 @@ extension RawJSON {
         switch bytes[0] {
         case UInt8(ascii: "{"): members?.contains { $0.value.isAmbiguous } ?? true
         case UInt8(ascii: "["): elements?.contains(where: \.isAmbiguous) ?? true
-        case UInt8(ascii: "\""): string == nil
+        case UInt8(ascii: "\""): exactString == nil
         default: false
         }
     }

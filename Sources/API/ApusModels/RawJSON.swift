@@ -82,8 +82,33 @@ public struct RawJSON: Hashable, Sendable, CustomStringConvertible {
     /// Whether the value is an object.
     public var isObject: Bool { bytes[0] == UInt8(ascii: "{") }
 
+    /// The text of a string, or `nil` for any other value. An unpaired surrogate becomes U+FFFD.
+    public var string: String? {
+        exactString ?? (bytes[0] == UInt8(ascii: "\"") ? String(decoding: codeUnits, as: UTF16.self) : nil)
+    }
+
     /// The text of a string, or `nil` for any other value and for a string with an unpaired surrogate.
-    public var string: String? { JSONSlice(place: bytes.indices).string(in: bytes.span) }
+    package var exactString: String? { JSONSlice(place: bytes.indices).string(in: bytes.span) }
+
+    /// The UTF-16 code units of a string, including unpaired surrogates.
+    package var codeUnits: [UInt16] {
+        var units: [UInt16] = []
+        var rest = bytes.dropFirst().dropLast()
+        while !rest.isEmpty {
+            if rest.starts(with: #"\u"#.utf8) {
+                units.append(
+                    UInt16(String(decoding: rest.prefix(6).dropFirst(2), as: UTF8.self), radix: 16) ?? 0)
+                rest = rest.dropFirst(6)
+                continue
+            }
+            let backslash = UInt8(ascii: "\\")
+            let run = rest.first == backslash ? rest.prefix(2) : rest.prefix { $0 != backslash }
+            let quote = [UInt8(ascii: "\"")]
+            units += (RawJSON(bytes: quote + run + quote)?.exactString ?? "").utf16
+            rest = rest.dropFirst(run.count)
+        }
+        return units
+    }
 
     /// The integer value, or `nil` unless the JSON is a number without a fraction or exponent that fits in
     /// `Int`.

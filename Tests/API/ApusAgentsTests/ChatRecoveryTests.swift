@@ -61,7 +61,11 @@ struct ChatRecoveryTests {
         let node = try await TestNode(model: model)
         for text in ["First", prompt] { try await node.ask(Prompt(text)) }
         #expect(try await node.ask("Hello").answer.status == .completed)
-        #expect(try await node.ask("Hello").answer.usage.attempts == 1)
+        // Each answer first tries the whole conversation, and then the repair that the provider last accepted.
+        let answer = try await node.ask("Hello").answer
+        #expect(answer.usage.attempts == (prompt == "answer" ? 2 : 1))
+        #expect(
+            answer.omissions?.map { "\($0.kind) \($0.firstExchange)-\($0.lastExchange)" } == ["messages 2-2"])
         let sent = model.requests.last?.messages.map(\.text) ?? []
         #expect(sent.first == "First" && sent.contains(prompt) == (prompt != "BAD"))
         #expect(sent.joined().contains("weather") == (prompt == "tool"))

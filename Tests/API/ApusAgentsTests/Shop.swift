@@ -24,6 +24,7 @@ struct Support: ChatAgent {
 
     struct Actions: ChatActionGroup {
         let chat = ChatActions<Support>()
+        let execute = Action<String, NoOutput> { turn, sql in try turn.db.execute(SQL(text: sql)) }
         let column = QueryWithInput<String, [String]> { view, sql in
             try view.db.query(String.self, SQL(text: sql))
         }

@@ -40,6 +40,19 @@ struct RealModelTests {
         #expect(second.usage.outputTokens > 0)
     }
 
+    @Test(
+        "A template that requires alternating roles accepts a stopped conversation", arguments: API.allCases)
+    func stoppedConversationAlternates(api: API) async throws {
+        let call = ToolCall(id: "1", name: "get_weather", arguments: "{}")
+        let messages: [ChatMessage] = [
+            .user("Hi"), .user("Weather?"), ChatMessage(role: .assistant, parts: [.toolCall(call)]),
+            .tool([ToolResult(callID: "1", content: "stopped", isError: true)]), .user("Hello"),
+        ]
+        let model = api.model(try #require(llamaURL))
+        let response = try await model.respond(to: ModelRequest(messages: messages, outputTokensMax: 2))
+        #expect(response.usage.outputTokens > 0)
+    }
+
     @Test("A prompt that exceeds the context is recognized", arguments: API.allCases)
     func detectsContextOverflow(api: API) async throws {
         let model = api.model(try #require(llamaURL))

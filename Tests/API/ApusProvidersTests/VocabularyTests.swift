@@ -13,6 +13,12 @@ struct VocabularyTests {
         var unit: Unit
     }
 
+    @Test("A string that ends in half a surrogate pair keeps its text, but stays ambiguous")
+    func unpairedSurrogateIsReplaced() throws {
+        let json = try #require(RawJSON(parsing: #""late\n\ud83d""#))
+        #expect(json.string == "late\n\u{FFFD}" && json.isAmbiguous)
+    }
+
     @Test("The stored form of a message is stable")
     func storedFormIsStable() throws {
         let fields = ProviderFields(provider: "p", json: try #require(RawJSON(parsing: #"{"b": 1.0}"#)))

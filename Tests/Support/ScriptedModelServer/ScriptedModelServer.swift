@@ -13,6 +13,10 @@ package final class ScriptedModelServer: Sendable {
         package var delayMs = 0
         /// The maximum request size in tokens. Four bytes count as one token.
         package var contextTokensMax = Int.max
+        /// The maximum number of PNG images in a request.
+        package var imagesMax: Int = .max
+        /// Whether chat completions must also follow the rules of Mistral's API and chat templates.
+        package var enforcesMistralRules: Bool = false
         /// Whether signatures must be returned byte for byte instead of as equal JSON strings.
         package var comparesSignatureBytes = true
         /// Generates the reply to a conversation, unless a queued reply provides the content.
@@ -152,6 +156,11 @@ private final class ScriptedRoutes: Sendable {
         try require(body["model"]?.string != nil, "the body must be a JSON object with a model")
         let (tokens, limit) = (request.body.count / 4, configuration.contextTokensMax)
         guard tokens <= limit else { throw dialect.contextRejection(tokens: tokens, limit: limit) }
+        if configuration.imagesMax < .max {
+            let images = body.description.ranges(of: "image/png").count
+            try require(images <= configuration.imagesMax, "too many images")
+        }
+        if configuration.enforcesMistralRules { try MistralRules.validate(body["messages"]?.elements ?? []) }
         return try dialect.validate(body, of: request)
     }
 

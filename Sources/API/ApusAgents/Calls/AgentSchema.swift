@@ -8,7 +8,7 @@ enum AgentSchema: String {
     case chat = "agent_exchanges"
     /// The table that stores each version of the `context:` text that a chat sent to the model.
     case contexts = "agent_contexts"
-    /// The table that records which parts of a conversation to omit because the provider rejected them.
+    /// The table that records the steps before which reasoning is omitted, because the provider rejected it.
     case repairs = "agent_repairs"
     /// The tables that track the tasks that this actor delegated to other actors or received from them.
     case links = "agent_links"
@@ -76,7 +76,7 @@ enum AgentSchema: String {
         CREATE TABLE agent_exchanges (
             number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, status TEXT NOT NULL,
             position INTEGER NOT NULL DEFAULT 1, error TEXT, finish_reason TEXT,
-            created_at TEXT NOT NULL DEFAULT (datetime('now')), finished_at TEXT);
+            created_at TEXT NOT NULL DEFAULT (datetime('now')), finished_at TEXT, notes TEXT);
         CREATE INDEX agent_unfinished ON agent_exchanges (number) WHERE status IN ('queued', 'running');
         CREATE TABLE agent_messages (
             exchange INTEGER NOT NULL, position INTEGER NOT NULL, parts TEXT NOT NULL,

@@ -11,6 +11,8 @@ struct AttemptOutcome<Value: Codable & Sendable>: Codable, Sendable {
 
     var result: Result
     var cost: AttemptCost
+    /// The name of the model, which the inspector shows.
+    var model: String?
 }
 
 /// The token usage of an attempt, as far as it was known when the attempt ended.
@@ -39,6 +41,11 @@ struct AttemptFailureReason: Codable, Sendable {
     var hasFallback: Bool?
     /// Whether the HTTP status indicates that the provider rejected the content of the request.
     var blamesContent: Bool?
+    /// Whether the provider rejected the request with HTTP status 413.
+    var isBodyTooLarge: Bool?
+    /// The number in `0..<1` that varies the retry delay. It is recorded with the failure, so that the same
+    /// turn can publish the time of the retry.
+    var jitter: Double?
 
     /// Whether the provider rejected its own signed reasoning, usually because earlier messages have changed.
     var isReasoningRejected: Bool {
@@ -59,6 +66,8 @@ extension AttemptFailureReason {
             code: known?.code ?? .unavailable, message: (known?.message ?? "\(error)").truncated(to: 2_000),
             isRejection: known?.status != nil)
         if code == .invalidRequest, [400, 422].contains(known?.status) { blamesContent = true }
+        if known?.status == 413 { isBodyTooLarge = true }
+        jitter = .random(in: 0..<1)
         switch (error as? any RetryAdvising)?.retryAdvice ?? .byPolicy {
         case .byPolicy: break
         case .never: isRetryable = false
@@ -97,11 +106,12 @@ struct RetryState: Codable, Sendable {
     mutating func countRedirection() { redirections = (redirections ?? 0) + 1 }
 
     /// Counts a failed attempt, and returns the delay before the next one.
-    /// - Parameter chance: A number in `0..<1` that determines the jitter.
+    /// - Parameter chance: A number in `0..<1` that determines the jitter, unless `reason` has one.
     mutating func nextDelay(
         after reason: AttemptFailureReason, policy: RetryPolicy, jitter chance: Double
     ) throws(ModelCallFailed) -> Duration {
         var reason = reason
+        let chance = reason.jitter ?? chance
         if reason.message.hasPrefix(ModelResponse.mismatchPrefix) { correction = reason.message }
         if reason.isInterruption {
             interruptions += 1

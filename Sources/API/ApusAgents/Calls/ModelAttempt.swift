@@ -79,11 +79,11 @@ final class ModelAttempt: Sendable {
         } else if wasAdmitted {
             // The step is being retried after a timeout. Report the timeout instead of resending the request.
             let message = "the model sent no data for \(options.silence)"
-            result = .failure(reason: AttemptFailureReason(code: .interrupted, message: message))
+            result = .failure(reason: AttemptFailureReason(ModelError(.interrupted, message)))
         } else {
             result = .failure(reason: .interruption)
         }
-        return AttemptOutcome(result: result, cost: state.withLock { $0.cost })
+        return AttemptOutcome(result: result, cost: state.withLock { $0.cost }, model: model.identity?.name)
     }
 
     private func respond(
@@ -143,11 +143,14 @@ extension Workflow {
         try await reserve(options.limit, forStep: Self.modelStepName, after: turn)
     }
 
-    /// Sends the request in a step. The step's turn records the usage and, on success, calls `commit`.
+    /// Sends the request in a step. The step's turn records the usage and, on success, calls `commit`. If
+    /// `backOff` will wait after a failure, the turn calls `onWait` with the delay.
     mutating func send<Value>(
         _ attempt: ModelAttempt, id: Int, to model: any ChatModel, _ options: ModelOptions,
         after retries: RetryState,
-        observer: ModelAttempt.Observer? = nil, accept: @escaping @Sendable (ModelResponse) throws -> Value,
+        observer: ModelAttempt.Observer? = nil,
+        onWait: (@Sendable (inout Turn<Definition>, AttemptFailureReason, Duration) throws -> Void)? = nil,
+        accept: @escaping @Sendable (ModelResponse) throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void
     ) async throws -> AttemptOutcome<Value>.Result {
         // A retry of this step only reports a timeout. Resending the request takes a new step.
@@ -168,7 +171,13 @@ extension Workflow {
             return outcome
         } commit: { turn, outcome in
             try UsageLedger(db: turn.db).settle(id, outcome)
-            if case .success(let value) = outcome.result { try commit(&turn, value) }
+            switch outcome.result {
+            case .success(let value): try commit(&turn, value)
+            case .failure(let reason):
+                var retries = retries
+                let delay = try? retries.nextDelay(after: reason, policy: options.retry, jitter: 0)
+                if let delay, delay > .zero { try onWait?(&turn, reason, delay) }
+            }
         }
         return outcome.result
     }

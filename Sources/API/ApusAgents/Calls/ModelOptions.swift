@@ -5,8 +5,8 @@ import ApusModels
 public struct ModelOptions: Sendable {
     /// The retry policy for failed attempts. An attempt that a crash interrupted does not use up a retry.
     public var retry: RetryPolicy
-    /// The inactivity timeout: an attempt fails if the model sends no data for this long. The total duration
-    /// is not limited.
+    /// The inactivity timeout: an attempt fails if the model sends no data for this long. To limit the total
+    /// duration of an answer, set ``ChatOptions/timeout``.
     public var silence: Duration
     /// The time that an attempt may take to finish before a planned handover or shutdown interrupts it.
     public var handoverDelay: Duration

@@ -28,6 +28,8 @@ extension ModelRequest {
 }
 
 extension Blob {
+    var isImage: Bool { contentType.lowercased().hasPrefix("image/") }
+
     /// The file's estimated token cost, expressed as bytes of text. An image costs roughly 1,600 tokens.
     var textEquivalentBytes: Int { min(max(0, size), contentType.hasPrefix("text/") ? 1 << 20 : 6_400) }
 }

@@ -6,6 +6,7 @@ import Apus
 /// the row reports that a step is over, the messages that are read afterward are final.
 struct AnswerReader<Definition: ChatAgent>: Sendable {
     typealias Output = ([AnswerEvent]) async throws -> Void
+    typealias WaitOutput = (Answer.Wait?) async throws -> Void
 
     let context: ActionContext<Definition>
 
@@ -44,8 +45,10 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
     ///   - continuing: A step whose stored message the reader already has, or `nil` to send all steps.
     ///   - endsAtPause: Whether to stop when the answer is blocked on an approval. The `.end` event then has
     ///     the status `running`.
+    ///   - onWait: Receives the answer's wait whenever that may have changed.
     func follow(
-        _ exchange: ExchangeRow, continuing: MessageKey? = nil, endsAtPause: Bool, output: Output
+        _ exchange: ExchangeRow, continuing: MessageKey? = nil, endsAtPause: Bool,
+        onWait: WaitOutput = { _ in }, output: Output
     ) async throws {
         var cursor = AnswerCursor(step: continuing ?? MessageKey(exchange: exchange.number, position: 1))
         if let continuing, let parts = try await parts(of: continuing) {
@@ -76,22 +79,28 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
                 let answer = row.answer(text: stored?.text ?? "", usage: try await usage(of: row))
                 return try await output([.end(answer: answer)])
             }
-            hasStreamEnded = try await relay(&cursor, endsAtPause: endsAtPause, output)
+            hasStreamEnded = try await relay(&cursor, endsAtPause: endsAtPause, onWait, output)
         }
     }
 
     /// Forwards the current step's live events to `output`. Returns `true` when the stream ends, or `false`
     /// if `endsAtPause` is set and the answer is waiting for approval.
-    private func relay(_ cursor: inout AnswerCursor, endsAtPause: Bool, _ output: Output) async throws -> Bool
-    {
+    private func relay(
+        _ cursor: inout AnswerCursor, endsAtPause: Bool, _ onWait: WaitOutput, _ output: Output
+    ) async throws -> Bool {
         do {
             for try await event in context.events(of: cursor.step.stream, from: .oldest, waits: false) {
                 guard case .value(let value, _) = event.kind else { continue }
+                if case .reset = value { try await onWait(nil) }
                 guard case .changed = value else {
                     try await output(cursor.apply(value))
                     continue
                 }
-                guard let stored = try await parts(of: cursor.step) else { continue }
+                guard let stored = try await parts(of: cursor.step) else {
+                    let query = ExchangeRow.query(where: "number = \(cursor.step.exchange)")
+                    try await onWait(try await exchanges(query).first?.wait)
+                    continue
+                }
                 try await output(cursor.reconcile(with: stored))
                 if endsAtPause, stored.isPaused { return false }
             }

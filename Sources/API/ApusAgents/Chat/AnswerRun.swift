@@ -111,16 +111,18 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         switch plan {
         case .end: return .done([])
         case .resume(let pending): calls = pending
-        case .summarize(let id, let lastCovered, let tokens):
-            try await summarize(attempt, id, through: lastCovered, tokens, &progress, &workflow)
+        case .summarize(let id, let last, let tokens, let canReduce):
+            try await summarize(attempt, id, through: last, tokens, canReduce == true, &progress, &workflow)
             return .again
-        case .respond(let id, let key, let tokens, let repair):
+        case .respond(let id, let key, let tokens, let repair, let hasImages):
             (progress.repair, progress.rejection) = (repair, nil)
             switch try await respond(attempt, id, at: key, progress, toolbox, &workflow) {
             case .success(let reply):
                 (calls, isPaused) = (reply.calls(in: key), reply.response.isPaused == true)
             case .failure(let reason):
+                // If the request has too many bytes rather than tokens, omit images before summarizing text.
                 if reason.code == .contextTooLong, planner.options.compaction != nil,
+                    reason.isBodyTooLarge != true || hasImages != true || progress.retries.fallback != nil,
                     tokens < progress.rejectedTokens, progress.shrink(from: tokens)
                 {
                     progress.rejectedTokens = tokens
@@ -154,7 +156,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         let writer = LiveWriter(key)
         return try await workflow.send(
             attempt, id: id, to: model, planner.options.model, after: progress.retries,
-            observer: { try await writer.write($0, in: $1) },
+            observer: { try await writer.write($0, in: $1) }, onWait: noteWait,
             accept: { response in
                 let response = toolbox.markingInvalidCalls(response)
                 // Only the first response must have content. After tool results, an empty response is valid.
@@ -173,9 +175,28 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 return Reply(response: response, treatments: treatments, tag: writer.tag)
             },
             commit: { [self] turn, reply in
-                if reply.response.finishReason != .contentFilter { try progress.repair?.store(in: turn.db) }
+                let response = reply.response
+                if response.finishReason != .contentFilter {
+                    try progress.repair?.storeReasoningCutoff(in: turn.db)
+                    // With server-side tools, the reported count is the sum of several internal requests.
+                    let tokens = response.message.hasServerToolParts ? nil : response.usage.inputTokens
+                    try AnswerNotes.update(of: exchange, in: turn.db) { $0.accept(reportedTokens: tokens) }
+                }
                 try store(reply, at: key, in: &turn)
             })
+    }
+
+    /// Tells clients why the answer waits, and when the next attempt starts.
+    @Sendable private func noteWait(
+        _ turn: inout Turn<Definition>, _ reason: AttemptFailureReason, _ delay: Duration
+    ) throws {
+        guard let row = try runningExchange(turn.db) else { return }
+        let seconds = "+\(min(delay, .days(36_500)) / .seconds(1)) seconds"
+        let time = try turn.db.first(String.self, "SELECT strftime('%Y-%m-%dT%H:%M:%SZ', 'now', \(seconds))")
+        try AnswerNotes.update(of: exchange, in: turn.db) {
+            $0.wait = time.map { Answer.Wait(code: reason.code, message: reason.message, until: $0) }
+        }
+        turn.publish(.changed, in: row.step)
     }
 
     private func store(_ reply: Reply, at key: MessageKey, in turn: inout Turn<Definition>) throws {
@@ -210,11 +231,12 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
 
     private func summarize(
         _ attempt: ModelAttempt, _ id: Int, through last: MessageKey, _ contextTokens: Int,
-        _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
+        _ canReduce: Bool, _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
     ) async throws {
         let options = planner.options
         let result: AttemptOutcome<String>.Result = try await workflow.send(
             attempt, id: id, to: options.compaction?.model ?? model, options.model, after: progress.retries,
+            onWait: noteWait,
             accept: { response in
                 if let failure = response.failure { throw failure }
                 let text = response.message.text
@@ -235,12 +257,20 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     VALUES (\(last.exchange), \(last.position), \(text))
                     """
                 )
+                try AnswerNotes.update(of: exchange, in: turn.db) { $0.accept() }
             })
         guard case .failure(let reason) = result else {
-            progress.retries = RetryState()
+            (progress.retries, progress.summaryRejections) = (RetryState(), nil)
             return
         }
-        if reason.code == .contextTooLong, progress.shrink(from: contextTokens) { return }
+        let isTooLong = reason.code == .contextTooLong
+        if isTooLong, reason.isBodyTooLarge != true || !canReduce, progress.shrink(from: contextTokens) {
+            return
+        }
+        if canReduce, isTooLong || reason.blamesContent == true, progress.retries.fallback == nil {
+            progress.summaryRejections = (progress.summaryRejections ?? 0) + 1
+            return
+        }
         do {
             try await workflow.backOff(after: reason, &progress.retries, options.model)
         } catch is ModelCallFailed {

@@ -66,11 +66,9 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     /// Streams the assistant message with the given ID as UI message chunks, each as JSON text.
     public let uiStream = ActorStreamAction<Definition, String, String> { context, id, stream in
         let reader = AnswerReader(context: context)
-        var encoder = UIMessageEncoder()
-        try await reader.follow(try await reader.exchange(messageID: id), endsAtPause: false) { events in
-            for chunk in events.flatMap({ encoder.chunks(for: $0) }) {
-                try await stream.yield(chunk.description)
-            }
+        try await reader.followChunks(try await reader.exchange(messageID: id), endsAtPause: false) {
+            chunks in
+            for chunk in chunks { try await stream.yield(chunk.description) }
         }
     }
 

@@ -1,104 +1,119 @@
 import Apus
 import ApusModels
 
-/// Describes which content to leave out of a conversation that the provider has rejected. If the provider
-/// accepts the reduced request, the repair is stored and applies to later requests too.
-struct ContextRepair: Codable, Sendable {
-    /// `exchange` and `position` identify the step whose request was rejected. Provider-specific data is
-    /// removed from all messages before that step.
-    var exchange: Int
-    var position: Int
-    /// The start of the range of omitted messages. The range ends before the first message of `exchange`. If
-    /// it starts in exchange 0, the conversation's summary is omitted too.
-    var omitsFrom: MessageKey
+/// The content that one request omits.
+struct Exclusions: Codable, Sendable {
+    /// The omitted messages. A range that starts in exchange 0 also omits a summary that ends in the range.
+    var messages: [Range<MessageKey>] = []
+    /// The omitted files, each identified by `StoredMessage.key(of:)`.
+    var files: [String] = []
+    /// Reasoning and other provider-specific data are omitted from the messages before this key.
+    var reasoningBefore: MessageKey?
+}
 
-    /// Returns the repairs to try after a rejection, starting with the repair that omits the least.
+/// A reduced request to try after the provider has rejected a conversation.
+///
+/// A repair lasts until the end of its answer. The next answer starts with the whole conversation (A73).
+struct ContextRepair: Codable, Sendable {
+    /// `exchange`, `position` and `omitsFrom` are the only members that releases before 0.5 read or write.
+    /// Those releases permanently omit the messages from `omitsFrom` to the start of `exchange`.
+    private var exchange: Int
+    private var position: Int
+    private var omitsFrom: MessageKey
+    private(set) var exclusions: Exclusions?
+    /// The index of `exclusions` among the candidates.
+    private var rank: Int?
+
+    private var step: MessageKey { MessageKey(exchange: exchange, position: position) }
+
+    init(at step: MessageKey, _ exclusions: Exclusions, rank: Int? = nil) {
+        (exchange, position, omitsFrom) = (step.exchange, step.position, .start(of: step.exchange))
+        (self.exclusions, self.rank) = (exclusions, rank)
+    }
+
+    /// Returns the rows of `agent_repairs` as exclusions.
+    static func stored(in db: Database) throws -> Exclusions {
+        guard try AgentSchema.repairs.exists(in: db) else { return Exclusions() }
+        let rows = try db.query(Self.self, "SELECT * FROM agent_repairs")
+        return Exclusions(
+            messages: rows.filter { $0.omitsFrom.exchange < $0.exchange }.map {
+                $0.omitsFrom..<MessageKey.start(of: $0.exchange)
+            }, reasoningBefore: rows.map(\.step).max())
+    }
+
+    /// Keeps omitted reasoning out of all later requests, whose signatures depend on its absence.
+    func storeReasoningCutoff(in db: Database) throws {
+        guard exclusions?.reasoningBefore != nil else { return }
+        try AgentSchema.repairs.create(in: db)
+        try db.execute("INSERT INTO agent_repairs VALUES (\(exchange), \(position), \(omitsFrom))")
+    }
+
+    /// Returns the next repair that produces a different request, or nil if there is none.
+    func next(
+        after reason: AttemptFailureReason, from candidates: [Exclusions], in context: ModelContext
+    )
+        -> Self?
+    {
+        let tried = exclusions ?? Exclusions()
+        let rejected = context.applying(tried).messages()
+        var options: [(rank: Int?, exclusions: Exclusions)] =
+            reason.isReasoningRejected ? [(rank, tried)] : []
+        options += candidates.enumerated().dropFirst((rank ?? -1) + 1).map { ($0.offset, $0.element) }
+        for (rank, var exclusions) in options {
+            if reason.isReasoningRejected || tried.reasoningBefore != nil {
+                exclusions.reasoningBefore = step
+            }
+            guard context.applying(exclusions).messages() != rejected else { continue }
+            return Self(at: step, exclusions, rank: rank)
+        }
+        return nil
+    }
+
+    /// Returns the exclusions to try after a rejection, starting with the least valuable content.
+    /// - Parameters:
+    ///   - last: The latest request that the provider accepted.
+    ///   - compacts: Whether the chat summarizes long conversations.
     static func candidates(
-        at step: MessageKey, after reason: AttemptFailureReason, db: Database
-    ) throws -> [Self] {
+        at step: MessageKey, after reason: AttemptFailureReason, in context: ModelContext,
+        last: AnswerNotes.Request?, compacts: Bool, db: Database
+    ) throws -> [Exclusions] {
+        let known = try last?.exclusions ?? Exclusions(messages: stored(in: db).messages)
+        let isKnownRequired = last?.step.exchange == step.exchange || known.messages.isEmpty
+        var candidates: [Exclusions] = []
+        for messages in isKnownRequired ? [known.messages] : [[], known.messages] {
+            var reduced = Exclusions(messages: messages, files: known.files)
+            candidates.append(reduced)
+            for var group in context.applying(reduced).fileGroups {
+                while !group.isEmpty {
+                    reduced.files += group.dropLast(group.count / 2)
+                    group = group.suffix(group.count / 2)
+                    candidates.append(reduced)
+                }
+            }
+        }
         let condition: SQL = """
             number < \(step.exchange) AND status = 'completed' AND \(ExchangeRow.isNotDeleted)
             ORDER BY number DESC LIMIT 1
             """
-        let lastAnswer =
+        let answer =
             try db.first(ExchangeRow.self, ExchangeRow.query(where: condition))?.step ?? .start(of: 0)
-        let accepted = lastAnswer.exchange
-        // Omit earlier exchanges only in an answer's first step; by a later step, the provider has accepted
-        // them. For `contextTooLong`, omit them only after the user has already seen that error.
-        let suspectsHistory =
-            step.position == 1 && (reason.code != .contextTooLong || accepted < step.exchange - 1)
-        var starts: [MessageKey] =
-            suspectsHistory || reason.isReasoningRejected ? [.start(of: step.exchange)] : []
-        if suspectsHistory {
-            starts += [.start(of: accepted + 1), lastAnswer, .start(of: accepted), .start(of: 0)]
+        let isTooLong = reason.code == .contextTooLong
+        // By a later step, the provider has accepted the content of earlier exchanges. A chat without
+        // compaction omits them for their length only after the user has seen that error.
+        guard isTooLong ? compacts || answer.exchange < step.exchange - 1 : step.position == 1 else {
+            return candidates
         }
-        return starts.map { Self(exchange: step.exchange, position: step.position, omitsFrom: $0) }
-    }
-
-    func store(in db: Database) throws {
-        try AgentSchema.repairs.create(in: db)
-        try db.execute("INSERT INTO agent_repairs VALUES (\(exchange), \(position), \(omitsFrom))")
-        if omitsFrom.exchange == 0 { try db.execute("DELETE FROM agent_summaries") }
-    }
-}
-
-/// Removes the messages that a provider rejected or a user withdrew from a conversation.
-struct ContextFilter {
-    private var repairs: [ContextRepair]
-    /// Maps an exchange number to the position from which its messages are omitted.
-    private var omissions: [Int: Int] = [:]
-    private var stoppedExchanges: Set<Int> = []
-
-    init(from first: Int, trying repair: ContextRepair?, db: Database) throws {
-        repairs = repair.map { [$0] } ?? []
-        if try AgentSchema.repairs.exists(in: db) {
-            repairs += try db.query(
-                ContextRepair.self, "SELECT * FROM agent_repairs WHERE exchange >= \(first)")
-        }
-        let condition: SQL =
-            "number >= \(first) AND status IN ('stopped', 'failed') AND \(ExchangeRow.isNotDeleted)"
-        for row in try db.query(ExchangeRow.self, ExchangeRow.query(where: condition)) {
-            // Parse the cause from the description of `ModelCallFailed`, the only form that all releases
-            // store.
-            let cause = row.error?.prefix { $0 != ":" } ?? ""
-            if row.finishReason == .contentFilter || cause.hasSuffix("(invalidRequest)")
-                || cause.hasSuffix("(contextTooLong)")
-            {
-                omissions[row.number] = row.position - 1
-            } else if row.status == .stopped, row.position == 1 {
-                let hasBegun =
-                    try UsageLedger(db: db).usage(of: UsageLedger.scope(ofExchange: row.number)).steps > 0
-                if hasBegun { stoppedExchanges.insert(row.number) } else { omissions[row.number] = 0 }
+        let (end, first) = (MessageKey.start(of: step.exchange), context.applying(known).firstExchange)
+        let middle = MessageKey.start(of: min(step.exchange, (first + step.exchange + 1) / 2))
+        let (failed, older) = (MessageKey.start(of: answer.exchange + 1)..<end, .start(of: 1)..<middle)
+        let recent = isTooLong ? [] : [answer..<end, .start(of: answer.exchange)..<end, middle..<end]
+        let files = isTooLong ? candidates[candidates.count - 1].files : known.files
+        return candidates
+            + ([end..<end, failed] + recent + [older, .start(of: 0)..<end]).map { range in
+                Exclusions(
+                    messages: known.messages + (range.isEmpty ? [] : [range]), files: files,
+                    reasoningBefore: step)
             }
-        }
-    }
-
-    func apply(to messages: [StoredMessage]) -> [StoredMessage] {
-        let answered = Set(
-            messages.filter {
-                stoppedExchanges.contains($0.key.exchange) && $0.key.position > 0 && !$0.modelMessages.isEmpty
-            }.map(\.key.exchange))
-        let signedFrom = repairs.map { MessageKey(exchange: $0.exchange, position: $0.position) }.max()
-        return messages.compactMap { stored in
-            var stored = stored
-            let key = stored.key
-            if key.position >= omissions[key.exchange] ?? .max
-                || repairs.contains(where: { $0.omitsFrom <= key && key.exchange < $0.exchange })
-            {
-                // Leave a note about the omitted calls that succeeded, so that the model does not repeat
-                // them.
-                let names = stored.calls.filter { $0.row.state == .succeeded }.map(\.call.name).joined(
-                    separator: ", ")
-                let note = "[These tools ran successfully, but their results were removed: \(names).]"
-                return names.isEmpty ? nil : StoredMessage(key: key, message: .user(note))
-            }
-            if let signedFrom, key < signedFrom { stored.message = stored.message.withoutProviderData }
-            if key.position == 0, stoppedExchanges.contains(key.exchange), !answered.contains(key.exchange) {
-                stored.message = .user(
-                    stored.message.text + "\n\n[The user stopped this request.]", files: stored.message.files)
-            }
-            return stored
-        }
     }
 }
 

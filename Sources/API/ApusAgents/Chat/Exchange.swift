@@ -47,7 +47,7 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
 /// The status of the answer to a prompt.
 public enum AnswerStatus: String, Hashable, Sendable, Codable, CaseIterable {
     case queued
-    /// The answer is in progress or is waiting for approval.
+    /// The answer is in progress, or is waiting for approval or for a retry.
     case running
     case completed
     case stopped
@@ -59,6 +59,16 @@ public enum AnswerStatus: String, Hashable, Sendable, Codable, CaseIterable {
 
 /// The outcome of a prompt, without the individual steps.
 public struct Answer: Hashable, Sendable, Codable {
+    /// A pause between a failed model request and its retry.
+    public struct Wait: Hashable, Sendable, Codable {
+        /// The error code of the failed request.
+        public var code: ModelError.Code
+        /// The error message of the failed request.
+        public var message: String
+        /// The time of the retry, in ISO 8601.
+        public var until: String
+    }
+
     /// The prompt's ID.
     public var id: String
     /// The answer's progress or outcome.
@@ -71,6 +81,10 @@ public struct Answer: Hashable, Sendable, Codable {
     public var finishReason: ModelResponse.FinishReason?
     /// The model usage of this answer.
     public var usage: Usage
+    /// The content that the model did not receive in at least one step, or `nil` if it received everything.
+    public var omissions: [Omission]?
+    /// The reason and the end of the current pause, if the answer waits to retry a model request.
+    public var wait: Wait?
 }
 
 /// A prompt together with everything that the agent did to answer it.

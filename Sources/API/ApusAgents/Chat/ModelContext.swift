@@ -1,33 +1,9 @@
 import Apus
 import ApusModels
 
-/// The policy that keeps a long chat within the model's context window.
-///
-/// The model summarizes the older messages, and later requests contain the summary instead of them. The
-/// transcript keeps all messages.
-public struct Compaction: Sendable {
-    /// The estimated size of the conversation above which it is summarized.
-    public var thresholdTokens: Int
-    /// The model that writes summaries, or `nil` for the chat's model.
-    public var model: (any ChatModel)?
-    /// The system prompt of a request for a summary.
-    public var instructions: String
-
-    /// Creates the settings for summarizing a long conversation.
-    public init(
-        thresholdTokens: Int = 100_000, model: (any ChatModel)? = nil,
-        instructions: String = """
-        Summarize the conversation for an assistant that will continue it without the original. Keep the \
-        user's goals, decisions, names, numbers and identifiers, the results of tools, and unfinished work.
-        """
-    ) {
-        self.thresholdTokens = thresholdTokens
-        self.model = model
-        self.instructions = instructions
-    }
-}
-
 /// The part of a transcript that a model receives: the latest summary and the messages after it.
+///
+/// Each reduction is a pure function that also records its omissions, so no content disappears silently (A72).
 struct ModelContext {
     struct Summary: Decodable {
         var exchange: Int
@@ -36,37 +12,133 @@ struct ModelContext {
     }
 
     /// The size below which a message or a tool result is never shortened.
-    private static let excerptBytesMin = 256
+    static let excerptBytesMin = 256
 
-    private let summary: Summary?
+    private(set) var summary: Summary?
     /// The current prompt if it is among the summarized messages, and otherwise nil. The model must always
     /// receive the current prompt verbatim.
-    private let coveredPrompt: StoredMessage?
-    private var recentMessages: [StoredMessage]
+    private(set) var coveredPrompt: StoredMessage?
+    private(set) var recentMessages: [StoredMessage]
+    private(set) var omissions: [Omission] = []
 
-    /// Loads the context of an exchange. Prompts that are queued behind the exchange are excluded.
-    init(exchange: Int, trying repair: ContextRepair?, db: Database) throws {
+    /// Loads the context of an exchange, without the messages that a provider rejected or a user withdrew.
+    /// Prompts that are queued behind the exchange are excluded.
+    init(exchange: Int, db: Database) throws {
         let transcript = Transcript(db: db)
-        summary =
-            repair?.omitsFrom.exchange == 0
-            ? nil
-            : try db.first(
-                Summary.self,
-                """
-                SELECT exchange, position, text FROM agent_summaries \
-                ORDER BY exchange DESC, position DESC LIMIT 1
-                """
-            )
-        let stored = try transcript.messages(
+        let summary = try db.first(
+            Summary.self,
+            "SELECT exchange, position, text FROM agent_summaries ORDER BY exchange DESC, position DESC LIMIT 1"
+        )
+        self.summary = summary
+        recentMessages = try transcript.messages(
             where: """
                 (exchange, position) > (\(summary?.exchange ?? 0), \(summary?.position ?? 0))
                 AND exchange <= \(exchange)
                 """)
-        recentMessages = try ContextFilter(from: summary?.exchange ?? 0, trying: repair, db: db).apply(
-            to: stored)
-        coveredPrompt =
-            summary?.exchange == exchange
-            ? try transcript.message(MessageKey(exchange: exchange, position: 0)) : nil
+        if summary?.exchange == exchange { coveredPrompt = try transcript.message(.start(of: exchange)) }
+        if let summary { omissions.add(.summarized, 1...summary.exchange) }
+        var exclusions = Exclusions(reasoningBefore: try ContextRepair.stored(in: db).reasoningBefore)
+        let condition: SQL = """
+            number >= \(summary?.exchange ?? 0) AND status IN ('stopped', 'failed')
+            AND \(ExchangeRow.isNotDeleted)
+            """
+        for row in try db.query(ExchangeRow.self, ExchangeRow.query(where: condition)) {
+            let last = MessageKey(exchange: row.number, position: row.position - 1)
+            guard let index = recentMessages.firstIndex(where: { $0.key >= last }),
+                case let stored = recentMessages[index], stored.key.exchange == row.number
+            else { continue }
+            let isStoppedPrompt = row.status == .stopped && stored.key.position == 0
+            if row.wasRejected, stored.key.position == 0, !stored.message.files.isEmpty {
+                // A file is the likely cause. If the text was the cause, a repair omits it.
+                exclusions.files += stored.message.files.map(stored.key(of:))
+            } else if try row.wasRejected || row.finishReason == .contentFilter
+                || isStoppedPrompt && transcript.answer(of: row).usage.steps == 0
+            {
+                exclusions.messages.append(last..<MessageKey.start(of: row.number + 1))
+            } else if isStoppedPrompt, try transcript.message(row.step)?.modelMessages.isEmpty ?? true {
+                recentMessages[index].message = .user(
+                    stored.message.text + "\n\n[The user stopped this request.]", files: stored.message.files)
+            }
+        }
+        self = applying(exclusions)
+    }
+
+    var firstExchange: Int { recentMessages.first?.key.exchange ?? 1 }
+
+    /// Returns the context without the excluded content.
+    func applying(_ exclusions: Exclusions) -> Self {
+        var result = self
+        if let summary,
+            exclusions.messages.contains(where: {
+                $0.lowerBound.exchange == 0 && summary.exchange < $0.upperBound.exchange
+            })
+        {
+            result.summary = nil
+            result.omissions.removeAll { $0.kind == .summarized }
+            result.omissions.add(.messages, 1...summary.exchange)
+        }
+        var omissions = result.omissions
+        let files = Set(exclusions.files)
+        func reduced(_ original: StoredMessage) -> StoredMessage? {
+            var stored = original
+            let (key, exchange) = (stored.key, stored.key.exchange)
+            if exclusions.messages.contains(where: { $0.contains(key) }) {
+                omissions.add(.messages, exchange...exchange)
+                return stored.placeholder
+            }
+            if let cutoff = exclusions.reasoningBefore, key < cutoff {
+                stored.message = stored.message.withoutProviderData
+                if stored.message != original.message { omissions.add(.reasoning, firstExchange...exchange) }
+            }
+            let omitted = files.isEmpty ? [] : stored.files.filter { files.contains(stored.key(of: $0)) }
+            if !omitted.isEmpty {
+                stored.omit(omitted)
+                omissions.add(.files, exchange...exchange, blobIDs: omitted.map(\.id))
+            }
+            return stored
+        }
+        result.coveredPrompt = coveredPrompt.flatMap(reduced)
+        result.recentMessages = recentMessages.compactMap(reduced)
+        result.omissions = omissions
+        return result
+    }
+
+    /// The files in ascending order of value: images before other files, and older before newer. The files of
+    /// the last message come after the older files of their type, in a group of their own.
+    private var rankedFiles: [(key: String, blob: Blob, group: Int)] {
+        let last = recentMessages.last?.key
+        let files = ([coveredPrompt].compactMap(\.self) + recentMessages).flatMap { stored in
+            stored.files.map { blob in
+                let group = (blob.isImage ? 0 : 2) + (stored.key == last ? 1 : 0)
+                return (
+                    key: stored.key(of: blob), blob: blob,
+                    group: last == stored.key && last?.position == 0 ? 4 : group
+                )
+            }
+        }
+        return files.sorted { $0.group < $1.group }
+    }
+
+    /// The groups of files that a repair can omit: old images, new images, other old files and other new
+    /// files. A prompt that was just submitted keeps its files, so that its user sees the rejection.
+    var fileGroups: [[String]] {
+        let files = rankedFiles
+        return (0..<4).map { group in files.filter { $0.group == group }.map(\.key) }
+    }
+
+    var imageKeys: [String] { fileGroups.prefix(2).flatMap(\.self) }
+
+    /// Returns the context with only the most valuable files that fit into one request.
+    var withinFileLimits: Self {
+        var (exclusions, bytes, count) = (Exclusions(), ModelRequest.fileBytesMax, ModelRequest.filesMax)
+        for (key, blob, _) in rankedFiles.reversed() {
+            if blob.size <= bytes, count > 0 {
+                (bytes, count) = (bytes - blob.size, count - 1)
+            } else {
+                exclusions.files.append(key)
+            }
+        }
+        return exclusions.files.isEmpty ? self : applying(exclusions)
     }
 
     /// Whether any message contains provider-specific data, such as signed reasoning, which can become
@@ -90,7 +162,9 @@ struct ModelContext {
         guard tokenEstimate > tokensMax, let last = recentMessages.indices.last else { return }
         let limit = max(Self.excerptBytesMin, 4 * tokensMax / max(1, recentMessages[last].calls.count))
         for (index, call) in recentMessages[last].calls.enumerated() {
-            recentMessages[last].calls[index].row.output = call.row.output?.truncated(to: limit)
+            guard let output = call.row.output, output.utf8.count > limit else { continue }
+            recentMessages[last].calls[index].row.output = output.truncated(to: limit)
+            omissions.add(.shortened, call.row.exchange...call.row.exchange)
         }
     }
 
@@ -123,55 +197,44 @@ struct ModelContext {
         return messages
     }
 
-    var tokenEstimate: Int {
-        estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recentMessages.contentBytes)
+    var tokenEstimate: Int { tokenEstimate(before: .start(of: .max)) }
+
+    func tokenEstimate(before step: MessageKey) -> Int {
+        let bytes = recentMessages.filter { $0.key < step }.contentBytes
+        return estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + bytes)
+    }
+}
+
+extension StoredMessage {
+    fileprivate var files: [Blob] { message.files + calls.flatMap { $0.row.files ?? [] } }
+
+    /// Identifies a file in this message. The same blob can also be attached to other messages.
+    func key(of file: Blob) -> String { "\(key.exchange)-\(key.position)-\(file.id)" }
+
+    /// The replacement for an omitted message: a note about its successful calls, so that the model does not
+    /// repeat them.
+    fileprivate var placeholder: StoredMessage? {
+        if key.position > 0, message.role == .user { return self }
+        let names = calls.filter { $0.row.state == .succeeded }.map(\.call.name).joined(separator: ", ")
+        let note = "[These tools ran successfully, but their results were removed: \(names).]"
+        return names.isEmpty ? nil : StoredMessage(key: key, message: .user(note))
     }
 
-    /// Returns a request that summarizes the oldest messages, or `nil` if no summary is needed or possible.
-    ///
-    /// The request stays within `thresholdTokens` itself, so a very long context takes several summaries.
-    func summaryRequest(
-        thresholdTokens: Int, instructions: String
-    ) -> (request: ModelRequest, lastCovered: MessageKey)? {
-        guard tokenEstimate > thresholdTokens else { return nil }
-        // Exclude the newest messages from the summary: always the last message, and earlier ones while their
-        // total fits in a quarter of the threshold.
-        var older = recentMessages.dropLast()
-        var keptBytes = Array(recentMessages.suffix(1)).contentBytes
-        while older.count > 1, let last = older.last {
-            keptBytes += [last].contentBytes
-            guard estimatedTokens(bytes: keptBytes) <= thresholdTokens / 4 else { break }
-            older.removeLast()
+    /// Replaces files with notes.
+    fileprivate mutating func omit(_ omitted: [Blob]) {
+        func notes(for files: [Blob]) -> String {
+            files.filter(omitted.contains).map {
+                "\n[The file \($0.name ?? $0.contentType) is omitted from this request.]"
+            }.joined()
         }
-        // Summarizing only the current prompt would save nothing.
-        guard let first = older.first, let newest = recentMessages.last,
-            older.count > 1 || first.key != MessageKey(exchange: newest.key.exchange, position: 0)
-        else { return nil }
-        var text = summary.map { "Summary of the earlier conversation:\n\($0.text)\n\n" } ?? ""
-        var lastCovered = first.key
-        for stored in older {
-            // Truncate the first message to fit, because every summary must cover at least one message.
-            let room = stored.key == first.key ? 4 * thresholdTokens - text.utf8.count : .max
-            let excerpt = Self.excerpt(of: stored, bytesMax: room)
-            let size = estimatedTokens(bytes: text.utf8.count + excerpt.utf8.count)
-            guard stored.key == first.key || size <= thresholdTokens else { break }
-            text += excerpt
-            lastCovered = stored.key
+        if case let text = notes(for: message.files), !text.isEmpty {
+            message.parts.removeAll { $0.blob.map(omitted.contains) ?? false }
+            message.parts.append(.text(text))
         }
-        return (ModelRequest(system: instructions, messages: [.user(text)]), lastCovered)
-    }
-
-    /// Renders a message as plain text, so that the request needs no tool definitions.
-    private static func excerpt(of stored: StoredMessage, bytesMax: Int) -> String {
-        let limit =
-            [stored].contentBytes <= bytesMax
-            ? bytesMax : max(bytesMax / (1 + 2 * stored.calls.count), excerptBytesMin)
-        var lines = ["\(stored.message.role): \(stored.message.text.truncated(to: limit))"]
-        lines += stored.modelMessages.flatMap(\.files).map { "file: \($0.name ?? $0.contentType)" }
-        for (call, row) in stored.calls {
-            lines.append("tool call \(call.name): \(call.arguments.truncated(to: limit))")
-            lines.append("tool \(row.state): \((row.output ?? "").truncated(to: limit))")
+        for (index, call) in calls.enumerated() {
+            guard let files = call.row.files else { continue }
+            calls[index].row.output = (call.row.output ?? "") + notes(for: files)
+            calls[index].row.files = files.filter { !omitted.contains($0) }
         }
-        return lines.joined(separator: "\n") + "\n\n"
     }
 }

@@ -30,6 +30,8 @@ struct CallProgress: Codable, Sendable {
     /// The content that the current attempt omits after a provider's rejection, or nil if it omits nothing
     /// new.
     var repair: ContextRepair?
+    /// The number of times that the provider has rejected the content of the current summary request.
+    var summaryRejections: Int?
 
     /// Halves the context size limit after the provider rejected `tokens` as too long. Returns whether to
     /// retry.
@@ -47,8 +49,11 @@ struct StepPlanner: Sendable {
     enum Plan: Codable, Sendable {
         /// The answer is finished.
         case end
-        case respond(attempt: Int, step: MessageKey, contextTokens: Int, repair: ContextRepair?)
-        case summarize(attempt: Int, lastCovered: MessageKey, contextTokens: Int)
+        /// `hasImages` is true if a repair can omit images from the request.
+        case respond(
+            attempt: Int, step: MessageKey, contextTokens: Int, repair: ContextRepair?, hasImages: Bool?)
+        /// `canReduce` is true if a request with less content can be tried after a rejection.
+        case summarize(attempt: Int, lastCovered: MessageKey, contextTokens: Int, canReduce: Bool?)
         /// Run these tool calls, which were unfinished when the run was restarted.
         case resume(calls: [PendingCall])
     }
@@ -64,6 +69,10 @@ struct StepPlanner: Sendable {
     ) throws -> Plan {
         let transcript = Transcript(db: turn.db)
         guard var row = try transcript.exchange(exchange), row.status == .running else { return .end }
+        if turn.now >= row.notes?.deadline ?? .distantFuture {
+            try turn.expireAnswer(exchange)
+            return .end
+        }
         if let stored = try transcript.message(row.step) {
             let pending = stored.calls.filter { !$0.row.state.isFinished }.map { call, row in
                 PendingCall(
@@ -79,60 +88,106 @@ struct StepPlanner: Sendable {
             try turn.db.execute(
                 "UPDATE agent_exchanges SET position = \(row.position) WHERE number = \(exchange)")
         }
-        var (repair, error) = (progress.repair, toolbox.schemaProblem)
+        if let problem = toolbox.schemaProblem { return try fail(row, problem, &turn) }
+        return try planCall(row, progress, toolbox.definitions, attempt, in: &turn)
+    }
+
+    /// Plans a request for a summary or a response, and records the content that the request omits.
+    private func planCall<Definition: ChatAgent>(
+        _ row: ExchangeRow, _ progress: CallProgress, _ tools: [ToolDefinition], _ attempt: ModelAttempt,
+        in turn: inout Turn<Definition>
+    ) throws -> Plan {
+        let (step, db) = (row.step, turn.db)
+        let (whole, last) = (
+            try ModelContext(exchange: row.number, db: db), try AnswerNotes.lastAccepted(in: db)
+        )
+        var repair = progress.repair
+        let earlier = row.notes?.accepted?.exclusions ?? Exclusions()
         if let reason = progress.rejection {
-            repair = try nextRepair(after: repair, reason, at: row.step, turn.db)
-            if repair == nil {
-                error =
-                    ModelCallFailed(
-                        code: reason.code, message: reason.message, attempts: progress.retries.attemptCount
-                    ).description
+            let candidates = try ContextRepair.candidates(
+                at: step, after: reason, in: whole, last: last, compacts: options.compaction != nil, db: db)
+            repair = (repair ?? ContextRepair(at: step, earlier)).next(
+                after: reason, from: candidates, in: whole)
+            guard repair != nil else {
+                let error = ModelCallFailed(
+                    code: reason.code, message: reason.message, attempts: progress.retries.attemptCount)
+                return try fail(row, error.description, &turn)
             }
         }
-        if let error {
-            try turn.interrupt(row, as: .failed, error: error)
-            return .end
-        }
-        var context = try ModelContext(exchange: exchange, trying: repair, db: turn.db)
-        let summary = repair == nil ? summaryRequest(context, progress) : nil
+        var exclusions = repair?.exclusions ?? earlier
+        var context = whole.applying(exclusions).withinFileLimits
+        let summaries = summaryRequests(whole, last, progress).dropFirst(progress.summaryRejections ?? 0)
+        let summary = summaries.first
         if summary == nil, let limit = progress.contextTokensMax { context.clipResults(toFit: limit) }
-        let request = try summary?.request ?? request(context, toolbox.definitions, at: row.step, turn.db)
+        let request = try summary?.request ?? request(context, tools, at: step, db)
         // Count a summary as a retry, so that it uses the token budget but not the step budget.
         let admission = try attempt.admit(
-            request, in: UsageLedger.scope(ofExchange: exchange),
-            isRetry: summary != nil || progress.retries.attemptCount > 0, runsTools: true, db: turn.db)
+            request, in: UsageLedger.scope(ofExchange: row.number),
+            isRetry: summary != nil || progress.retries.attemptCount > 0, runsTools: true, db: db)
         switch admission {
-        case .denied(let error):
-            try turn.interrupt(row, as: .failed, error: error.description)
-            return .end
+        case .denied(let error): return try fail(row, error.description, &turn)
         case .admitted(let id):
-            turn.publish(.reset, in: row.step)
-            return summary.map {
-                .summarize(attempt: id, lastCovered: $0.lastCovered, contextTokens: context.tokenEstimate)
+            exclusions.reasoningBefore = nil
+            let pending = AnswerNotes.Request(
+                step: step, exclusions: exclusions, contextTokens: whole.tokenEstimate,
+                estimatedTokens: request.estimatedInputTokens)
+            try AnswerNotes.update(of: row.number, in: db) { notes in
+                (notes.pending, notes.wait) = (summary == nil ? pending : nil, nil)
+                notes.pendingOmissions = summary?.omissions ?? context.omissions
             }
-                ?? .respond(attempt: id, step: row.step, contextTokens: context.tokenEstimate, repair: repair)
+            turn.publish(.reset, in: step)
+            if let summary {
+                return .summarize(
+                    attempt: id, lastCovered: summary.lastCovered, contextTokens: whole.tokenEstimate,
+                    canReduce: summaries.count > 1)
+            }
+            return .respond(
+                attempt: id, step: step, contextTokens: context.tokenEstimate, repair: repair,
+                hasImages: !context.imageKeys.isEmpty)
         }
     }
 
-    private func summaryRequest(
-        _ context: ModelContext, _ progress: CallProgress
-    ) -> (request: ModelRequest, lastCovered: MessageKey)? {
-        guard let compaction = options.compaction, !progress.skipsCompaction else { return nil }
-        return context.summaryRequest(
-            thresholdTokens: min(compaction.thresholdTokens, progress.contextTokensMax ?? .max),
-            instructions: compaction.instructions)
+    private func fail<Definition>(
+        _ row: ExchangeRow, _ error: String, _ turn: inout Turn<Definition>
+    ) throws
+        -> Plan
+    {
+        try AnswerNotes.update(of: row.number, in: turn.db) { $0.pendingOmissions = nil }
+        try turn.interrupt(row, as: .failed, error: error)
+        return .end
     }
 
-    /// Returns the first candidate repair that omits more messages than `tried` and produces a different
-    /// request, or nil if there is none.
-    private func nextRepair(
-        after tried: ContextRepair?, _ reason: AttemptFailureReason, at step: MessageKey, _ db: Database
-    ) throws -> ContextRepair? {
-        let rejected = try ModelContext(exchange: step.exchange, trying: tried, db: db).messages()
-        return try ContextRepair.candidates(at: step, after: reason, db: db).first { repair in
-            try (tried.map { repair.omitsFrom < $0.omitsFrom } ?? true)
-                && ModelContext(exchange: step.exchange, trying: repair, db: db).messages() != rejected
+    /// Returns the requests to try for a summary, starting with the most complete, or none if no summary is
+    /// due.
+    private func summaryRequests(
+        _ context: ModelContext, _ last: AnswerNotes.Request?, _ progress: CallProgress
+    ) -> [SummaryRequest] {
+        guard let compaction = options.compaction, !progress.skipsCompaction, progress.rejection == nil
+        else { return [] }
+        var threshold = compaction.thresholdTokens
+        // Lower the threshold by the share of tokens that the estimate missed, unless the counted messages have
+        // changed since. A summary cannot remove the files of the current prompt.
+        if let last, let reported = last.reportedTokens, reported > last.estimatedTokens,
+            context.tokenEstimate(before: last.step) == last.contextTokens,
+            context.coveredPrompt?.message.files.isEmpty ?? true
+        {
+            let (estimate, missed) = (context.tokenEstimate, min(reported, 1 << 32) - last.estimatedTokens)
+            threshold = min(threshold, 1 << 30) * estimate / (estimate + missed)
         }
+        func request(_ exclusions: Exclusions) -> SummaryRequest? {
+            SummaryRequest(
+                context.applying(exclusions),
+                thresholdTokens: min(threshold, progress.contextTokensMax ?? .max),
+                truncates: progress.contextTokensMax != nil, instructions: compaction.instructions)
+        }
+        guard let complete = request(Exclusions()) else { return [] }
+        let (messages, files) = (last?.exclusions.messages ?? [], last?.exclusions.files ?? [])
+        var reductions = [Exclusions(messages: messages, files: files + context.imageKeys)]
+        // Summarize without a document only if the conversation cannot continue otherwise.
+        if progress.rejectedTokens < .max {
+            reductions.append(Exclusions(messages: messages, files: context.fileGroups.flatMap(\.self)))
+        }
+        return reductions.compactMap(request).reduce(into: [complete]) { if $0.last != $1 { $0.append($1) } }
     }
 
     private func request(

@@ -53,6 +53,16 @@ struct ExchangeRow: Decodable, Sendable {
     var finishReason: ModelResponse.FinishReason?
     var createdAt: String
     var finishedAt: String?
+    var notes: AnswerNotes?
+
+    var wait: Answer.Wait? { status == .running ? notes?.wait : nil }
+
+    /// Whether the answer failed because the provider rejected its request. The cause is parsed from the
+    /// description of `ModelCallFailed`, the only form that all releases store.
+    var wasRejected: Bool {
+        let cause = error?.prefix { $0 != ":" } ?? ""
+        return cause.hasSuffix("(invalidRequest)") || cause.hasSuffix("(contextTooLong)")
+    }
 
     /// The step that is in progress, or the last step.
     var step: MessageKey { MessageKey(exchange: number, position: position) }
@@ -74,7 +84,8 @@ struct ExchangeRow: Decodable, Sendable {
 
     func answer(text: String, usage: Usage) -> Answer {
         Answer(
-            id: promptID, status: status, text: text, error: error, finishReason: finishReason, usage: usage)
+            id: promptID, status: status, text: text, error: error, finishReason: finishReason, usage: usage,
+            omissions: notes?.omissions, wait: wait)
     }
 }
 
@@ -144,8 +155,7 @@ struct StoredMessage: Sendable {
         guard !calls.isEmpty else {
             // Omit an empty message, which providers reject. It occurs if an answer is stopped while
             // reasoning.
-            let isEmpty = message.text.allSatisfy(\.isWhitespace) && message.files.isEmpty
-            return isEmpty && !message.hasServerToolParts ? [] : [message]
+            return message.isBlank ? [] : [message]
         }
         let results = calls.map { call, row in
             var result = ToolResult(

@@ -85,13 +85,16 @@ extension Turn where Definition: ChatAgent {
     mutating func stopStoredAnswers(id: String? = nil) throws -> [String] {
         guard try AgentSchema.chat.exists(in: db) else { return [] }
         let rows = try Transcript(db: db).unfinishedExchanges().filter { id == nil || $0.id == id }
-        for row in rows {
-            let calls = try interrupt(row, as: .stopped)
-            guard row.status == .running else { continue }
-            signal(.stopped(exchange: row.number))
-            for call in calls { signal(.callStopped(id: call.id)) }
-        }
+        for row in rows { try abort(row, as: .stopped) }
         return rows.map(\.id)
+    }
+
+    /// Ends an unfinished answer, and signals the run to cancel the answer's work.
+    mutating func abort(_ row: ExchangeRow, as status: AnswerStatus, error: String? = nil) throws {
+        let calls = try interrupt(row, as: status, error: error)
+        guard row.status == .running else { return }
+        signal(.stopped(exchange: row.number))
+        for call in calls { signal(.callStopped(id: call.id)) }
     }
 
     /// Approves or denies a tool call. Repeating a decision has no effect.
@@ -277,6 +280,7 @@ extension Turn {
                 finished_at = \(AgentSchema.now)
             WHERE number = \(row.number)
             """)
+        if row.notes?.deadline != nil { cancelSchedule(Self.deadlineSchedule) }
         if status != .stopped { count(status == .failed ? .answerFailed : .answerCompleted) }
         try reportAttention()
         finish(row.step.stream)

@@ -11,16 +11,20 @@ public struct ChatOptions: Sendable {
     public var compaction: Compaction?
     /// The options for each model call.
     public var model: ModelOptions
+    /// The total time that an answer may take once it has begun, including retries, tools and approvals, or
+    /// `nil` for no limit. An answer that exceeds it fails, and its running tools are stopped.
+    public var timeout: Duration?
 
     /// Creates options. Each parameter sets the property of the same name.
     public init(
         budget: Budget = .default, totalBudget: Budget = .unlimited, compaction: Compaction? = Compaction(),
-        model: ModelOptions = ModelOptions()
+        model: ModelOptions = ModelOptions(), timeout: Duration? = nil
     ) {
         self.budget = budget
         self.totalBudget = totalBudget
         self.compaction = compaction
         self.model = model
+        self.timeout = timeout
     }
 }
 
@@ -108,6 +112,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
             let scope = UsageLedger.scope(ofExchange: number)
             let requested = try ledger.budget(of: scope) ?? .unlimited
             try ledger.open(scope, parent: root, budget: options.budget.limited(by: requested))
+            if let timeout = options.timeout { try turn.setDeadline(of: number, after: timeout) }
             return number
         }
         guard let number else { return }

@@ -55,8 +55,9 @@ extension Turn {
 
     /// Notifies the step's stream readers that a tool call has changed. If this chat is a sub-agent and the
     /// step involves an approval, also notifies the parent chat.
-    mutating func publishChange(of step: MessageKey) throws {
+    mutating func publishChange(of step: MessageKey) throws where Definition: ChatAgent {
         publish(.changed, in: step)
+        try stopOvertakenAnswer()
         try reportAttention()
         guard try AgentSchema.links.exists(in: db) else { return }
         let query: SQL = """
@@ -69,12 +70,14 @@ extension Turn {
 
     /// Schedules a request to run after this turn. A schedule is used because it is durable but adds nothing
     /// to the run's history.
-    mutating func scheduleRequest(_ request: SubAgentRequest, after delay: Duration = .zero) {
+    mutating func scheduleRequest(
+        _ request: SubAgentRequest, after delay: Duration = .zero, named name: String? = nil
+    ) {
         guard
             DeclarationTable<Definition.Actions>.shared.members.contains(where: {
                 $0.name == SubAgentRequest.actionName
             })
         else { return }
-        schedule(after: delay) { _ in request.call }
+        schedule(after: delay, named: name) { _ in request.call }
     }
 }

@@ -14,6 +14,8 @@ enum SubAgentRequest: Codable, Sendable, InternalMessage {
     /// Sent to the sub-agent to approve or deny one of its tool calls. `user` is the encoded
     /// `RequestContext`.
     case decide(approval: Approval, user: [UInt8]?)
+    /// Sent by a chat to itself at the deadline of an answer.
+    case expire(exchange: Int)
 
     struct Status: Codable, Sendable {
         /// The calls that await approval, or have received a decision.
@@ -51,6 +53,7 @@ extension ActionContext where Definition: ChatAgent {
             return try await turn { try $0.status(of: id, for: caller, stops: stops) }
         case .decide(let approval, let user):
             try await decide([approval], as: try user.map(RequestContext.decode))
+        case .expire(let exchange): try await turn { try $0.expireAnswer(exchange) }
         }
         return SubAgentRequest.Status()
     }

@@ -70,33 +70,27 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
                     stored?.files == prompt.files
                 {
                     try turn.regenerateAnswer(id: known.id)
-                    return known.id
+                    return try overtake(known.id, prompt, in: &turn)
                 }
                 if regenerates { prompt.replacing = known.id }
             } else {
                 prompt.replacing = nil
             }
-            return try turn.submit(prompt)
+            let id = try turn.submit(prompt)
+            return try overtake(id, prompt, in: &turn)
         }
-        return stream(
-            try await reader.exchange(id: id), overtakes: prompt.whenBusy == nil && !staysOpenForApproval)
+        return stream(try await reader.exchange(id: id))
     }
 
-    /// Stops each earlier answer as soon as it waits for approval. `useChat` can approve calls only in its
-    /// last message, so such an answer would block the new prompt.
-    private func stopPausedAnswers(before row: ExchangeRow) async throws {
-        for earlier in try await reader.exchanges(ExchangeRow.unfinishedQuery)
-        where earlier.number < row.number {
-            try await reader.follow(earlier, endsAtPause: true) { _ in }
-            try await reader.context.turn("overtake-\(earlier.number)") { turn in
-                let transcript = Transcript(db: turn.db)
-                guard try transcript.exchange(row.number)?.status == .queued,
-                    let current = try transcript.exchange(earlier.number),
-                    try transcript.message(current.step)?.visibleParts.isPaused == true
-                else { return }
-                try turn.stopAnswers(id: current.id)
-            }
-        }
+    /// Lets a prompt overtake earlier answers that wait for approval, unless the request chose a policy.
+    private func overtake(_ id: String, _ prompt: Prompt, in turn: inout Turn<Definition>) throws -> String {
+        let rows = try Transcript(db: turn.db).unfinishedExchanges()
+        guard prompt.whenBusy == nil, !staysOpenForApproval,
+            let row = rows.dropFirst().first(where: { $0.id == id })
+        else { return id }
+        try AnswerNotes.update(of: row.number, in: turn.db) { $0.overtakes = true }
+        try turn.stopOvertakenAnswer()
+        return id
     }
 
     func resume() async throws -> ActorHTTPResponse {
@@ -135,23 +129,16 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     }
 
     private func stream(
-        _ row: ExchangeRow, continuing: MessageKey? = nil, announced: Set<String> = [],
-        overtakes: Bool = false
+        _ row: ExchangeRow, continuing: MessageKey? = nil, announced: Set<String> = []
     ) -> ActorHTTPResponse {
         var headers = HTTPFields()
         if let version = HTTPField.Name("x-vercel-ai-ui-message-stream") { headers[version] = "v1" }
         return .eventStream(headers: headers) { writer in
-            var encoder = UIMessageEncoder(announced: announced)
-            try await reader.follow(row, continuing: continuing, endsAtPause: !staysOpenForApproval) {
-                events in
-                var bytes: [UInt8] = []
-                for chunk in events.flatMap({ encoder.chunks(for: $0) }) {
-                    bytes += "data: ".utf8
-                    bytes += chunk.bytes
-                    bytes += "\n\n".utf8
-                }
+            try await reader.followChunks(
+                row, continuing: continuing, announced: announced, endsAtPause: !staysOpenForApproval
+            ) { chunks in
+                let bytes: [UInt8] = chunks.flatMap { Array("data: ".utf8) + $0.bytes + Array("\n\n".utf8) }
                 if !bytes.isEmpty { try await writer.write(bytes) }
-                if overtakes, case .start? = events.first { try await stopPausedAnswers(before: row) }
             }
             try await writer.event("[DONE]")
         }

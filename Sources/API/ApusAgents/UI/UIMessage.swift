@@ -25,7 +25,7 @@ enum UIMessage {
         }
         let metadata: RawJSON = [
             "createdAt": exchange.createdAt.map(RawJSON.string),
-            "status": .string(exchange.answer.status.rawValue),
+            "status": .string(exchange.answer.status.rawValue), "wait": exchange.answer.wait?.json,
         ]
         return [
             "id": .string(exchange.answer.id), "role": "user", "parts": .array(parts), "metadata": metadata,
@@ -78,6 +78,25 @@ extension AnswerReader {
     /// Returns the exchange for the given user or assistant message ID.
     func exchange(messageID id: String) async throws -> ExchangeRow {
         try await exchange(id: UIMessage.promptID(ofAnswer: id) ?? id)
+    }
+
+    /// Passes an answer to `output` as UI message chunks. See `follow` and `UIMessageEncoder`.
+    func followChunks(
+        _ row: ExchangeRow, continuing: MessageKey? = nil, announced: Set<String> = [], endsAtPause: Bool,
+        output: ([RawJSON]) async throws -> Void
+    ) async throws {
+        var (encoder, sentWait) = (UIMessageEncoder(announced: announced), Answer.Wait?.none)
+        func send(_ wait: Answer.Wait?) async throws {
+            guard wait != sentWait else { return }
+            sentWait = wait
+            try await output([
+                ["type": "message-metadata", "messageMetadata": ["wait": wait?.json ?? RawJSON.null]]
+            ])
+        }
+        try await follow(row, continuing: continuing, endsAtPause: endsAtPause, onWait: send) { events in
+            if case .end? = events.first { try await send(nil) }
+            try await output(events.flatMap { encoder.chunks(for: $0) })
+        }
     }
 
     /// Returns a page of UI messages, and the IDs of the assistant messages that are unfinished.
@@ -156,6 +175,15 @@ extension Answer {
             "cachedInputTokens": .integer(usage.cachedInputTokens),
             "reasoningTokens": usage.reasoningTokens.map(RawJSON.integer),
         ]
-        return ["status": .string(status.rawValue), "error": error.map(RawJSON.string), "usage": counts]
+        return [
+            "status": .string(status.rawValue), "error": error.map(RawJSON.string), "usage": counts,
+            "omissions": omissions.flatMap { try? PayloadCoding.encode($0) }.flatMap(RawJSON.init(bytes:)),
+        ]
+    }
+}
+
+extension Answer.Wait {
+    fileprivate var json: RawJSON {
+        ["code": .string(code.rawValue), "message": .string(message), "until": .string(until)]
     }
 }

@@ -122,6 +122,8 @@ public struct MCPToolResult: Hashable, Sendable, Codable {
         }
         structuredContent = fields["structuredContent"]
         text = texts.isEmpty ? structuredContent?.description ?? "" : texts.joined(separator: "\n")
+        // Pass on a result that has no readable members, such as one with a duplicate key, as it is.
+        if result.members == nil { text = result.description }
         isError = fields["isError"]?.boolean ?? false
     }
 }

@@ -24,7 +24,7 @@ package struct AnthropicRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let hasTools = !request.tools.isEmpty
-        var request = request
+        var request = request.alternating
         var config: RawJSON?
         if let schema = request.outputSchema, schema.isEnforceable(allowsOptionalFields: true) {
             config = ["format": ["type": "json_schema", "schema": schema]]
@@ -67,12 +67,7 @@ package struct AnthropicRequest {
             let isAssistant = message.role == .assistant
             // Skip messages that are empty or contain only reasoning, because the API rejects them. Stopping
             // a generation can produce such a message.
-            guard
-                !isBlank(message.text) || !message.toolCalls.isEmpty || !message.toolResults.isEmpty
-                    || !message.files.isEmpty || message.hasServerToolParts
-            else {
-                continue
-            }
+            guard !message.isBlank else { continue }
             if turns.last?.isAssistant != isAssistant { turns.append((isAssistant, [])) }
             turns[turns.count - 1].blocks += blocks(of: message.parts, in: request, ids: &ids)
         }

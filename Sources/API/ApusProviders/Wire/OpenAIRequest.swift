@@ -20,7 +20,7 @@ package struct OpenAIRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let system = request.system.map { Self.message("system", .string($0)) }
-        let messages = (system.map { [$0] } ?? []) + Self.messages(of: request)
+        let messages = (system.map { [$0] } ?? []) + Self.messages(of: withValidCallIDs(request.alternating))
         let hasTools = !request.tools.isEmpty
         return .body(
             [
@@ -38,6 +38,39 @@ package struct OpenAIRequest {
         ["role": role, "content": content]
     }
 
+    /// Replaces the call IDs that a server could reject with nine letters and digits, which all servers accept.
+    /// Other IDs are kept, because some servers store data in them.
+    private func withValidCallIDs(_ request: ModelRequest) -> ModelRequest {
+        let isMistral = ["stral", "mixtral", "pixtral"].contains { model.lowercased().contains($0) }
+        var (request, used, replacements) = (request, Set<String>(), [String: String]())
+        func assign(_ id: String) -> String {
+            let isPortable = id.count == 9 && id.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) }
+            // The decoder generates IDs such as `call_2_0` if the server sends none.
+            let isGenerated = id.hasPrefix("call_") && id.dropFirst(5).allSatisfy { $0.isNumber || $0 == "_" }
+            let isValid = isPortable || !(isMistral || isGenerated || id.isEmpty || isStrict && id.count > 40)
+            var (valid, number) = (isValid ? id : "", 10_000_000 + used.count)
+            while valid.isEmpty || !used.insert(valid).inserted {
+                (valid, number) = ("c\(number)", number + 1)
+            }
+            replacements[id] = valid
+            return valid
+        }
+        for index in request.messages.indices {
+            request.messages[index].parts = request.messages[index].parts.map { part in
+                switch part {
+                case .toolCall(var call):
+                    call.id = assign(call.id)
+                    return .toolCall(call)
+                case .toolResult(var result):
+                    result.callID = replacements[result.callID] ?? result.callID
+                    return .toolResult(result)
+                case .text, .reasoning, .opaque: return part
+                }
+            }
+        }
+        return request
+    }
+
     private static func messages(of request: ModelRequest) -> [RawJSON] {
         var (all, files) = ([RawJSON](), [Blob]())
         for (index, message) in request.messages.enumerated() {
@@ -49,6 +82,10 @@ package struct OpenAIRequest {
                 let content = request.content(
                     "[The tools returned these files:]", files: files, as: \.completionsPart)
             else { continue }
+            // Mistral rejects a user message that directly follows a tool result.
+            if all.last?["role"] == "tool" {
+                all.append(Self.message("assistant", "[Waiting for the files.]"))
+            }
             all.append(Self.message("user", content))
             files = []
         }

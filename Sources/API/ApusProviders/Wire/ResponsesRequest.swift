@@ -17,7 +17,7 @@ package struct ResponsesRequest {
         return .body(
             [
                 ("model", .string(model)), ("instructions", request.system.map(RawJSON.string)),
-                ("input", .array(request.messages.flatMap { Self.items(of: $0, in: request) })),
+                ("input", .array(request.alternating.messages.flatMap { Self.items(of: $0, in: request) })),
                 ("stream", .boolean(true)),
                 ("store", .boolean(false)), ("include", .array(["reasoning.encrypted_content"])),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
@@ -29,6 +29,11 @@ package struct ResponsesRequest {
     }
 
     private static func items(of message: ChatMessage, in request: ModelRequest) -> [RawJSON] {
+        // Send a user message as one item, because some servers treat each item as a turn.
+        if message.role == .user, message.toolResults.isEmpty {
+            let content = request.content(message.text, files: message.files, as: \.responsesPart)
+            return [["role": "user", "content": content ?? RawJSON.string(message.text)]]
+        }
         var items: [RawJSON] = []
         for part in message.parts {
             switch part {

@@ -1,0 +1,102 @@
+import Apus
+
+/// Content of the transcript that the model did not receive when it wrote an answer.
+public struct Omission: Hashable, Sendable, Codable {
+    /// The type of content that was omitted.
+    public enum Kind: String, Hashable, Sendable, Codable, CaseIterable {
+        /// The model received a summary instead of the messages.
+        case summarized
+        /// The model did not receive some or all messages of the exchanges.
+        case messages
+        /// The model received a note instead of each file in ``Omission/blobIDs``.
+        case files
+        /// The model received only the beginning of long messages or tool results.
+        case shortened
+        /// The model did not receive its earlier reasoning.
+        case reasoning
+    }
+
+    /// The type of the omitted content.
+    public var kind: Kind
+    /// The ``Exchange/number`` of the first affected exchange.
+    public var firstExchange: Int
+    /// The ``Exchange/number`` of the last affected exchange.
+    public var lastExchange: Int
+    /// The IDs of the omitted files, if the kind is `files`.
+    public var blobIDs: [String]?
+}
+
+extension [Omission] {
+    /// Adds an omission, and merges it with an adjacent or overlapping omission of the same kind.
+    mutating func add(_ kind: Omission.Kind, _ exchanges: ClosedRange<Int>, blobIDs: [String]? = nil) {
+        let (first, last) = (exchanges.lowerBound, exchanges.upperBound)
+        let found = firstIndex {
+            $0.kind == kind && $0.firstExchange <= last + 1 && first <= $0.lastExchange + 1
+        }
+        guard let index = found else {
+            return append(Omission(kind: kind, firstExchange: first, lastExchange: last, blobIDs: blobIDs))
+        }
+        self[index].firstExchange = Swift.min(first, self[index].firstExchange)
+        self[index].lastExchange = Swift.max(last, self[index].lastExchange)
+        self[index].blobIDs = self[index].blobIDs.map { Set($0 + (blobIDs ?? [])).sorted() }
+    }
+}
+
+/// The contents of `agent_exchanges.notes`: facts about an answer that its messages do not contain.
+struct AnswerNotes: Codable, Sendable {
+    /// Describes one request for a response.
+    struct Request: Codable, Sendable {
+        var step: MessageKey
+        var exclusions: Exclusions
+        /// The estimated size of the conversation before `step`, without applying `exclusions`.
+        var contextTokens: Int
+        /// The estimated size of the request.
+        var estimatedTokens: Int
+        /// The size of the request that the provider reported.
+        var reportedTokens: Int?
+    }
+
+    /// The latest request, until the provider responds to it.
+    var pending: Request?
+    /// The latest request that the provider accepted.
+    var accepted: Request?
+    /// The omissions of the latest request, until the provider responds to it.
+    var pendingOmissions: [Omission]?
+    var acceptedOmissions: [Omission]?
+    var wait: Answer.Wait?
+    var deadline: Timestamp?
+    /// Whether an earlier answer is stopped if it blocks this queued prompt by waiting for approval.
+    var overtakes: Bool?
+
+    var omissions: [Omission]? {
+        var all = acceptedOmissions ?? []
+        for new in pendingOmissions ?? [] {
+            all.add(new.kind, new.firstExchange...new.lastExchange, blobIDs: new.blobIDs)
+        }
+        return all.isEmpty ? nil : all
+    }
+
+    /// Records that the provider has responded to the pending request or summary.
+    mutating func accept(reportedTokens: Int? = nil) {
+        pending?.reportedTokens = reportedTokens
+        (accepted, acceptedOmissions) = (pending ?? accepted, omissions)
+        (pending, pendingOmissions) = (nil, nil)
+    }
+
+    static func update(of exchange: Int, in db: Database, _ change: (inout Self) throws -> Void) throws {
+        try AgentSchema.chat.addColumn("notes TEXT", in: db)
+        var notes = try Transcript(db: db).exchange(exchange)?.notes ?? Self()
+        try change(&notes)
+        try db.execute("UPDATE agent_exchanges SET notes = \(notes) WHERE number = \(exchange)")
+    }
+
+    /// Returns the latest request of the chat that the provider accepted, ignoring deleted exchanges.
+    static func lastAccepted(in db: Database) throws -> Request? {
+        try AgentSchema.chat.addColumn("notes TEXT", in: db)
+        let condition: SQL = """
+            json_extract(notes, '$.accepted') IS NOT NULL AND \(ExchangeRow.isNotDeleted)
+            ORDER BY number DESC LIMIT 1
+            """
+        return try db.first(ExchangeRow.self, ExchangeRow.query(where: condition))?.notes?.accepted
+    }
+}
