@@ -12,6 +12,12 @@
 static const unsigned char index_html[] = {
 #embed "pages/index.html"
 };
+static const unsigned char activity_js[] = {
+#embed "pages/inspector/activity.js"
+};
+static const unsigned char actor_blobs_js[] = {
+#embed "pages/inspector/actor-blobs.js"
+};
 static const unsigned char actor_chat_js[] = {
 #embed "pages/inspector/actor-chat.js"
 };
@@ -44,6 +50,9 @@ static const unsigned char actor_relations_js[] = {
 };
 static const unsigned char actor_streams_js[] = {
 #embed "pages/inspector/actor-streams.js"
+};
+static const unsigned char agent_tree_js[] = {
+#embed "pages/inspector/agent-tree.js"
 };
 static const unsigned char apus_actor_session_js[] = {
 #embed "pages/inspector/apus/actor-session.js"
@@ -255,6 +264,8 @@ static const unsigned char words_js[] = {
 
 static const struct apus_page pages[] = {
     PAGE("/", HTML, index_html),
+    PAGE("/inspector/activity.js", SCRIPT, activity_js),
+    PAGE("/inspector/actor-blobs.js", SCRIPT, actor_blobs_js),
     PAGE("/inspector/actor-chat.js", SCRIPT, actor_chat_js),
     PAGE("/inspector/actor-connections.js", SCRIPT, actor_connections_js),
     PAGE("/inspector/actor-database.js", SCRIPT, actor_database_js),
@@ -266,6 +277,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/actor-queues.js", SCRIPT, actor_queues_js),
     PAGE("/inspector/actor-relations.js", SCRIPT, actor_relations_js),
     PAGE("/inspector/actor-streams.js", SCRIPT, actor_streams_js),
+    PAGE("/inspector/agent-tree.js", SCRIPT, agent_tree_js),
     PAGE("/inspector/apus/actor-session.js", SCRIPT, apus_actor_session_js),
     PAGE("/inspector/apus/actor.js", SCRIPT, apus_actor_js),
     PAGE("/inspector/apus/address.js", SCRIPT, apus_address_js),

@@ -269,10 +269,11 @@ export class Chat {
   #show(promptID, message) {
     const exchange = this.#exchanges.find(({ prompt }) => prompt.id === promptID)
     if (!exchange) return
-    const [{ prompt }, status] = [exchange, message.metadata?.status]
+    const [{ prompt }, { status, wait }] = [exchange, message.metadata ?? {}]
     Object.assign(exchange, { answer: message, isFromStream: true })
-    if (prompt.metadata && prompt.metadata.status !== status) {
-      exchange.prompt = { ...prompt, metadata: { ...prompt.metadata, status } }
+    if (prompt.metadata && (prompt.metadata.status !== status || prompt.metadata.wait !== wait)) {
+      const { wait: _, ...rest } = prompt.metadata
+      exchange.prompt = { ...prompt, metadata: { ...rest, status, ...wait !== undefined && { wait } } }
     }
     this.#publish()
   }

@@ -373,6 +373,13 @@ export interface ChatMessage {
     /** The status of the answer, on both the answer and its prompt. */
     status?: "queued" | "running" | "completed" | "stopped" | "failed"
     error?: string
+    /** Why the answer waits to retry a model request, and until when. On both the answer and its prompt. */
+    wait?: { code: string; message: string; until: string } | null
+    /** The content that the model did not receive for this answer. */
+    omissions?: readonly {
+      kind: "summarized" | "messages" | "files" | "shortened" | "reasoning"
+      firstExchange: number; lastExchange: number; blobIDs?: readonly string[]
+    }[]
     usage?: {
       steps: number; attempts: number; inputTokens: number; outputTokens: number; cachedInputTokens: number
       reasoningTokens?: number

@@ -14,6 +14,12 @@ const statusTexts = {
   loading: "Loading…", ready: "", submitted: "Waiting for the model…", streaming: "Answering…",
   approval: "Waiting for approval.", error: "",
 }
+/** @type {Record<string, string>} */
+const omissionTexts = {
+  summarized: "received a summary of", messages: "did not receive messages of",
+  files: "did not receive files of", shortened: "received shortened content of",
+  reasoning: "did not receive its reasoning in",
+}
 
 /** The conversation of an agent, with live text. Property: `actor`, from the client. */
 export class ActorChat extends View {
@@ -31,13 +37,16 @@ export class ActorChat extends View {
     const { messages, status, error, hasOlder } = this.#chat.state
     const last = messages.at(-1)
     const isBusy = ["submitted", "streaming", "approval"].includes(status)
+    const wait = messages.findLast((/** @type {any} */ { metadata }) => metadata?.wait)?.metadata.wait
+    const progress = wait ? `Waiting until ${clock(wait.until, Date.now())} to retry: ${wait.message}`
+      : statusTexts[status]
     return h("div.chat",
       hasOlder && h("button", { onclick: () => this.#chat.loadOlder().catch(ignore) }, "Show older messages"),
       status === "ready" && messages.length === 0 && h("p.empty", "The conversation has no messages yet."),
       h("ol", { key: "messages" },
         messages.map((message, index) => this.#message(message, messages[index - 1]))),
       error && h("p.error", { role: "alert" }, error.message),
-      h("p.buttons", { key: "status" }, h("span.quiet", { role: "status" }, statusTexts[status]),
+      h("p.buttons", { key: "status" }, h("span.quiet", { role: "status" }, progress),
         isBusy && h("button", { onclick: () => this.#chat.stop().catch(ignore) }, "Stop"),
         last?.metadata?.status === "failed"
           && h("button.main", { onclick: () => this.#chat.regenerate(last.id).catch(ignore) }, "Retry")))
@@ -59,7 +68,7 @@ export class ActorChat extends View {
 
   /** @param {any} message @param {any} previous the prompt, if the message is an answer */
   #message({ id, role, parts, metadata = {} }, previous) {
-    const { status, error, usage, createdAt, finishedAt } = metadata
+    const { status, error, usage, createdAt, finishedAt, omissions = [] } = metadata
     const time = createdAt ?? finishedAt
     const elapsed = Date.parse(finishedAt) - Date.parse(previous?.metadata?.createdAt)
     const notes = [
@@ -72,6 +81,9 @@ export class ActorChat extends View {
         : part.type === "file" ? attachment(part)
         : part.text && h("p.text", { class: part.type }, part.text)),
       error && h("p.error", error),
+      omissions.map((/** @type {any} */ { kind, firstExchange: first, lastExchange: last }) =>
+        h("p.usage", `The model ${omissionTexts[kind] ?? "did not receive all of"} `,
+          first === last ? `exchange ${first}.` : `exchanges ${first} to ${last}.`)),
       usage && h("p.usage",
         `${count(usage.inputTokens)} input and ${count(usage.outputTokens)} output tokens, `,
         usage.cachedInputTokens > 0 && `${count(usage.cachedInputTokens)} cached, `,

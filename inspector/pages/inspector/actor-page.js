@@ -1,4 +1,6 @@
+import { activityOf } from "./activity.js"
 import { waitsForLimit } from "./actor-limits.js"
+import { summarizeAgents } from "./agent-tree.js"
 import { commands, fits } from "./commands.js"
 import { openCommand } from "./command-dialog.js"
 import { h } from "./dom.js"
@@ -6,7 +8,7 @@ import { menu } from "./menu.js"
 import { ask, askTypes, client } from "./node.js"
 import { details, isRewindable } from "./operation-details.js"
 import { actorLink, attributeLinks, badge } from "./parts.js"
-import { link, requestPath, toActor } from "./route.js"
+import { link, requestPath, toActor, typedAddress } from "./route.js"
 import { typesOf } from "./schema-form.js"
 import { explain } from "./sentence.js"
 import { may } from "./session.js"
@@ -14,6 +16,7 @@ import { groupOf } from "./statuses.js"
 import { buildTree } from "./tree.js"
 import { View } from "./view.js"
 import { count, isInternal, keyText } from "./words.js"
+import "./actor-blobs.js"
 import "./actor-chat.js"
 import "./actor-database.js"
 import "./actor-events.js"
@@ -25,7 +28,7 @@ import "./timeline.js"
 
 const views = {
   "": "Timeline", graph: "Graph", chat: "Conversation", state: "State", queues: "Queues",
-  related: "Related", events: "Events", database: "Database",
+  related: "Related", events: "Events", database: "Database", blobs: "Blobs",
 }
 
 const stepChoicesMax = 500
@@ -48,6 +51,10 @@ export class ActorPage extends View {
   #previous
   /** Whether the actor's kind runs an agent. */
   #hasChat = false
+  /** Whether the run contains an agent's operations. */
+  #hasAgent = false
+  /** Whether the tree was built with the agent's internal operations. */
+  #isRaw = false
 
   begin() {
     this.actor = client.actor(this.kind, this.key)
@@ -76,6 +83,8 @@ export class ActorPage extends View {
   #grow() {
     const begun = performance.now()
     this.#tree = buildTree(this.#sight.actor?.run, this.#sight.entries ?? [])
+    this.#isRaw = Boolean(this.query.raw)
+    this.#hasAgent = this.#isRaw || summarizeAgents(this.#tree)
     this.#isLate = false
     this.#growing = { end: performance.now(), took: performance.now() - begun }
     this.update()
@@ -83,6 +92,7 @@ export class ActorPage extends View {
 
   /** The tree that is shown: that of the run, or of the one before. */
   get tree() {
+    if (this.#tree && this.#isRaw !== Boolean(this.query.raw)) this.#grow()
     if (!this.query.run) return this.#tree
     if (!this.#previous) {
       this.#previous = { isAsked: true }
@@ -106,11 +116,12 @@ export class ActorPage extends View {
     const chosen = this.query.view ?? (this.#hasChat && may("call") ? "chat" : actor.run ? "" : "state")
     const view = chosen === "timeline" ? "" : chosen
     const tabs = Object.entries(views).filter(([name]) =>
-      name === "chat" ? this.#hasChat : actor.run || !["", "graph"].includes(name))
+      name === "chat" ? this.#hasChat : actor.run || name !== "graph")
     return [
       this.#head(title, actor, error),
       h("nav.tabs", { "aria-label": "Views of the actor" }, tabs.map(([name, text]) => h("a", {
-        href: toActor(this, { ...this.query, view: name || (this.#hasChat ? "timeline" : ""), run: "" }),
+        href: toActor(this,
+          { ...this.query, view: name || (this.#hasChat || !actor.run ? "timeline" : ""), run: "" }),
         "aria-current": name === view && "page",
       }, text, name === "queues" && waiting(actor)))),
       this.#part(view, actor),
@@ -160,16 +171,38 @@ export class ActorPage extends View {
     if (view === "related") return h("actor-relations", { ".actor": actor, ".entries": this.#sight.entries })
     if (view === "events") return h("actor-events", { ".actor": this.actor })
     if (view === "database") return h("actor-database", { ".actor": this.actor })
+    if (view === "blobs") return h("actor-blobs", { tabindex: 0, ".actor": actor })
     const select = at => location.replace(toActor(this, { ...this.query, at }))
     const props = { ".tree": this.tree, ".selected": this.query.at ?? "", ".select": select }
     const chosen = this.query.at && this.tree?.byPath.get(this.query.at)
     return h("div.work", { class: chosen && "chosen" },
-      h("div.operations", this.#otherRun(actor.run),
+      h("div.operations", actor.run && this.#otherRun(actor.run), this.#internalsLink(),
         view === "graph" ? h("div.graph", h("run-graph", props))
-          : h("run-timeline", { ...props, ".commands": actor.run?.steering })),
+          : h("run-timeline", { ...props, ".marks": this.#activity(actor) })),
       chosen && h("aside", { "aria-label": "Operation" },
         h("button.close", { "aria-label": "Close", onclick: () => select("") }, "✕"),
         details(chosen, Date.now(), this.query.run || !may("operate") ? undefined : command)))
+  }
+
+  /** @param {any} actor @returns {import("./activity.js").Mark[]} */
+  #activity({ run }) {
+    // A browser cannot request the keys `.` and `..`.
+    const value = /^\.\.?$/.test(this.key.join()) ? undefined
+      : this.polls.get(`${requestPath(this)}/history?of=schedules`, { intervalMs: 10_000 }).value
+    const audit = may("operate") ? this.polls.get("audit?limit=200", { intervalMs: 10_000 }).value : undefined
+    // Entries with a client address are requests, which the run's commands already cover.
+    const decisions = (audit?.entries ?? []).filter((/** @type {any} */ { actor, from }) =>
+      !from && actor && link(typedAddress(actor) ?? {}) === toActor(this, {}))
+    return activityOf({
+      commands: run?.steering ?? [], decisions, firings: value?.firings ?? [],
+      entries: this.#sight.entries ?? [],
+    }, Date.now())
+  }
+
+  #internalsLink() {
+    const href = toActor(this, { ...this.query, at: "", raw: this.#isRaw ? "" : "true" })
+    return this.#hasAgent && !this.query.run && h("p.notice", h("a", { href },
+      this.#isRaw ? "Show only model calls and tools" : "Show the agent's internal operations"))
   }
 
   /** The way to the run before this one, and back. */

@@ -139,7 +139,8 @@ export function groupLabel(scope, group) {
  * The display name of an operation.
  * @param {Operation} operation
  */
-export function labelOf({ kind, name }) {
+export function labelOf({ kind, name, label }) {
+  if (label) return label
   if (kind === "iteration") return `iteration ${count(Number(name.slice(1)) + 1)}`
   if (kind === "rollback") return "compensation"
   if (kind === "completion") return "reply to the sender"
@@ -154,7 +155,8 @@ const kindLabels = {
  * The kind of an operation with its progress or outcome, such as "race, won by bid".
  * @param {Operation} operation
  */
-export function captionOf({ kind, status, children, entry, open, isWinner }) {
+export function captionOf({ kind, status, children, entry, open, isWinner, caption }) {
+  if (caption !== undefined) return caption
   if (kind === "branch") return isWinner ? "★ winner" : status === "cancelled" ? "cancelled branch" : "branch"
   if (kind === "rollback" && ["ready", "unused"].includes(status)) return wordOf(status)
   const winner = kind === "race" && children.find(child => child.isWinner)

@@ -1,7 +1,7 @@
 import { openDialog } from "./dialog.js"
 import { h } from "./dom.js"
 import { closeMenus } from "./menu.js"
-import { ask, client, follow } from "./node.js"
+import { ask, askForToken, client, follow, needsToken } from "./node.js"
 import { factList } from "./parts.js"
 import { addressOf, link, parse } from "./route.js"
 import { identified, userBadge } from "./session.js"
@@ -34,9 +34,13 @@ class Inspector extends View {
       this.update()
     })
     addEventListener("keydown", event => this.#typed(event))
+    addEventListener("token-needed", () => {
+      this.#stopKnocking()
+      this.update()
+    })
     client.on("online", online => {
       this.#stopKnocking()
-      if (!online) this.#stopKnocking = this.#knock()
+      if (!online && !needsToken) this.#stopKnocking = this.#knock()
       this.update()
     })
     client.connect()
@@ -53,6 +57,11 @@ class Inspector extends View {
   }
 
   render() {
+    if (needsToken) {
+      return h("main", { key: "sign-in" }, h("div.page", h("header.head", h("h1", "Apus"),
+        h("p.lead", "This node requires an access token."),
+        h("p.buttons", h("button.main", { onclick: askForToken }, "Sign in…")))))
+    }
     const { page, kind = "", key = [], query } = this.#place
     const current = name => page === name && "page"
     return [
@@ -87,6 +96,7 @@ class Inspector extends View {
   /** @param {KeyboardEvent} event */
   #typed(event) {
     const target = /** @type {HTMLElement} */ (event.target)
+    if (needsToken) return
     if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return
     const isTyping = target.matches("input, textarea, select")
     if (event.key === "Escape") return closeMenus() || (isTyping ? target.blur() : this.#close())

@@ -13,9 +13,13 @@ const store = "apus access token"
 /** Kept as long as the tab is open. */
 const token = sessionStorage.getItem(store) ?? ""
 let isAskingForToken = false
+/** Whether the node has rejected a request because its token is missing or invalid. */
+export let needsToken = false
 
-/** Asks whoever looks at the page for the token that the node wants to see. */
-function askForToken() {
+/** Opens the sign-in dialog, and dispatches the event `token-needed`. */
+export function askForToken() {
+  needsToken = true
+  dispatchEvent(new Event("token-needed"))
   if (isAskingForToken) return
   isAskingForToken = true
   openDialog(() => [

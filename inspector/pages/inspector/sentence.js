@@ -76,7 +76,7 @@ const sayings = {
       `The run wakes ${until > now ? `in ${duration(until - now)}` : "now"}.`, ["cancel"])
   },
 
-  waiting: ({ run, open, now, ago }) => {
+  waiting: ({ run, entries, open, now, ago }) => {
     const what = run.waitingFor ?? "something"
     const limit = earliest(open.map(entry => entry.deadline))
     const otherwise = limit === Infinity ? "" : ` The wait times out at ${clock(limit, now)}.`
@@ -87,7 +87,7 @@ const sayings = {
       if (queues.includes("chat-signals")) {
         return queues.includes("prompts")
           ? say(`Waiting for a prompt for ${ago}.`, "The agent is idle.", ["send:prompts", "cancel"])
-          : say(`Waiting for a tool call for ${ago}.`, "Approve or stop it in the conversation.", ["cancel"])
+          : explainAnswer(entries, now)
       }
       const names = queues.map(name => `“${name}”`).join(" or ")
       return say(`Waiting for a message in ${names} for ${ago}.`,
@@ -136,6 +136,36 @@ const sayings = {
   },
 }
 
+/**
+ * Explains an agent that waits during an answer. Its run always waits for a stop, so the history must tell
+ * what else it waits for.
+ * @param {readonly any[]} entries
+ * @param {number} now
+ * @returns {Explanation}
+ */
+function explainAnswer(entries, now) {
+  const begin = entries.filter(({ path }) => path.endsWith("/begin")).at(-1)
+  const latest = begin?.path.slice(0, -"begin".length) ?? ""
+  const current = entries.filter(({ path }) => path.startsWith(latest))
+  /** @param {string} path @returns {any} */
+  const entryAt = path => current.find(entry => entry.path === path)
+  const isAwaited = current.some(({ path, value }) => value === "awaitingApproval"
+    && entryAt(path.replace(/\/#\d+\/read$/, ""))?.status !== "completed")
+  if (isAwaited) {
+    return say("Waiting for the approval of a tool call.", "Approve or stop it in the conversation.",
+      ["cancel"])
+  }
+  const sleep = current.findLast(({ status }) => status === "sleeping")
+  const failure = sleep && entryAt(sleep.path.replace(/backoff$/, "model"))?.value?.result?.failure?.reason
+  if (failure) {
+    return say(`A model call has failed. The next attempt starts at ${clock(sleep.until, now)}.`,
+      "You can stop the answer in the conversation.", ["cancel"],
+      { detail: `${failure.code}: ${failure.message}` })
+  }
+  return sleep ? say(`A tool is sleeping until ${clock(sleep.until, now)}.`, "", ["cancel"])
+    : say("The agent is answering a prompt.", "The timeline shows its current step.", ["cancel"])
+}
+
 /** A step by its name, and in which iteration it is. @param {string} path */
 export function nameOf(path) {
   const parts = path.split("/")
@@ -153,7 +183,10 @@ export function glance(run) {
   if (status === "sleeping") return "timer"
   if (status === "running") return waitingFor ?? ""
   if (waitingFor?.includes('"chat-signals"')) {
-    return waitingFor.includes('"prompts"') ? "waiting for a prompt" : "waiting for a tool call"
+    if (waitingFor.includes('"prompts"')) return "waiting for a prompt"
+    const waits = String(run.waits ?? "")
+    if (waits.includes('/backoff"')) return "waiting to retry a model call"
+    return !run.open || waits.includes("/approval/") ? "waiting for a tool call" : "answering"
   }
   return waitingFor ? `waiting for ${waitingFor}` : `took ${took(run)}`
 }

@@ -4,23 +4,23 @@ import { captionOf, fold, isFailureOrigin, isFocusOf } from "./folding.js"
 import { icon } from "./parts.js"
 import { groupOf, isOpen as isInProgress } from "./statuses.js"
 import { makeScale } from "./timescale.js"
-import { durationOf, segmentsOf } from "./tree-times.js"
+import { busyPeriodsOf, durationOf, hasAttempts, segmentsOf } from "./tree-times.js"
 import { View } from "./view.js"
-import { brief, clock, duration, instant, several, short } from "./words.js"
+import { brief, clock, duration, several, short } from "./words.js"
 import "./virtual-rows.js"
 
 /**
  * The operations of a run as rows in the order of the code, with bars in time.
  *
  * Properties: `tree`, the run; `selected`, the path of an operation; `select(path)` is called for another;
- * `commands`, the management commands that the actor has received.
+ * `marks`, the actor's other recent events.
  */
 export class RunTimeline extends View {
   /** @type {import("./tree.js").Operation | undefined} */
   tree
   selected = ""
-  /** @type {{ at: string, command: string, by?: string, outcome: string }[] | undefined} */
-  commands
+  /** @type {Mark[]} */
+  marks = []
   /** @type {(path: string) => void} */
   select = () => {}
   /** What somebody has opened or closed. @type {Map<string, boolean>} */
@@ -66,41 +66,48 @@ export class RunTimeline extends View {
     this.#seen = seen
   }
 
-  /** @returns {Mark[]} the recoveries and rewinds of the run that is shown */
+  /** @returns {Mark[]} the events during the run that is shown */
   #marks() {
     const { start = 0, end = Infinity } = this.tree ?? {}
-    return (this.commands ?? []).flatMap(({ at, command, by, outcome }) => {
-      const [time, verb] = [instant(at) ?? 0, markedCommands[command.split(" ")[0]]]
-      if (!verb || time < start || time > end) return []
-      return [{ time, outcome, label: `${verb}${by ? ` by ${by}` : ""} at ${clock(time, Date.now())}` }]
-    })
+    return this.marks.filter(({ time }) => time >= start && time <= end)
+  }
+
+  #activity() {
+    return this.marks.length > 0 && h("ol.marks", { "aria-label": "Recent activity", tabindex: 0 },
+      this.marks.map(({ label, outcome }) => h("li", { title: outcome }, label)))
   }
 
   render() {
-    if (!this.tree) return
     const rows = this.#fold()
-    if (rows.length === 0) return h("p.empty", "The run has no recorded operations yet.")
+    if (!this.tree || rows.length === 0) {
+      return [h("p.empty", "There are no recorded operations."), this.#activity()]
+    }
     const now = Date.now()
     const marks = this.#marks()
-    const { ticks, folds, begin } = this.#scale
+    const { ticks, begin } = this.#scale
+    const busy = busyPeriodsOf(this.tree)
+    // A fold can contain the work of rows that are off the screen or no longer in the history.
+    const folds = this.#scale.folds.map(fold => ({
+      ...fold, isIdle: !busy.some(({ start = now, end = now }) => start < fold.end && end > fold.start),
+    }))
     return [
       h("div.axis", h("span.from", this.tree.failures > 0 && h("button.quiet.failed", {
         title: "Go to the next failure", onclick: () => this.#nextFailure(),
       }, `✕ ${several(this.tree.failures, "failure")}`), h("span", begin && clock(begin, now))),
       h("div.ticks", { "aria-hidden": "true" },
         ticks.map(({ place, label }) => h("span", { style: { left: percent(place) } }, label)),
-        folds.map(({ from, to, label }) => h("span.folded", {
-          title: `${label} of idle time, not to scale`, style: extent(from, to),
-        }, `${label} idle`)))),
+        folds.map(({ from, to, label, isIdle }) => h("span.folded", {
+          title: `${label}${isIdle ? " of idle time" : ""}, not to scale`, style: extent(from, to),
+        }, isIdle ? `${label} idle` : label)))),
       h("virtual-rows", {
         id: "operations", ".role": "tree", ".label": "Operations", ".rows": rows, ".selected": this.#current,
         ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, marks, now),
         ".choose": (row, how) => this.#choose(row, how),
       }),
       // Always present, so that a fold does not change the number of visible rows, and thereby the folds.
-      h("p.fold-legend", folds.length > 0 && [h("span.hatch"), "Idle time, not to scale"]),
-      marks.length > 0 && h("ol.marks", { "aria-label": "Recoveries and rewinds" },
-        marks.map(({ label, outcome }) => h("li", { title: outcome }, label))),
+      h("p.fold-legend", folds.length > 0 && [h("span.hatch"),
+        folds.every(({ isIdle }) => isIdle) ? "Idle time, not to scale" : "Not to scale"]),
+      this.#activity(),
     ]
   }
 
@@ -143,10 +150,10 @@ export class RunTimeline extends View {
   }
 }
 
-/** @typedef {{ time: number, label: string, outcome: string }} Mark */
+/** @typedef {import("./activity.js").Mark} Mark */
 
-/** @type {Record<string, string | undefined>} */
-const markedCommands = { recover: "Recovered", rewind: "Rewound" }
+/** A collapsed row with more periods of work than this is drawn as one period. */
+const collapsedPeriodsMax = 200
 
 const percent = part => `${(part * 100).toFixed(3)}%`
 
@@ -156,19 +163,19 @@ const extent = (from, to) => ({ left: percent(from), width: percent(Math.max(0, 
 /** @param {number | undefined} time */
 const moment = time => ({ start: time, end: time })
 
-/** @param {string} [kind] */
-const hasAttempts = kind => kind === "step" || kind === "rollback"
-
 /**
- * The periods of a row that the axis must not fold: attempts, and the two ends of anything else.
+ * The periods of a row that the axis must not fold: its two ends, and its attempts or those that it hides.
  * @param {import("./folding.js").Row} row
  * @param {number} now
  * @returns {{ start?: number, end?: number }[]}
  */
-function workOf({ operation, period }, now) {
+function workOf({ operation, group, period, isOpen }, now) {
   const { start, end } = operation ?? period ?? {}
   const ends = [moment(start), moment(operation && isInProgress(operation.status) ? now : end)]
-  if (!operation || !hasAttempts(operation.kind)) return ends
+  if (!operation || !hasAttempts(operation.kind)) {
+    const hidden = isOpen === false ? (operation ? [operation] : group ?? []).flatMap(busyPeriodsOf) : []
+    return hidden.length > collapsedPeriodsMax ? [...ends, { start, end }] : [...ends, ...hidden]
+  }
   return [...ends, ...segmentsOf(operation).filter(({ type }) => type !== "retry")]
 }
 
@@ -181,7 +188,7 @@ const segmentTitles = { failed: "Failed attempt", attempt: "Attempt", retry: "Ba
  * @param {number} now
  */
 function drawRow({ depth, label, operation, period, isOpen }, scale, marks, now) {
-  const { status = "completed", kind, children = [], entry } = operation ?? {}
+  const { status = "completed", kind, children = [], entry, note } = operation ?? {}
   const { start = 0, end } = operation ?? period ?? {}
   const time = durationOf(operation ?? /** @type {any} */ ({ ...period, status }), now)
   const bar = (classes, from, to, title) => h("span.bar", {
@@ -189,6 +196,7 @@ function drawRow({ depth, label, operation, period, isOpen }, scale, marks, now)
     title: `${title}${duration((to ?? now) - from)}`,
   })
   const isScope = !operation || kind === "branch" || children.length > 0 && kind !== "next"
+  const hasError = entry?.failure || entry?.retryAt
   const shape = hasAttempts(kind) ? "backoff" : isScope ? "scope" : kind
   return [
     h("span.name", { style: { "padding-left": `${Math.min(depth, 12) * 14 + 4}px` } },
@@ -204,8 +212,8 @@ function drawRow({ depth, label, operation, period, isOpen }, scale, marks, now)
         bar([type === "failed" ? "failed" : groupOf(status), type], segment.start, segment.end,
           `${segmentTitles[type]}: `))),
     h("span.time", time === undefined ? "" : short(time)),
-    h("span.result", { class: (entry?.failure || entry?.retryAt) && "failed" },
-      entry && result(entry, status)),
+    h("span.result", { class: (hasError || note && status === "failed") && "failed" },
+      note && !hasError ? brief(note) : entry && result(entry, status)),
   ]
 }
 

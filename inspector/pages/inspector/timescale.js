@@ -5,7 +5,8 @@ import { short } from "./words.js"
 /**
  * @typedef {object} Scale
  * @property {(time: number) => number} at
- * @property {{ from: number, to: number, label: string }[]} folds the positions of folded periods
+ * @property {{ from: number, to: number, label: string, start: number, end: number }[]} folds the positions
+ *   and the times of folded periods
  * @property {{ place: number, label: string }[]} ticks times since the start, up to the first fold
  * @property {number} [begin] milliseconds since 1970
  * @property {number} [end]
@@ -45,7 +46,8 @@ export function makeScale(work, now) {
   return {
     at, begin: pieces[0].from, end: pieces[pieces.length - 1].to, ticks: ticksOf(pieces[0], places[1], at),
     folds: pieces.flatMap(({ from, to, isFold }, index) =>
-      isFold ? [{ from: places[index], to: places[index + 1], label: short(to - from) }] : []),
+      isFold ? [{ from: places[index], to: places[index + 1], label: short(to - from), start: from, end: to }]
+        : []),
   }
 }
 

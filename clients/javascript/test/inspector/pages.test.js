@@ -157,7 +157,7 @@ test("what users have written stays text, wherever it is shown", async () => {
   await page.shows(evil)
   const views = { "": "wait-prompt", graph: "wait-prompt", state: "Placement",
     events: "Subscribed to replied",
-    database: "agent_usage" }
+    blobs: "This actor has no blobs", database: "agent_usage" }
   for (const [view, text] of Object.entries(views)) {
     await page.evaluate(`location.hash = "#/actors/agent/${key}?view=${view}"`)
     await page.shows(evil)
@@ -258,6 +258,8 @@ test("a node that asks for a token gets it from whoever looks at its pages", asy
   try {
     const page = await browser.open(`${closed.urls[0]}/#/`)
     await page.shows("Access token")
+    await page.shows("This node requires an access token.")
+    assert.equal(await page.evaluate("document.querySelectorAll('.away, .error, home-page').length"), 0)
     await type(page, "not-this-one-at-all", "Enter")
     await page.shows("The token is invalid")
     await type(page, "the-token-of-the-operator", "Enter")
