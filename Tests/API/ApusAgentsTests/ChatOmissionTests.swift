@@ -37,7 +37,10 @@ struct ChatOmissionTests {
 
     @Test(
         "Old images are omitted before documents and text, and return when there is room",
-        arguments: [rejection, ModelError(.contextTooLong, "too many bytes", status: 413)])
+        arguments: [
+            rejection, ModelError(.invalidRequest, "image input is not supported", status: 500),
+            ModelError(.contextTooLong, "too many bytes", status: 413),
+        ])
     func imagesAreOmittedFirst(error: ModelError) async throws {
         let model = ScriptedModel {
             if $0.files.count > 3 { throw error }

@@ -61,7 +61,7 @@ struct ChatRecoveryTests {
         let node = try await TestNode(model: model)
         for text in ["First", prompt] { try await node.ask(Prompt(text)) }
         #expect(try await node.ask("Hello").answer.status == .completed)
-        // Each answer first tries the whole conversation, and then the repair that the provider last accepted.
+        // Each answer first tries the whole conversation, and then the last accepted repair.
         let answer = try await node.ask("Hello").answer
         #expect(answer.usage.attempts == (prompt == "answer" ? 2 : 1))
         #expect(

@@ -65,7 +65,9 @@ extension AttemptFailureReason {
         self.init(
             code: known?.code ?? .unavailable, message: (known?.message ?? "\(error)").truncated(to: 2_000),
             isRejection: known?.status != nil)
-        if code == .invalidRequest, [400, 422].contains(known?.status) { blamesContent = true }
+        if code == .invalidRequest, [400, 422].contains(known?.status) || message.contains("image input") {
+            blamesContent = true
+        }
         if known?.status == 413 { isBodyTooLarge = true }
         jitter = .random(in: 0..<1)
         switch (error as? any RetryAdvising)?.retryAdvice ?? .byPolicy {

@@ -3,7 +3,7 @@ import ApusModels
 
 /// The part of a transcript that a model receives: the latest summary and the messages after it.
 ///
-/// Each reduction is a pure function that also records its omissions, so no content disappears silently (A72).
+/// Each reduction is a pure function that also records its omissions, so that none is silent (A72).
 struct ModelContext {
     struct Summary: Decodable {
         var exchange: Int
@@ -27,7 +27,7 @@ struct ModelContext {
         let transcript = Transcript(db: db)
         let summary = try db.first(
             Summary.self,
-            "SELECT exchange, position, text FROM agent_summaries ORDER BY exchange DESC, position DESC LIMIT 1"
+            "SELECT * FROM agent_summaries ORDER BY exchange DESC, position DESC LIMIT 1"
         )
         self.summary = summary
         recentMessages = try transcript.messages(

@@ -165,8 +165,8 @@ struct StepPlanner: Sendable {
         guard let compaction = options.compaction, !progress.skipsCompaction, progress.rejection == nil
         else { return [] }
         var threshold = compaction.thresholdTokens
-        // Lower the threshold by the share of tokens that the estimate missed, unless the counted messages have
-        // changed since. A summary cannot remove the files of the current prompt.
+        // Lower the threshold by the share of tokens that the estimate missed, unless the counted messages
+        // have changed since. A summary cannot remove the files of the current prompt.
         if let last, let reported = last.reportedTokens, reported > last.estimatedTokens,
             context.tokenEstimate(before: last.step) == last.contextTokens,
             context.coveredPrompt?.message.files.isEmpty ?? true

@@ -89,9 +89,8 @@ extension AnswerReader {
         func send(_ wait: Answer.Wait?) async throws {
             guard wait != sentWait else { return }
             sentWait = wait
-            try await output([
-                ["type": "message-metadata", "messageMetadata": ["wait": wait?.json ?? RawJSON.null]]
-            ])
+            let metadata: RawJSON = ["status": "running", "wait": wait?.json ?? RawJSON.null]
+            try await output([["type": "message-metadata", "messageMetadata": metadata]])
         }
         try await follow(row, continuing: continuing, endsAtPause: endsAtPause, onWait: send) { events in
             if case .end? = events.first { try await send(nil) }

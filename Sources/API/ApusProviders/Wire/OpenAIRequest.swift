@@ -38,7 +38,7 @@ package struct OpenAIRequest {
         ["role": role, "content": content]
     }
 
-    /// Replaces the call IDs that a server could reject with nine letters and digits, which all servers accept.
+    /// Replaces the call IDs that a server could reject with nine letters and digits, as Mistral requires.
     /// Other IDs are kept, because some servers store data in them.
     private func withValidCallIDs(_ request: ModelRequest) -> ModelRequest {
         let isMistral = ["stral", "mixtral", "pixtral"].contains { model.lowercased().contains($0) }

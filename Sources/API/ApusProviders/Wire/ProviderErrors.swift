@@ -35,6 +35,8 @@ extension ModelError {
         if let code = labels.sorted().lazy.compactMap({ specificLabels[$0] }).first { return code }
         let isRejection = status.map { [400, 413, 422].contains($0) } ?? !labels.contains("rate_limit_error")
         if isRejection, overflowPhrases.contains(where: { message.contains($0) }) { return .contextTooLong }
+        // llama.cpp and Ollama report an image for a text-only model with status 500, which no retry can fix.
+        if status == 500, message.contains("image input") { return .invalidRequest }
         if message.contains("credit balance is too low") { return .quotaExceeded }
         switch status ?? labels.sorted().lazy.compactMap({ statusByLabel[$0] }).first ?? 500 {
         case 401, 403: return .unauthorized

@@ -128,7 +128,18 @@ struct Chats: Feature {
             try verify(response.isSuccess, "a chat can be destroyed", "\(response)")
             self = Self()
         case .readTranscript:
-            let found = try await transcript(world).map { "\($0.prompt) \($0.answer.status)" }
+            let exchanges = try await transcript(world)
+            for rejected in exchanges
+            where rejected.prompt == Helpdesk.Fault.rejects.rawValue && rejected.answer.status == .failed {
+                let later = exchanges.filter { $0.number > rejected.number && $0.answer.status == .completed }
+                let isListed = later.allSatisfy { exchange in
+                    (exchange.answer.omissions ?? []).contains {
+                        $0.firstExchange...$0.lastExchange ~= rejected.number
+                    }
+                }
+                try verify(isListed, "an answer lists the prompts that its model did not receive", "\(later)")
+            }
+            let found = exchanges.map { "\($0.prompt) \($0.answer.status)" }
             try verify(
                 found == prompts.map { "\(text($0.number)) \($0.status)" },
                 "a transcript has each acknowledged prompt once", "\(found), expected \(prompts)")
