@@ -59,7 +59,9 @@ function rewrite(scope, byPath) {
     if (loops.has(child.name)) return rowsOf(child, Object.assign(walk, { name: child.name }))
     if (isChat && child.name === "chat-start") return []
     if (!isChat || child.name !== "chat") return [rewrite(child, byPath)]
-    return [withChildren(child, child.children.map(iteration => answerRow(iteration, byPath)))]
+    const answers = child.children.map(iteration => answerRow(iteration, byPath))
+    for (const answer of answers.filter(({ size }) => size > 1).slice(-3)) answer.isPinned = true
+    return [withChildren(child, answers)]
   }))
 }
 

@@ -99,7 +99,7 @@ function grouped({ children, kind, path }, chosen, selected) {
   for (const child of children) {
     const isLookedAt = !isShown && (selected === child.path || selected.startsWith(`${child.path}/`))
     const isPlain = child.status === "completed" && child.failures === 0 && !child.isLive && !child.isWinner
-    if (isPlain && !isLookedAt) fine.push(child)
+    if (isPlain && !isLookedAt && !child.isPinned) fine.push(child)
     else {
       end()
       items.push(child)

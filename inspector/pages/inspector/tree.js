@@ -20,6 +20,7 @@ import { hasEnded, isOpen } from "./statuses.js"
  * @property {number} retries the number of retries in the subtree
  * @property {boolean} isLive whether any operation in the subtree is in progress
  * @property {boolean} [isWinner] whether it is the branch that won a race
+ * @property {boolean} [isPinned] whether it is never folded into a group
  * @property {string} [label] replaces the name in views
  * @property {string} [caption] replaces the description of the kind in views
  * @property {string} [note] replaces the result in the timeline
