@@ -72,6 +72,7 @@ function answerRow(iteration, byPath) {
   iteration.caption = `iteration ${count(Number(iteration.name.slice(1)) + 1)}`
   iteration.label = !begin ? "waiting for a prompt" : begin.name === "submit" ? "answer"
     : number ? `answer ${count(number)}` : "no prompt to answer"
+  if (!begin && isOpen(iteration.status)) iteration.status = "waiting"
   // The wait for the prompt is not part of the answer.
   iteration.start = begin?.start ?? iteration.start
   const rows = rowsOf(iteration, { byPath, calls: [] })
