@@ -100,8 +100,8 @@ def check_files(bodies: list[Any]) -> None:
     completions, responses, messages = bodies[0]["messages"], bodies[1]["input"], bodies[2]["messages"]
     cases: list[tuple[Any, list[Any]]] = [
         (openai.types.chat.ChatCompletionContentPartParam, completions[0]["content"]),
-        (openai.types.chat.ChatCompletionContentPartParam, completions[3]["content"][1:]),
-        (openai.types.responses.ResponseInputContentParam, [item["content"][0] for item in responses[:5]]),
+        (openai.types.chat.ChatCompletionContentPartParam, completions[4]["content"][1:]),
+        (openai.types.responses.ResponseInputContentParam, responses[0]["content"]),
         (openai.types.responses.ResponseFunctionCallOutputItemParam, responses[-1]["output"]),
         (anthropic.types.ContentBlockParam, messages[0]["content"]),
         (anthropic.types.ContentBlockParam, messages[2]["content"][0]["content"]),

@@ -32,7 +32,8 @@ public struct OpenAIResponsesModel: ProviderModel {
     /// Sends `request`, passes incremental output to `onDelta`, and returns the complete response.
     public func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
         try await endpoint.respond(
-            body: ResponsesRequest(model: settings.name, extraBody: settings.extraBody).body(of: request),
+            body: ResponsesRequest(model: settings.name, extraBody: settings.extraBody).body(
+                of: request.alternating),
             headers: endpoint.apiKey.map { ["authorization": "Bearer \($0)"] } ?? [:], settings: settings,
             decoder: ResponsesDecoder(), onDelta: onDelta)
     }

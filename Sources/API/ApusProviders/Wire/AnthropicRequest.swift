@@ -24,7 +24,7 @@ package struct AnthropicRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let hasTools = !request.tools.isEmpty
-        var request = request.alternating
+        var request = request
         var config: RawJSON?
         if let schema = request.outputSchema, schema.isEnforceable(allowsOptionalFields: true) {
             config = ["format": ["type": "json_schema", "schema": schema]]

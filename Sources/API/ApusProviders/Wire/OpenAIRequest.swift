@@ -20,7 +20,7 @@ package struct OpenAIRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let system = request.system.map { Self.message("system", .string($0)) }
-        let messages = (system.map { [$0] } ?? []) + Self.messages(of: withValidCallIDs(request.alternating))
+        let messages = (system.map { [$0] } ?? []) + Self.messages(of: request)
         let hasTools = !request.tools.isEmpty
         return .body(
             [
@@ -40,7 +40,7 @@ package struct OpenAIRequest {
 
     /// Replaces the call IDs that a server could reject with nine letters and digits, as Mistral requires.
     /// Other IDs are kept, because some servers store data in them.
-    private func withValidCallIDs(_ request: ModelRequest) -> ModelRequest {
+    func withValidCallIDs(_ request: ModelRequest) -> ModelRequest {
         let isMistral = ["stral", "mixtral", "pixtral"].contains { model.lowercased().contains($0) }
         var (request, used, replacements) = (request, Set<String>(), [String: String]())
         func assign(_ id: String) -> String {

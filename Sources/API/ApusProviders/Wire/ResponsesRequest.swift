@@ -17,7 +17,7 @@ package struct ResponsesRequest {
         return .body(
             [
                 ("model", .string(model)), ("instructions", request.system.map(RawJSON.string)),
-                ("input", .array(request.alternating.messages.flatMap { Self.items(of: $0, in: request) })),
+                ("input", .array(request.messages.flatMap { Self.items(of: $0, in: request) })),
                 ("stream", .boolean(true)),
                 ("store", .boolean(false)), ("include", .array(["reasoning.encrypted_content"])),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
