@@ -29,6 +29,11 @@ package struct ResponsesRequest {
     }
 
     private static func items(of message: ChatMessage, in request: ModelRequest) -> [RawJSON] {
+        // Send a user message as one item, because some servers treat each item as a turn.
+        if message.role == .user, message.toolResults.isEmpty {
+            let content = request.content(message.text, files: message.files, as: \.responsesPart)
+            return [["role": "user", "content": content ?? RawJSON.string(message.text)]]
+        }
         var items: [RawJSON] = []
         for part in message.parts {
             switch part {
