@@ -5,6 +5,7 @@ import ApusRuntime
 import ApusServer
 import ArgumentParser
 import CApusTraps
+import Foundation
 import Logging
 
 #if canImport(Glibc)
@@ -60,10 +61,14 @@ public enum ApusNode {
             command.logFormat == .json
             ? Logger(label: "apus") { JSONLogHandler(label: $0) } : Logger(label: "apus")
         logger.logLevel = command.logLevel
+        for warning in ServeCommand.warnings(aboutVariables: ProcessInfo.processInfo.environment.keys) {
+            logger.warning("\(warning)")
+        }
         let listen = try command.mainAddress
         var configuration = NodeConfiguration(
             dataDirectory: command.data, host: listen.host, port: listen.port,
             cluster: command.membership.configuration)
+        try configuration.checkDataDirectory()
         try command.threads.apply(to: &configuration)
         try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion

@@ -66,9 +66,11 @@ struct BackupOptions: ParsableArguments {
 
     private static func duration(_ value: String?, _ flag: String, _ variable: String) throws -> Duration? {
         guard let text = value ?? ServeCommand.environment(variable) else { return nil }
-        guard let seconds = ActorFilter.seconds(ofAge: text), 1...3_650 * 86_400 ~= seconds else {
-            throw ValidationError(
-                "\(value == nil ? variable : flag) is \"\(text)\"; expected 1s to 3650d, such as 12h or 30d")
+        let setting: String = "\(value == nil ? variable : flag) is \"\(text)\""
+        let seconds: UInt64
+        do { seconds = try Quantity.seconds(text) } catch { throw ValidationError("\(setting); \(error)") }
+        guard 1...3_650 * 86_400 ~= seconds else {
+            throw ValidationError("\(setting); expected 1s to 3650d, such as 12h or 30d")
         }
         return .seconds(seconds)
     }

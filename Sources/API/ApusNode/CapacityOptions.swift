@@ -1,3 +1,4 @@
+import ApusProtocol
 import ApusRuntime
 import ArgumentParser
 
@@ -34,7 +35,8 @@ struct CapacityOptions: ParsableArguments {
 
     func apply(to settings: inout HostSettings) throws {
         let size = maxMemory ?? ServeCommand.environment("APUS_MAX_MEMORY")
-        settings.fit(memoryBytes: try size.map(Self.bytes) ?? ProcessMemory().limitBytes)
+        // Never exceed the real limit. A container with the limit 4G has 7% less memory than `4G` means here.
+        settings.fit(memoryBytes: min(try size.map(Self.bytes) ?? .max, ProcessMemory().limitBytes))
         settings.followsMemoryLimit = size == nil
         if let count = try Self.count(maxRunningSteps, "APUS_MAX_RUNNING_STEPS") {
             settings.runningStepsMax = count
@@ -52,14 +54,8 @@ struct CapacityOptions: ParsableArguments {
         return count
     }
 
-    /// Parses a memory size in the notation of Docker, Kubernetes or systemd. Every unit is a power of 1,024.
-    static func bytes(_ text: String) throws -> Int {
-        let number = text.prefix { $0.isNumber || $0 == "." }
-        var unit = text.dropFirst(number.count).filter { !$0.isWhitespace }.lowercased()
-        if unit.hasSuffix("b") { unit.removeLast() }
-        if unit.count == 2, unit.hasSuffix("i") { unit.removeLast() }
-        guard let power = ["", "k", "m", "g", "t"].firstIndex(of: unit), let value = Double(number),
-            let bytes = Int(exactly: (value * Double(1 << (10 * power))).rounded()), bytes >= 64 << 20
+    private static func bytes(_ text: String) throws -> Int {
+        guard let bytes = try? Quantity.bytes(text), bytes >= 64 << 20
         else {
             throw ValidationError(
                 "the memory limit is \"\(text)\"; expected a size of at least 64M, such as 4G")

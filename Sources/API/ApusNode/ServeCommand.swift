@@ -1,6 +1,7 @@
 import ApusBase
 import ApusClusterCore
 import ApusGateway
+import ApusProtocol
 import ApusServer
 import ArgumentParser
 import Logging
@@ -69,7 +70,8 @@ struct ServeCommand: ParsableCommand {
 
     @Option(
         name: .customLong("idle-seconds"),
-        help: ArgumentHelp("The idle time before an actor hibernates, for all kinds.", valueName: "seconds"))
+        help: ArgumentHelp("The idle time before an actor hibernates, for all kinds.", valueName: "seconds"),
+        transform: Quantity.secondsOrDuration)
     var idleSeconds: Double?
 
     @Option(
@@ -131,8 +133,24 @@ struct ServeCommand: ParsableCommand {
             throw ValidationError("APUS_LOG_FORMAT is \"\(text)\"; expected text or json")
         }
         _ = try origins
-        if let idleSeconds, !(idleSeconds >= 0) {
-            throw ValidationError("--idle-seconds must not be negative")
+        for flag in ["idle-seconds", "no-inspector", "no-polling"] {
+            let name: String = "APUS_" + flag.uppercased().replacing("-", with: "_")
+            if Self.environment(name) != nil {
+                throw ValidationError("\(name) is not supported; pass --\(flag)")
+            }
+        }
+    }
+
+    /// Returns a warning for each variable whose name is almost that of a setting. Such a variable is not an
+    /// error, because the program or its platform can define it for another purpose.
+    static func warnings(aboutVariables names: some Sequence<String>) -> [String] {
+        let settings: [String] = _dumpHelp().split { !$0.isUppercase && $0 != "_" }
+            .filter { $0.hasPrefix("APUS_") }.map { String($0.dropFirst(5)) }
+        return names.filter { $0.uppercased().hasPrefix("APUS_") }.sorted().compactMap { name in
+            guard let near = Spelling.nearest(to: String(name.dropFirst(5)), among: settings),
+                name != "APUS_" + near
+            else { return nil }
+            return "the environment variable \(name) is ignored; did you mean APUS_\(near)?"
         }
     }
 

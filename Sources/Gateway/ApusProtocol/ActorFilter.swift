@@ -34,14 +34,9 @@ public struct ActorFilter: Hashable, Sendable {
         statuses.isDisjoint(with: going) ? statuses : statuses.union(going)
     }
 
-    /// Parses an age such as `90s`, `15m`, `1h` or `2d` into seconds. Returns `nil` if it is invalid.
-    public static func seconds(ofAge text: String) -> UInt64? {
-        let units: [String: UInt64] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
-        guard let unit = units[text.suffix(1).lowercased()], let count = UInt32(text.dropLast()) else {
-            return nil
-        }
-        return UInt64(count) * unit
-    }
+    /// Parses an age such as `90s`, `15m`, `1h` or `2d` into seconds. Returns `nil` if it is invalid or
+    /// ambiguous, like `6M`.
+    public static func seconds(ofAge text: String) -> UInt64? { try? Quantity.seconds(text) }
 
     /// The JSON members of an actor's description that `fields` can select. `kind` and `key` are always
     /// returned.

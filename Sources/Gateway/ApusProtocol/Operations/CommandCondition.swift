@@ -48,7 +48,30 @@ extension OperationDefinition {
             throw ActorError.validation(
                 "use ifMatch, such as status=failed, instead of ifStatus", field: "ifStatus")
         }
+        try $0.rejectIgnoredOptions(of: "delete")
         return .delete(try CommandCondition($0, skipsKept: $0.flag("includeKept") != true))
+    }
+}
+
+extension OperationArguments {
+    /// The members that change the effect of a management command.
+    private static let commandOptions: [String] = [
+        "preview", "rollback", "includeKept", "message", "input", "ifRun", "ifMatch", "ifStatus",
+    ]
+    /// The members that change the effect of a built-in operation. They are not read from a query string.
+    package static let bodyOptions: [String] =
+        commandOptions + MessageMembers.knownNames + ["dryRun", "to", "write"]
+
+    /// Rejects an option that `command` would ignore, so that a request for a preview never changes an actor.
+    func rejectIgnoredOptions(of command: String) throws(ActorError) {
+        // `CommandCondition` rejects unknown conditions.
+        try rejectTypos(
+            of: Self.commandOptions.filter { !$0.hasPrefix("if") },
+            corrections: ["dryRun": "preview", "dry_run": "preview", "dry-run": "preview"])
+        for (option, owner) in [("preview", "rewind"), ("rollback", "cancel")] where command != owner {
+            guard try flag(option) == true else { continue }
+            throw .validation("\(command) does not support \(option); only \(owner) does", field: option)
+        }
     }
 }
 

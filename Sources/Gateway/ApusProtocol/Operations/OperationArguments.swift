@@ -37,6 +37,20 @@ package final class OperationArguments {
         return value
     }
 
+    /// Rejects an unknown member that resembles a known one, because it is probably a typo. Other unknown
+    /// members are ignored. `corrections` maps commonly mistaken names to the correct ones.
+    package func rejectTypos(of known: [String], corrections: [String: String]) throws(ActorError) {
+        let names: Dictionary<String, Payload>.Keys = try members().keys
+        // Skip the spelling check for large objects, which are unlikely to be typed by hand.
+        guard names.count <= 20 else { return }
+        for name in names.sorted() where !known.contains(name) {
+            guard let near = corrections[name] ?? Spelling.nearest(to: name, among: known),
+                !names.contains(near)
+            else { continue }
+            throw .validation("unknown member \"\(name)\"; did you mean \"\(near)\"?", field: name)
+        }
+    }
+
     package func string(_ name: String) throws(ActorError) -> String? {
         try value(name, "a string", \.string)
     }

@@ -83,6 +83,7 @@ extension Steering {
             // parse any member forwards the command as an ordinary action, without checking its scope.
             _ = try ["reason", "step", "schedule", "queue", "to", "piece", "source"].map(arguments.string)
             _ = try (["rollback", "preview"].map(arguments.flag), arguments.integer("message"))
+            try arguments.rejectIgnoredOptions(of: name)
             var steering = try Steering(command(arguments), by: arguments.string("by") ?? "")
             let statuses = try arguments.value("ifStatus", "an array of run statuses") {
                 $0.strings.flatMap { $0.allSatisfy(ActorFilter.statusNames.contains) ? Set($0) : nil }

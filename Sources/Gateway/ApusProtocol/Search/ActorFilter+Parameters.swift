@@ -45,10 +45,10 @@ extension ActorFilter {
         case "parent":
             try Self.set(
                 &parent, name, to: ActorAddress(path: value)?.description, "an actor address: kind/key")
-        case "older": try Self.set(&olderSeconds, name, to: Self.seconds(ofAge: value), Self.ageFormatHint)
-        case "newer": try Self.set(&newerSeconds, name, to: Self.seconds(ofAge: value), Self.ageFormatHint)
-        case "createdAfter": try Self.set(&createdAfter, name, to: SearchTime(value), Self.timeFormatHint)
-        case "createdBefore": try Self.set(&createdBefore, name, to: SearchTime(value), Self.timeFormatHint)
+        case "older": try Self.set(&olderSeconds, name, to: Self.age(name, value))
+        case "newer": try Self.set(&newerSeconds, name, to: Self.age(name, value))
+        case "createdAfter": try Self.set(&createdAfter, name, to: Self.time(name, value))
+        case "createdBefore": try Self.set(&createdBefore, name, to: Self.time(name, value))
         default:
             guard name.hasPrefix("attr.") else { return false }
             attributes.append(try AttributeCondition(parameter: name.dropFirst(5), text: value))
@@ -64,9 +64,32 @@ extension ActorFilter {
         return parsed.attention.flatMap(AttentionReason.init)
     }
 
-    private static let ageFormatHint = "a duration such as 90s, 15m, 1h or 2d"
-    private static let timeFormatHint =
-        "a time such as 2026-07-01 or 2026-07-01T09:00:00Z, or an age such as 2d"
+    private static func age(
+        _ name: String, _ text: String, or other: String = ""
+    ) throws(ActorError) -> UInt64 {
+        do { return try Quantity.seconds(text) } catch {
+            throw .validation("\(name) is \"\(text.prefix(40))\"\(other): \(error)", field: name)
+        }
+    }
+
+    private static func time(_ name: String, _ text: String) throws(ActorError) -> SearchTime {
+        if let time = SearchTime(text) { return time }
+        let other: String = ", which is not a time such as 2026-07-01 or 2026-07-01T09:00:00Z, or an age"
+        return .ago(.seconds(try age(name, text, or: other)))
+    }
+
+    /// Describes the filter's time conditions with dates, so that an operator can check a mistyped age.
+    /// `now` is in microseconds since 1970.
+    package func cutoffs(now: UInt64) -> [String] {
+        let times: [(String, SearchTime?)] = [
+            ("status unchanged since", olderSeconds.map { .ago(.seconds($0)) }),
+            ("status changed after", newerSeconds.map { .ago(.seconds($0)) }),
+            ("created at or after", createdAfter), ("created before", createdBefore),
+        ]
+        return times.compactMap { label, time in
+            time.map { "\(label) \(SearchTime.at(Timestamp(rawValue: $0.resolved(now: now))).text)" }
+        }
+    }
 
     private static func set<Value: Equatable>(
         _ field: inout Value?, _ name: String, to value: Value?,

@@ -75,7 +75,7 @@ extension AttributeType {
             case .uuid: .string(plain.uppercased())
             case .integer: Int64(plain).map { .integer($0) }
             case .number where Int64(plain).map({ Double(exactly: $0) == nil }) == true: nil
-            case .number: Double(plain).flatMap { $0.isFinite ? .number($0) : nil }
+            case .number: (try? Quantity.number(plain)).map { .number($0) }
             case .boolean: Bool(plain.lowercased()).map { .boolean($0) }
             case .date: SearchTime.millis(of: plain).map { .date($0) }
             }

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusProtocol
 import ArgumentParser
+import Foundation
 
 /// The arguments that select a command's targets: one actor, or all actors that match a filter.
 struct ActorSelection: ParsableArguments {
@@ -52,6 +53,8 @@ struct ActorSelection: ParsableArguments {
                 .run
             return [Target(address: address, run: run?.id, status: run?.status.rawValue)]
         }
+        let now: UInt64 = UInt64(Date().timeIntervalSince1970) * 1_000_000
+        for cutoff in try selection.filter.cutoffs(now: now) { Console.printError("cutoff: \(cutoff)") }
         var targets: [Target] = []
         try await forEach(at: node, defaultStatuses: defaultStatuses) {
             targets.append(Target(address: $0, run: $1?.id, status: $1?.status.rawValue))

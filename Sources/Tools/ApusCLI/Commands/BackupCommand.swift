@@ -46,7 +46,7 @@ struct BackupCommand: AsyncParsableCommand {
         @Option(
             help: ArgumentHelp(
                 "Keep running and create a backup at this interval, such as 15m, 1h or 1d.", valueName: "time"
-            ))
+            ), transform: Age.parse)
         var every: Age?
 
         @Flag(help: "Store every page again, instead of sharing unchanged pages with the last backup.")
@@ -56,7 +56,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         func validate() throws {
             try s3.validate(location: to)
-            if let rate, !(rate > 0) { throw ValidationError("--rate must be greater than 0") }
+            if let rate, !(0.001...1e6 ~= rate) { throw ValidationError("--rate must be 0.001 to 1000000") }
             if let keep, keep < 1 { throw ValidationError("--keep must be at least 1") }
             if let every, every.seconds < 1 { throw ValidationError("--every must be at least 1s") }
         }

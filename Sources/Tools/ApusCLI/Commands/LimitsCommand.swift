@@ -56,8 +56,10 @@ struct LimitsCommand: AsyncParsableCommand {
             help: ArgumentHelp("The cost that may start in each period; 0 stops all.", valueName: "number"))
         var rate: UInt64?
 
-        @Option(help: ArgumentHelp("The period of --rate, such as 1s, 15m, 1h or 2d.", valueName: "duration"))
-        var per: String?
+        @Option(
+            help: ArgumentHelp("The period of --rate, such as 1s, 15m, 1h or 2d.", valueName: "duration"),
+            transform: Quantity.seconds)
+        var per: UInt64?
 
         func validate() throws { _ = try rule }
 
@@ -67,14 +69,11 @@ struct LimitsCommand: AsyncParsableCommand {
                     throw ValidationError("pass --concurrency, or --rate together with --per")
                 }
                 guard let rate, let per else { return LimitRule(concurrency: concurrency) }
-                guard let seconds = ActorFilter.seconds(ofAge: per),
-                    1...LimitRule.validPeriodMicros.upperBound / 1_000_000 ~= seconds
-                else {
-                    throw ValidationError(
-                        "--per is \"\(per)\"; expected a duration from 1s to 366d, such as 15m")
+                guard 1...LimitRule.validPeriodMicros.upperBound / 1_000_000 ~= per else {
+                    throw ValidationError("--per must be a duration from 1s to 366d, such as 15m")
                 }
                 return LimitRule(
-                    concurrency: concurrency, rate: .init(count: rate, periodMicros: seconds * 1_000_000))
+                    concurrency: concurrency, rate: .init(count: rate, periodMicros: per * 1_000_000))
             }
         }
 

@@ -85,7 +85,11 @@ struct CommonOptions: ParsableArguments {
 
     private var token: String? {
         get throws {
-            guard let accessTokenFile else { return nil }
+            // Check the variable's file too, so that a wrong path is not reported as a missing token.
+            let variable: String? = getenv("APUS_ACCESS_TOKEN_FILE").map { String(cString: $0) }
+            let unread: String? =
+                NodeConnection.tokenFromEnvironment == nil && variable != "" ? variable : nil
+            guard let accessTokenFile = accessTokenFile ?? unread else { return nil }
             guard let token = NodeConnection.token(inFile: accessTokenFile) else {
                 throw ValidationError("cannot read the token from \(accessTokenFile)")
             }

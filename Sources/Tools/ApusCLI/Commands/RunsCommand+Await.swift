@@ -23,7 +23,8 @@ extension RunsCommand {
         var input: String?
 
         @Option(
-            help: ArgumentHelp("Stop waiting after this long, such as 90s, 15m or 1h.", valueName: "time"))
+            help: ArgumentHelp("Stop waiting after this long, such as 90s, 15m or 1h.", valueName: "time"),
+            transform: Age.parse)
         var timeout: Age?
 
         func validate() throws {

@@ -47,7 +47,9 @@ struct TokensCommand: AsyncParsableCommand {
                 """, valueName: "pattern"))
         var key: [String] = []
 
-        @Option(help: ArgumentHelp("The token's lifetime, such as 90s, 15m, 1h or 30d.", valueName: "time"))
+        @Option(
+            help: ArgumentHelp("The token's lifetime, such as 90s, 15m, 1h or 30d.", valueName: "time"),
+            transform: Age.parse)
         var expires: Age?
 
         @Option(

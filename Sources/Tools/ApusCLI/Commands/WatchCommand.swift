@@ -20,8 +20,8 @@ extension RunsCommand {
         @Option(
             help: ArgumentHelp(
                 "The polling interval, for nodes that do not stream changes.",
-                valueName: "seconds"))
-        var every = 0.5
+                valueName: "seconds"), transform: Quantity.secondsOrDuration)
+        var every: Double = 0.5
 
         func validate() throws {
             guard 0.05...3_600 ~= every else {

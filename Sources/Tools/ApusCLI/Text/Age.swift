@@ -7,9 +7,12 @@ package struct Age: Hashable, Sendable, ExpressibleByArgument {
 
     init(seconds: UInt64) { self.seconds = Double(seconds) }
 
+    /// Use this as an option's `transform`, so that the error suggests a spelling.
+    static func parse(_ text: String) throws -> Age { Age(seconds: try Quantity.seconds(text)) }
+
     package init?(argument: String) {
-        guard let count = ActorFilter.seconds(ofAge: argument) else { return nil }
-        seconds = Double(count)
+        guard let age = try? Self.parse(argument) else { return nil }
+        self = age
     }
 
     /// Returns whether at least this much time has passed between `since` and `now`. As in `ActorFilter`, an

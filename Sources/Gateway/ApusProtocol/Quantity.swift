@@ -1,0 +1,86 @@
+/// Parses the durations, sizes and numbers that people type in flags, variables and filters (A80).
+///
+/// Text that has more than one plausible meaning is rejected, with a spelling that says what the author
+/// probably meant.
+package enum Quantity {
+    /// The reason why a text was rejected. It does not repeat the text.
+    package struct Problem: Error, Hashable, CustomStringConvertible {
+        package let description: String
+    }
+
+    /// The longest duration. It fits into 64 bits of nanoseconds.
+    private static let secondsMax: Double = 100_000 * 86_400
+    private static let units: [(symbol: String, seconds: Double)] = [
+        ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1),
+    ]
+    /// Units that are recognized only to suggest a spelling. A month counts as 30 days.
+    private static let otherUnits: [(names: [String], seconds: Double)] = [
+        (["sec", "second"], 1), (["min", "minute"], 60), (["hr", "hour"], 3_600), (["day"], 86_400),
+        (["w", "wk", "week"], 7 * 86_400), (["mo", "mon", "month"], 30 * 86_400),
+        (["y", "yr", "year"], 365 * 86_400),
+    ]
+
+    /// Parses a finite decimal number. Rejects `inf`, `nan`, hexadecimal digits and separators.
+    package static func number(_ text: String) throws(Problem) -> Double {
+        let plain: String = text.trimmed
+        guard plain.utf8.allSatisfy("0123456789+-.eE".utf8.contains), let number = Double(plain),
+            number.isFinite
+        else { throw Problem(description: "expected a finite number without separators, such as 1500.5") }
+        return number
+    }
+
+    /// Parses a whole number of seconds, minutes, hours or days, such as `90s` or `2d`, into seconds.
+    package static func seconds(_ text: String) throws(Problem) -> UInt64 {
+        let expected: String = "expected a duration such as 90s, 15m, 1h or 2d"
+        guard let (count, unit) = split(text) else { throw Problem(description: expected) }
+        guard unit != "M" else {
+            let (months, minutes) = (spelling(of: count * 30 * 86_400), spelling(of: count * 60))
+            throw Problem(
+                description: "M is ambiguous; write \(months ?? "180d") for months or \(minutes ?? "6m") for "
+                    + "minutes")
+        }
+        let name: String = unit.lowercased()
+        let known: Double? = units.first { $0.symbol == name }?.seconds
+        if let known, !text.contains(".") {
+            guard count * known <= secondsMax else { throw Problem(description: "expected at most 100000d") }
+            return UInt64(count * known)
+        }
+        let other: Double? = otherUnits.first { $0.names.contains { [$0, $0 + "s"].contains(name) } }?.seconds
+        let meant: String? = (known ?? other).flatMap { spelling(of: count * $0) }
+        throw Problem(description: expected + (meant.map { "; did you mean \($0)?" } ?? ""))
+    }
+
+    /// Parses a setting whose unit is the second: a number such as `0.5`, or a duration such as `5m`.
+    package static func secondsOrDuration(_ text: String) throws(Problem) -> Double {
+        if let count = try? number(text), 0...secondsMax ~= count { return count }
+        return Double(try seconds(text))
+    }
+
+    /// Parses a size such as `512M`, `1.5 GiB` or `4Gi` into bytes. Every unit is a power of 1,024.
+    package static func bytes(_ text: String) throws(Problem) -> Int {
+        let problem: Problem = Problem(description: "expected a size such as 512M or 4G")
+        guard let (count, written) = split(text) else { throw problem }
+        var unit: String = written.lowercased()
+        if unit.hasSuffix("b") { unit.removeLast() }
+        if unit.count == 2, unit.hasSuffix("i") { unit.removeLast() }
+        guard let power = ["", "k", "m", "g", "t"].firstIndex(of: unit),
+            let bytes = Int(exactly: (count * Double(1 << (10 * power))).rounded())
+        else { throw problem }
+        return bytes
+    }
+
+    /// Splits text into an unsigned number and its unit.
+    private static func split(_ text: String) -> (count: Double, unit: String)? {
+        let plain: String = text.trimmed
+        let digits: Substring = plain.prefix { "0123456789.".contains($0) }
+        return (try? number(String(digits))).map { ($0, String(plain.dropFirst(digits.count)).trimmed) }
+    }
+
+    /// Writes a duration in the largest unit that divides it. Returns `nil` if there is none.
+    private static func spelling(of seconds: Double) -> String? {
+        guard seconds <= secondsMax,
+            let unit = units.first(where: { seconds.truncatingRemainder(dividingBy: $0.seconds) == 0 })
+        else { return nil }
+        return "\(Int(seconds / unit.seconds))\(unit.symbol)"
+    }
+}

@@ -1,0 +1,38 @@
+import ApusServer
+import ArgumentParser
+import Foundation
+import Testing
+
+@testable import ApusNode
+
+@Suite("Mistyped options of a node") struct ServeOptionTests {
+    @Test(
+        "An ambiguous or infinite value is rejected",
+        arguments: [
+            ["--idle-seconds", "inf"], ["--idle-seconds", "1e30"], ["--max-memory", "1,5G"],
+            ["--backup-to", "b", "--backup-retention", "6M"],
+        ])
+    func oddValueIsRejected(arguments: [String]) {
+        #expect(throws: (any Error).self) { try ServeCommand.parse(arguments) }
+    }
+
+    @Test("A misspelled variable causes a warning, and the variables of other programs do not")
+    func misspelledVariableIsNamed() {
+        let others = [
+            "APUS_DATA", "APUS_NODE", "APUS_PORT", "APUS_SERVICE_HOST", "APUS_ACCESS_TOKEN", "HOME",
+        ]
+        #expect(
+            ServeCommand.warnings(aboutVariables: others + ["APUS_BACKUPS_TO"])
+                == ["the environment variable APUS_BACKUPS_TO is ignored; did you mean APUS_BACKUP_TO?"])
+    }
+
+    @Test("A missing parent of the data directory is named")
+    func missingParentIsNamed() throws {
+        let parent = NSTemporaryDirectory() + "apus-\(UUID())"
+        try NodeConfiguration(dataDirectory: parent + "/").checkDataDirectory()
+        let error = #expect(throws: (any Error).self) {
+            try NodeConfiguration(dataDirectory: parent + "/a").checkDataDirectory()
+        }
+        #expect("\(error as Any)".contains("\(parent) does not exist"))
+    }
+}
