@@ -12,6 +12,7 @@ extension HTTPAnswer {
             "RequestTimeout", "Throttling", "IDPCommunicationError", "InvalidIdentityToken",
         ]
         return [408, 429, 500, 502, 503, 504].contains(status) || status == 400 && codes.contains(awsCode)
+            || status == 409 && ["OperationAborted", "ConditionalRequestConflict"].contains(awsCode)
     }
 
     /// The status, followed by the error's code and message.

@@ -1,4 +1,5 @@
 #if TLS
+import ApusBase
 import ApusHTTP
 import ApusTransport
 import Foundation
@@ -39,11 +40,12 @@ enum S3CredentialSource: Sendable, Equatable {
                 url: url, role: role, session: environment["AWS_ROLE_SESSION_NAME"] ?? "apus",
                 tokenFile: tokenFile)
         }
-        let profile = AWSProfile(credentialsFile: file, environment: environment)
+        let profile = try AWSProfile(credentialsFile: file, environment: environment)
+        try profile.rejectUnsupportedCredentials()
         if let keyID = profile["aws_access_key_id"], let secret = profile["aws_secret_access_key"] {
             return .key(.init(keyID: keyID, secret: secret, sessionToken: profile["aws_session_token"]))
         }
-        guard named == nil, environment["AWS_PROFILE"] == nil else {
+        guard named == nil, !profile.isSelected else {
             throw .ended(
                 """
                 \(named ?? "~/.aws/credentials") has no aws_access_key_id and aws_secret_access_key in \
@@ -115,7 +117,7 @@ enum S3CredentialSource: Sendable, Equatable {
             throw OperatorFailure.ended(
                 "the credentials endpoint returned no AccessKeyId and SecretAccessKey")
         }
-        let expiry = field("Expiration").flatMap { try? Date($0.prefix(19) + "Z", strategy: .iso8601) }
+        let expiry = field("Expiration").flatMap(SQLDate.date(from:))
         return S3Credentials(keyID: keyID, secret: secret, sessionToken: field(token), expiry: expiry)
     }
 }

@@ -86,16 +86,16 @@ package struct S3Options: ParsableArguments {
         // Trim the values, because those from mounted secrets often end with a newline.
         var environment = environment.mapValues { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
             .filter { !$0.value.isEmpty }
-        let profile = AWSProfile(credentialsFile: credentialsFile, environment: environment)
+        let profile = try AWSProfile(credentialsFile: credentialsFile, environment: environment)
         func setting(_ name: String, _ variables: String...) -> String? {
             variables.compactMap { environment[$0] }.first ?? profile[name]
         }
         if let bundle = setting("ca_bundle", "AWS_CA_BUNDLE") { environment["SSL_CERT_FILE"] = bundle }
         let signer = try S3Signer(
             bucket: bucket.bucket,
-            endpoint: endpoint ?? setting("endpoint_url", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
+            endpoint: endpoint == nil ? profile.s3Endpoint(environment: environment) : endpoint,
             region: region ?? setting("region", "AWS_REGION", "AWS_DEFAULT_REGION") ?? "us-east-1",
-            isVirtualHosted: isVirtualHosted)
+            isVirtualHosted: isVirtualHosted || profile["s3.addressing_style"] == "virtual")
         return S3Store(
             folder: bucket, signer: signer,
             credentials: try S3CredentialCache(file: credentialsFile, environment: environment),

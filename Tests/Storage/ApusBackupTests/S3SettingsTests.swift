@@ -109,6 +109,47 @@ struct S3SettingsTests {
                 == .key(.init(keyID: "c", secret: "d")))
     }
 
+    /// Returns the URL and the access key of a request under an AWS configuration file, or the error.
+    private func outcome(of lines: String, _ variables: [String: String]) async throws -> String {
+        let file = NSTemporaryDirectory() + "apus-config-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: file) }
+        let text = "[default]\naws_access_key_id = a\naws_secret_access_key = b\n" + lines
+        try Data(text.utf8).write(to: URL(filePath: file))
+        do {
+            let environment = variables.merging(["AWS_CONFIG_FILE": file]) { $1 }
+            let store = try S3Options.parse([]).store(at: "s3://bucket", environment: environment) as? S3Store
+            let key = try await #require(store).credentials.current()
+            return "\(store?.signer.request("GET", key: "f", as: key, at: Date()).url ?? "") \(key.keyID)"
+        } catch { return "\(error)" }
+    }
+
+    @Test(
+        "A81: a profile's settings are followed or rejected",
+        arguments: [
+            (
+                "endpoint_url = http://a\nservices = own\n[services own]\ns3 =\n  endpoint_url = http://b",
+                [:],
+                "http://b/bucket/f a"
+            ),
+            ("dynamodb =\n  endpoint_url = http://b\nendpoint_url: http://a", [:], "http://a/bucket/f a"),
+            ("endpoint_url = http://a\ns3 =\n\taddressing_style = virtual", [:], "http://bucket.a/f a"),
+            ("endpoint_url = http://a\nignore_configured_endpoint_urls = true", [:], "amazonaws.com/f a"),
+            (
+                "[profile b]\naws_access_key_id: c\naws_secret_access_key: d=", ["AWS_DEFAULT_PROFILE": "b"],
+                "amazonaws.com/f c"
+            ),
+            ("", ["AWS_DEFAULT_PROFILE": "b", "AWS_PROFILE": "c"], "differ"),
+            ("", ["AWS_PROFILE": "c"], "no section [c]"), ("services = own", [:], "missing section"),
+            ("role_arn = r\nsource_profile = default", [:], "role_arn"),
+            ("", ["AWS_USE_FIPS_ENDPOINT": "true"], "use_fips_endpoint"),
+        ] as [(String, [String: String], String)])
+    func profileIsFollowedOrRejected(
+        lines: String, variables: [String: String], expected: String
+    ) async throws {
+        let found = try await outcome(of: lines, variables)
+        #expect(found.contains(expected), "\(found)")
+    }
+
     @Test("An incomplete listing is rejected")
     func anIncompleteListingIsRejected() {
         let text = """
