@@ -8,7 +8,7 @@ public struct ActorHTTPRequest: Sendable {
     public var head: HTTPRequest
     /// The body, exactly as the client sent it.
     public var body: [UInt8]
-    /// Whether the request is a webhook delivery. For webhooks, `decode` also accepts a URL-encoded form as
+    /// Whether the request is a webhook delivery. For webhooks, `decode` also accepts a form as
     /// the body, and reads numeric dates as Unix times.
     var isWebhook: Bool = false
 
@@ -40,37 +40,18 @@ public struct ActorHTTPRequest: Sendable {
     /// The decoded value of the first query parameter with this name. As in HTML forms, `+` is a space.
     public func query(_ name: String) -> String? {
         let query = (head.path ?? "").utf8.drop { $0 != UInt8(ascii: "?") }.dropFirst()
-        return Self.fields(of: Array(query)).first { $0.name == name }?.value
-    }
-
-    /// Parses the body as a URL-encoded form, and returns the value of the first field with the given name.
-    public func form(_ name: String) -> String? { Self.fields(of: body).first { $0.name == name }?.value }
-
-    /// Splits a query string or a URL-encoded form into fields. A value with an invalid escape is `nil`.
-    private static func fields(of text: [UInt8]) -> [(name: String, value: String?)] {
-        func decoded(_ text: ArraySlice<UInt8>) -> String? {
-            String(decoding: text.map { $0 == UInt8(ascii: "+") ? 0x20 : $0 }, as: UTF8.self)[...]
-                .percentDecoded
-        }
-        return text.split(separator: UInt8(ascii: "&")).compactMap { pair in
-            let name = pair.prefix { $0 != UInt8(ascii: "=") }
-            return decoded(name).map { ($0, decoded(pair.dropFirst(name.count + 1))) }
-        }
+        return FormPart.fields(of: Array(query)).first { $0.name == name }?.validText
     }
 
     /// Returns the body as JSON. A webhook's form is converted to an object of strings, unless its only field
     /// is `payload`, in which case the value of that field is returned.
     private func bodyAsJSON() throws -> [UInt8] {
-        let text = UserJSON.utf8(body)
-        // Check the content as well as the header, because curl labels every body as a form by default.
-        guard isWebhook,
-            headers[.contentType]?.lowercased().hasPrefix("application/x-www-form-urlencoded") == true,
-            text.contains(UInt8(ascii: "=")), let first = text.first(where: { $0 > 0x20 }),
-            !"{[\"".utf8.contains(first)
-        else { return text }
-        let fields = Self.fields(of: text)
-        if fields.count == 1, case ("payload", let payload?) = fields[0] { return Array(payload.utf8) }
-        return try PayloadCoding.encode(Dictionary(fields.map { ($0.name, $0.value) }) { first, _ in first })
+        guard isWebhook, isForm, body.contains(UInt8(ascii: "=")) else { return UserJSON.utf8(body) }
+        let fields: [(String, String)] = try formParts().filter { $0.fileName == nil }.map {
+            ($0.name, $0.text)
+        }
+        if fields.count == 1, case ("payload", let payload) = fields[0] { return Array(payload.utf8) }
+        return try PayloadCoding.encode(Dictionary(fields) { first, _ in first })
     }
 
     /// Decodes the body as JSON, like the input of an action.

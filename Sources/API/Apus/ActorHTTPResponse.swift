@@ -65,7 +65,7 @@ public struct ActorHTTPResponse: Sendable {
         if headers[.cacheControl] == nil { headers[.cacheControl] = "no-store" }
         // Without this header, nginx buffers the events.
         if let buffering = HTTPField.Name("x-accel-buffering") { headers[buffering] = "no" }
-        return stream(headers: headers, body).withDefaultContentType("text/event-stream")
+        return stream(headers: headers, body).withDefaultContentType("text/event-stream; charset=utf-8")
     }
 
     private func withDefaultContentType(_ type: String) -> Self {

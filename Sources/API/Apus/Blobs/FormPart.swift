@@ -1,7 +1,7 @@
 import ApusProtocol
 import HTTPTypes
 
-/// A field or a file of a `multipart/form-data` body (RFC 7578).
+/// A field or a file of a form, which is URL-encoded or `multipart/form-data` (RFC 7578).
 public struct FormPart: Hashable, Sendable {
     /// The name of the form field.
     public let name: String
@@ -11,9 +11,76 @@ public struct FormPart: Hashable, Sendable {
     public let contentType: String?
     /// The content.
     public let bytes: [UInt8]
+    /// The character set that the part or its form declares.
+    private var charset: String?
+    /// The `Content-Transfer-Encoding` header, which RFC 7578 deprecates.
+    private var transferEncoding: String?
 
-    /// The content as UTF-8 text.
-    public var text: String { String(decoding: bytes, as: UTF8.self) }
+    /// The content as text, in the character set that the sender declared, or otherwise in UTF-8.
+    ///
+    /// If a file or a binary field is not valid text, its invalid bytes are replaced with U+FFFD.
+    public var text: String { validText ?? String(decoding: bytes, as: UTF8.self) }
+
+    var validText: String? { Charset.decode(bytes, as: charset) }
+
+    /// The reason why the part would be misread, or `nil` if there is none.
+    fileprivate var problem: String? {
+        if let transferEncoding, !["7bit", "8bit", "binary"].contains(transferEncoding.lowercased()) {
+            return "has the unsupported Content-Transfer-Encoding \(transferEncoding.prefix(40))"
+        }
+        guard fileName == nil, contentType?.lowercased().hasPrefix("text/") ?? true, validText == nil else {
+            return nil
+        }
+        return "cannot be decoded as \(charset?.prefix(40) ?? "UTF-8"); declare its charset, or send UTF-8"
+    }
+
+    /// Splits a query string or a URL-encoded form into fields. As in browsers, a percent sign that does not
+    /// start an escape is kept.
+    static func fields(of text: [UInt8], charset: String? = nil) -> [FormPart] {
+        text.split(separator: UInt8(ascii: "&"), maxSplits: fieldsMax).map { pair in
+            let name: ArraySlice<UInt8> = pair.prefix { $0 != UInt8(ascii: "=") }
+            let plain: [UInt8] = unescaped(name)
+            return FormPart(
+                name: Charset.decode(plain, as: charset) ?? String(decoding: plain, as: UTF8.self),
+                bytes: unescaped(pair.dropFirst(name.count + 1)))
+        }
+    }
+
+    fileprivate static let fieldsMax: Int = 10_000
+
+    private static func unescaped(_ text: ArraySlice<UInt8>, plus: UInt8 = 0x20) -> [UInt8] {
+        var (bytes, rest): ([UInt8], ArraySlice<UInt8>) = ([], text)
+        func digit(_ offset: Int) -> Int? {
+            Character(Unicode.Scalar(rest[rest.startIndex + offset])).hexDigitValue
+        }
+        while let byte = rest.popFirst() {
+            if byte == UInt8(ascii: "%"), rest.count >= 2, let high = digit(0), let low = digit(1) {
+                bytes.append(UInt8(high << 4 | low))
+                rest.removeFirst(2)
+            } else {
+                bytes.append(byte == UInt8(ascii: "+") ? plus : byte)
+            }
+        }
+        return bytes
+    }
+
+    /// Gives each field without a character set the one that its form declares: in SendGrid's `charsets`
+    /// field, in the form's `Content-Type`, or in the `_charset_` field of browsers.
+    fileprivate static func applyingCharsets(to parts: [FormPart], declared: String?) -> [FormPart] {
+        let byField: [String: Payload]? = parts.first { $0.name == "charsets" }.flatMap {
+            Payload($0.bytes).members
+        }
+        let common: String? = declared ?? parts.first { $0.name == "_charset_" }?.text
+        return parts.map { part in
+            var part = part
+            if part.fileName == nil { part.charset = part.charset ?? byField?[part.name]?.string ?? common }
+            return part
+        }
+    }
+
+    private init(name: String, bytes: [UInt8]) {
+        (self.name, self.bytes, fileName, contentType) = (name, bytes, nil, nil)
+    }
 
     fileprivate init?(_ part: ArraySlice<UInt8>) {
         guard let gap = part.prefix(16 << 10).firstRange(of: Array("\r\n\r\n".utf8)) else { return nil }
@@ -30,8 +97,14 @@ public struct FormPart: Hashable, Sendable {
         // quotation mark as %22.
         let encoded = parameters["filename*"]?.split(
             separator: "'", maxSplits: 2, omittingEmptySubsequences: false)
-        fileName = encoded?.last?.percentDecoded ?? parameters["filename"]?.replacing("%22", with: "\"")
+        let extended: String? = encoded?.last.flatMap {
+            let bytes: [UInt8] = Self.unescaped(Array($0.utf8)[...], plus: UInt8(ascii: "+"))
+            return Charset.decode(bytes, as: encoded?.first.map(String.init))
+        }
+        fileName = extended ?? parameters["filename"]?.replacing("%22", with: "\"")
         contentType = header("content-type:")
+        charset = Self.parameters(of: contentType ?? "")["charset"]
+        transferEncoding = header("content-transfer-encoding:")?.filter { !$0.isWhitespace }
         bytes = Array(part[gap.upperBound...])
     }
 
@@ -56,11 +129,55 @@ public struct FormPart: Hashable, Sendable {
 }
 
 extension ActorHTTPRequest {
-    /// Splits a `multipart/form-data` body into at most 1,000 fields and files.
-    /// - Throws: `actor.validation_error` if the body has another type or is incomplete.
+    /// Returns the fields and files of a form, which can be URL-encoded or `multipart/form-data`.
+    /// - Throws: `actor.validation_error` if the body has another type or is incomplete, if it has more than
+    ///   1,000 parts or 10,000 URL-encoded fields, or if a text field is invalid in its character set.
     public func formParts() throws -> [FormPart] {
-        func invalid(_ problem: String) -> ActorError { .validation("the body \(problem)", field: "body") }
-        guard let boundary = FormPart.parameters(of: headers[.contentType] ?? "")["boundary"] else {
+        guard isForm else { throw invalid("is not a URL-encoded form or multipart/form-data") }
+        let parts: [FormPart] = try uncheckedFormParts()
+        for part in parts {
+            if let problem = part.problem {
+                throw invalid("has a field \"\(part.name.prefix(64))\" that \(problem)")
+            }
+        }
+        return parts
+    }
+
+    /// Parses the body as a form, and returns the text of the first field with the given name.
+    ///
+    /// The result is also `nil` if the form or the field is malformed. To reject such a request instead, use
+    /// ``formParts()``.
+    public func form(_ name: String) -> String? {
+        (try? uncheckedFormParts())?.first { $0.name == name }.flatMap {
+            $0.problem == nil ? $0.validText : nil
+        }
+    }
+
+    private var isMultipart: Bool { headers[.contentType]?.lowercased().hasPrefix("multipart/") == true }
+
+    /// Whether the body is a form. The content is checked too, because curl labels JSON as a form by default.
+    var isForm: Bool {
+        isMultipart
+            || headers[.contentType]?.lowercased().hasPrefix("application/x-www-form-urlencoded") == true
+                && !"{[\"".utf8.contains(UserJSON.utf8(body).first { $0 > 0x20 } ?? 0)
+    }
+
+    private func invalid(_ problem: String) -> ActorError {
+        .validation("the body \(problem)", field: "body")
+    }
+
+    private func uncheckedFormParts() throws -> [FormPart] {
+        let parameters: [String: String] = FormPart.parameters(of: headers[.contentType] ?? "")
+        let parts: [FormPart] =
+            isMultipart
+            ? try multipartParts(boundary: parameters["boundary"])
+            : FormPart.fields(of: UserJSON.utf8(body), charset: parameters["charset"])
+        guard parts.count <= FormPart.fieldsMax else { throw invalid("has more than 10,000 fields") }
+        return FormPart.applyingCharsets(to: parts, declared: parameters["charset"])
+    }
+
+    private func multipartParts(boundary: String?) throws -> [FormPart] {
+        guard let boundary else {
             throw invalid("is not multipart/form-data: its Content-Type has no boundary")
         }
         let delimiter = Array("\r\n--\(boundary)".utf8)
