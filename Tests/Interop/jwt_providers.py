@@ -54,7 +54,11 @@ def provider(name: str, options: str) -> dict[str, Any]:
             location: json.dumps({"keys": [{**key, "kid": name}]}),
         },
         "token": sign(),
-        "foreign": [sign(iss=issuer + "2"), sign(aud="other", azp="other", client_id="other")],
+        "foreign": [
+            sign(iss=issuer + "2"),
+            sign(aud="other", azp="other", client_id="other"),
+            sign(sts="pending"),
+        ],
     }
 
 

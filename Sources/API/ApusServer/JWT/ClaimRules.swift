@@ -48,6 +48,10 @@ struct ClaimRules {
         guard !isEvent, !["Logout", "Refresh", "Offline"].contains(claims.string("typ") ?? "") else {
             throw .invalidJWT("is a logout, event or refresh token; use an access token or an ID token")
         }
+        // Clerk issues tokens to users who must still set up MFA, reset a password or choose an organization.
+        guard claims.string("sts") != "pending" else {
+            throw .invalidJWT("belongs to a pending session (sts); the user must finish signing in")
+        }
         guard !claims.contains("cnf") else {
             throw .invalidJWT("is bound to a client's key (cnf), which is not supported; use a bearer token")
         }

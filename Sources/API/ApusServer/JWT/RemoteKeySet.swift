@@ -26,6 +26,8 @@ final class RemoteKeySet: Sendable {
     private static let waitersMax = 20_000
 
     private let url: String
+    /// The configured issuer, which a discovery document must confirm.
+    private let issuer: String?
     private let algorithms: [String]
     private let download: KeySetDownload
     private let logger: Logger
@@ -34,12 +36,12 @@ final class RemoteKeySet: Sendable {
     private let reloadRequests: AsyncStream<Void>.Continuation
 
     init(
-        url: String, algorithms: [String], timing: TrustedIssuers.Timing, logger: Logger,
+        url: String, issuer: String?, algorithms: [String], timing: TrustedIssuers.Timing, logger: Logger,
         download: @escaping KeySetDownload
     ) {
         (self.url, self.algorithms, self.download, self.logger) = (url, algorithms, download, logger)
         let (stream, requests) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
-        self.reloadRequests = requests
+        (self.issuer, self.reloadRequests) = (issuer, requests)
         recheckInterval = timing.recheckInterval
         requests.yield()
         Task { [weak self] in
@@ -133,7 +135,17 @@ final class RemoteKeySet: Sendable {
     /// Downloads the key set, either directly or through an OpenID Connect discovery document.
     private func downloadKeySet() async throws -> [UInt8] {
         let document = try await download(url)
-        guard let location = JSONObject(document)?.string("jwks_uri") else { return document }
+        let discovery: JSONObject? = JSONObject(document)
+        guard let location = discovery?.string("jwks_uri") else { return document }
+        // Keep using the keys, because every token's `iss` is still compared with the configured issuer. The
+        // document of a provider with several tenants has a placeholder.
+        if let issuer, let named = discovery?.string("issuer"), named != issuer, !named.contains("{") {
+            logger.error(
+                """
+                the discovery document at \(url) has the issuer "\(named.prefix(200))", but the node accepts \
+                only tokens from "\(issuer)"; correct --oidc-issuer or --jwt-issuer
+                """)
+        }
         try Self.check(url: location, allowsLoopback: !url.lowercased().hasPrefix("https://"))
         return try await download(location)
     }

@@ -52,8 +52,8 @@ package struct TrustedIssuers: JWTVerifier {
             case .jwks(let url):
                 try Self.check(url: url, of: settings)
                 issuer.remoteKeySet = RemoteKeySet(
-                    url: url, algorithms: issuer.algorithms, timing: timing, logger: logger,
-                    download: download)
+                    url: url, issuer: settings.issuer, algorithms: issuer.algorithms, timing: timing,
+                    logger: logger, download: download)
             }
             issuers.append(issuer)
         }
@@ -120,7 +120,7 @@ package struct TrustedIssuers: JWTVerifier {
         }
         guard !named.isEmpty else {
             let found = name.map { "has the issuer \"\($0.prefix(200))\"" } ?? "has no \"iss\" claim"
-            throw .invalidJWT("\(found), which does not match the node's --jwt-issuer")
+            throw .invalidJWT("\(found), which does not match the node's --jwt-issuer or --oidc-issuer")
         }
         return named
     }
