@@ -2,6 +2,7 @@ import { byteCount, isText } from "./address.js"
 import { Blobs } from "./blobs.js"
 import { ApusError } from "./errors.js"
 import { format } from "./json.js"
+import { checkOptions } from "./settings.js"
 
 /** @typedef {import("../types/index.js").Limits} Limits */
 /** @typedef {import("../types/index.js").MessageOptions} MessageOptions */
@@ -155,6 +156,7 @@ export class Actor {
    * @returns {Promise<any>} undefined if the time is over first; the message stays in its queue then
    */
   async request(queue, body, { timeoutMs = Infinity, ...options } = {}) {
+    checkOptions({ timeoutMs })
     const isLimited = timeoutMs !== Infinity
     const json = text("queue", queue) + payload("body", body) + message(options)
       + (isLimited ? number("timeoutMs", timeoutMs) : "")
@@ -315,7 +317,8 @@ function text(name, value) {
 
 /** @param {string} name @param {unknown} value */
 function number(name, value) {
-  const whole = Math.ceil(Number(value))
+  // `Number` would turn a date into its time since 1970.
+  const whole = typeof value === "object" ? NaN : Math.ceil(Number(value))
   if (!(whole >= 0 && Number.isSafeInteger(whole))) throw new TypeError(`${name} must be a number >= 0`)
   return `,"${name}":${whole}`
 }
@@ -328,7 +331,9 @@ function payload(name, value) {
 }
 
 /** @param {MessageOptions} options */
-function message({ delayMs = 0, priority = 0, dedupKey }) {
-  return (delayMs ? number("delayMs", delayMs) : "") + (priority ? number("priority", priority) : "")
+function message({ delayMs, priority, dedupKey, ...others }) {
+  checkOptions(others)
+  return ((delayMs ?? 0) === 0 ? "" : number("delayMs", delayMs))
+    + ((priority ?? 0) === 0 ? "" : number("priority", priority))
     + (dedupKey === undefined ? "" : text("dedupKey", dedupKey))
 }

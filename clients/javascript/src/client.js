@@ -12,7 +12,7 @@ import { watchPage } from "./page.js"
 import { ReplyStream } from "./reply-stream.js"
 import { Search } from "./search.js"
 import { Session } from "./session.js"
-import { settings } from "./settings.js"
+import { checkOptions, settings } from "./settings.js"
 
 /** @typedef {import("../types/index.js").ClientOptions} ClientOptions */
 /** @typedef {import("../types/index.js").Status} Status */
@@ -47,7 +47,9 @@ export class Client {
    * @param {string | URL | readonly (string | URL)[]} [nodes]
    * @param {ClientOptions & { world?: Partial<import("./connections.js").World> }} options
    */
-  constructor(nodes, { timeoutMs = settings.timeout, direct, token, WebSocket, world } = {}) {
+  constructor(nodes, options = {}) {
+    checkOptions(options)
+    const { timeoutMs = settings.timeout, direct, token, WebSocket, world } = options
     const seeds = nodeURLs(nodes)
     this.#seeds = seeds
     this.#world = {
@@ -133,7 +135,8 @@ export class Client {
    * @param {{ timeoutMs?: number, signal?: AbortSignal }} limits
    * @returns {Promise<any>} the frame of the reply
    */
-  async request(address, operation, { timeoutMs = this.timeoutMs, signal } = {}) {
+  async request(address, operation, { timeoutMs = this.timeoutMs, signal, ...others } = {}) {
+    checkOptions(others)
     this.#beginRequest(timeoutMs)
     try {
       const reply = await this.#dispatcher.request(address, operation, { timeoutMs, signal })
@@ -155,7 +158,8 @@ export class Client {
    * @param {import("../types/index.js").StreamOptions} options
    * @returns {ReplyStream<any>}
    */
-  stream(address, operation, { timeoutMs = this.timeoutMs, signal, after } = {}) {
+  stream(address, operation, { timeoutMs = this.timeoutMs, signal, after, ...others } = {}) {
+    checkOptions(others)
     return new ReplyStream((cancellation, caller) => {
       this.#beginRequest(timeoutMs)
       return this.#dispatcher.stream(address, operation, { timeoutMs, signal: cancellation, after }, caller)
@@ -230,7 +234,7 @@ export class Client {
 
   /** @param {number} timeoutMs */
   #beginRequest(timeoutMs) {
-    if (!(timeoutMs >= 0)) throw new TypeError("timeoutMs must be a non-negative number or Infinity")
+    checkOptions({ timeoutMs })
     this.#begin()
     if (this.#status === "denied") throw this.error
   }

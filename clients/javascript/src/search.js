@@ -1,6 +1,7 @@
 import { backoff } from "./clock.js"
 import { ApusError, clientError } from "./errors.js"
 import { format, parse } from "./json.js"
+import { checkOptions } from "./settings.js"
 
 /** @typedef {import("../types/index.js").Filter} Filter */
 /** @typedef {import("../types/index.js").Limits} Limits */
@@ -70,6 +71,7 @@ export class Search {
    * @param {import("../types/index.js").WatchOptions} options
    */
   async *watch(filter = {}, { intervalMs = 1000, ...options } = {}) {
+    checkOptions({ intervalMs })
     const { clock } = this.#world
     const { signal } = options
     const isOver = () => signal?.aborted || this.#client.status === "closed"
@@ -148,7 +150,8 @@ export class Search {
    * @param {{ key: string, text: string | undefined }} [body]
    * @returns {Promise<any>}
    */
-  async #send(method, path, pairs, { timeoutMs = this.#client.timeoutMs, signal }, body) {
+  async #send(method, path, pairs, { timeoutMs = this.#client.timeoutMs, signal, ...others }, body) {
+    checkOptions({ timeoutMs, ...others })
     const { clock, settings, random } = this.#world
     const query = pairs.map(pair => pair.map(encodeURIComponent).join("=")).join("&")
     const stop = new AbortController()

@@ -54,3 +54,28 @@ export const settings = {
 }
 
 /** @typedef {typeof settings} Settings */
+
+/**
+ * Option names that other libraries use. Ignoring one would drop a delay, a time limit or a preview.
+ * @type {Record<string, string>}
+ */
+const corrections = {
+  timeout: "timeoutMs", delay: "delayMs", interval: "intervalMs", dryRun: "preview",
+  deduplicationKey: "dedupKey",
+}
+
+/**
+ * @param {object} [options]
+ * @throws {TypeError} for a mistaken option name, or a time that is not a number of milliseconds
+ */
+export function checkOptions(options) {
+  for (const [name, value] of Object.entries(options ?? {})) {
+    if (value === undefined) continue
+    if (Object.hasOwn(corrections, name)) {
+      throw new TypeError(`unknown option ${name}; did you mean ${corrections[name]}?`)
+    }
+    if ((name === "timeoutMs" || name === "intervalMs") && !(typeof value === "number" && value >= 0)) {
+      throw new TypeError(`${name} must be a non-negative number or Infinity`)
+    }
+  }
+}

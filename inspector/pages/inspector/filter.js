@@ -5,7 +5,10 @@ import { groups } from "./statuses.js"
 /** @typedef {Record<string, string>} Query the parameters after `#/?` */
 
 /** The filters that have no field of their own, with their labels. */
-const labels = { status: "status", step: "step", errorType: "error type", error: "error", parent: "parent" }
+const labels = {
+  status: "status", step: "step", errorType: "error type", error: "error", parent: "parent",
+  prefix: "key prefix", createdAfter: "created after", createdBefore: "created before",
+}
 const passedOn = ["q", "kind", "older", "newer", "attention", ...Object.keys(labels)]
 const comparisons = { gt: ">", gte: "≥", lt: "<", lte: "≤", prefix: "starts with" }
 
@@ -21,9 +24,9 @@ export function filterOf(query) {
     }
   }
   if (!query.status) for (const status of groups[query.group]?.statuses ?? []) filter.append("status", status)
-  if (query.failing) filter.set("failing", "true")
+  if (query.failing) filter.set("failing", query.failing)
   for (const name of query.none?.split(",") ?? []) {
-    if (Object.hasOwn(labels, name)) filter.append("missing", name)
+    if (Object.hasOwn(labels, name) || name.startsWith("attr.")) filter.append("missing", name)
   }
   filter.sort()
   return filter
@@ -47,7 +50,7 @@ export function queryOfGroup(values) {
  */
 export function chipsOf(query) {
   return Object.entries(query).flatMap(([name, value]) => {
-    if (name === "failing") return [[name, "has an error"]]
+    if (name === "failing") return [[name, value.toLowerCase() === "false" ? "has no error" : "has an error"]]
     if (name === "none") return [[name,
       value.split(",").map(part => `no ${labels[part] ?? part}`).join(", ")]]
     if (Object.hasOwn(labels, name)) return [[name, `${labels[name]}: ${value}`]]
@@ -63,11 +66,11 @@ export function chipsOf(query) {
  * @returns {Query | undefined} undefined for any other text, which is searched as it is
  */
 export function typedCondition(text, attributes) {
-  const [, typed = "", operator, quoted] = text.trim().match(/^([\w-]+)\s*(>=|<=|[=:<>])\s*(.+)$/s) ?? []
-  if (/^[\w-]+\s*(?:[<>]=?[<>!~^]|[<>]=(?:=|$))/.test(text.trim())) return undefined
-  const value = quoted?.replace(/^["“](.*)["”]$/s, "$1")
+  const [, typed = "", operator, quoted] = text.trim().match(/^([\w-]+)\s*([<>=^]=|[=:<>])\s*(.+)$/s) ?? []
+  if (/^[\w-]+\s*(?:[<>]=?[<>!~^]|[<>]=(?:=|$)|==(?:=|$))/.test(text.trim())) return undefined
+  const value = quoted?.replace(/^["“](.*)["”]$|^['‘](.*)['’]$/s, "$1$2")
   const find = names => names.find(name => name.toLowerCase() === typed.toLowerCase())
-  const suffix = { ">": ".gt", ">=": ".gte", "<": ".lt", "<=": ".lte" }[operator] ?? ""
+  const suffix = { ">": ".gt", ">=": ".gte", "<": ".lt", "<=": ".lte", "^=": ".prefix" }[operator] ?? ""
   if (find(attributes)) return { [`attr.${find(attributes)}${suffix}`]: value }
   const name = !suffix && find([...Object.keys(labels), "attention"])
   return name ? { [name]: value } : undefined

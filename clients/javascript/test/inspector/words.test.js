@@ -132,6 +132,13 @@ test("a typed condition names an attribute or a filter, and other text is search
   assert.deepEqual([" Customer : “c 1” ", "total>=5", "error=a: b", "https://a", "step>1", "total"].map(read),
     [{ "attr.customer": "c 1" }, { "attr.total.gte": "5" }, { error: "a: b" }, undefined, undefined,
       undefined])
+  assert.deepEqual(["customer == 'c'", "customer^=c"].map(read),
+    [{ "attr.customer": "c" }, { "attr.customer.prefix": "c" }])
+})
+
+test("the filter keeps every condition of the URL, so that a bulk action selects no more actors", () => {
+  assert.equal(`${filterOf({ failing: "false", createdBefore: "2d", none: "attr.a" })}`,
+    "createdBefore=2d&failing=false&missing=attr.a")
 })
 
 test("rates and quantiles come from consecutive metrics, and a restart yields none", () => {
