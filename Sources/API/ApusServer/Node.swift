@@ -6,6 +6,7 @@ import ApusGateway
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import Foundation
 import Logging
 
 /// The startup settings of a node.
@@ -56,6 +57,23 @@ extension NodeConfiguration {
         return configuration
     }
 
+    /// Throws if the data directory cannot be created at its path. Missing parents are not created, because
+    /// they often mean that a volume is not mounted.
+    package func checkDataDirectory() throws(StoreError) {
+        let parent: String = URL(filePath: dataDirectory).deletingLastPathComponent().path
+        let problem: String? =
+            if access(dataDirectory + "/.", F_OK) == 0 || errno == EACCES {
+                nil
+            } else if access(dataDirectory, F_OK) == 0 {
+                "a file has that name"
+            } else {
+                access(parent + "/.", F_OK) == 0 ? nil : "the directory \(parent) does not exist"
+            }
+        if let problem {
+            throw .configuration("cannot create the data directory \(dataDirectory): \(problem)")
+        }
+    }
+
     /// Returns a copy in which the gateway and the actors share one audit log.
     func withAuditLog(_ logger: Logger) -> Self {
         var configuration = self
@@ -73,6 +91,7 @@ extension NodeConfiguration {
         var gateway = gateway.withAPIDocuments(of: kinds)
         let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         gateway.webhooks = { webhooks }
+        gateway.bufferBytesMax = (settings.memoryBytesMax ?? settings.memory.limitBytes) / 4
         for name in [
             host, gateway.tlsListener?.host, cluster?.advertisedClientAddress?.host,
             cluster?.advertisedMesh?.host,

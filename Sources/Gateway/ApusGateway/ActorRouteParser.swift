@@ -81,16 +81,39 @@ struct ActorRouteParser {
                 BlobDownload(address: address, id: try Self.name(route), forcesDownload: forcesDownload))
         case ("blobs", 1) where !isRead: throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "POST", "PUT"])
         case ("blobs", 2) where method != "DELETE":
-            throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "DELETE"])
+            var rejection: HTTPRoute.Rejection = HTTPRoute.notAllowed(method, ["GET", "HEAD", "DELETE"])
+            rejection.error.message += "; to upload a file, use /blobs?name=NAME"
+            throw rejection
         // Accept `POST …/database/describe` for compatibility with earlier releases.
         case ("database", 2) where route.last == "describe" && method == "POST":
             return .actor(address, DatabaseRequest(.describe).definition)
         default: break
         }
-        var values = isRead ? HTTPRoute.parameters(query) : [:]
+        var values = isRead || word == "await" ? HTTPRoute.parameters(query) : [:]
         let definition = try definition(of: route, values)
+        if !isRead, !query.isEmpty { try rejectOptionsInQuery(of: definition) }
         if let name = definition.route?.placeholder { values[name] = try Self.name(route) }
         return .actor(address, definition, values)
+    }
+
+    /// Rejects an option in the query of a request that changes an actor. Only the body is read, so ignoring
+    /// `?preview=true` or `?ifRun=…` would make a change that the client wanted to prevent (A81).
+    private func rejectOptionsInQuery(of definition: OperationDefinition) throws(HTTPRoute.Rejection) {
+        let options: [String] =
+            definition == .action ? ["timeoutMs", "delayMs", "dedupKey"] : OperationArguments.bodyOptions
+        for name in query.split(separator: "&").prefix(20).map({ String($0.prefix { $0 != "=" }) }) {
+            let isOption: Bool =
+                name == "timeout" || Spelling.nearest(to: name, among: options) != nil
+            guard isOption, definition != .awaitRun || name != "timeoutMs" else { continue }
+            let advice: String =
+                switch definition {
+                case .awaitRun: "use timeoutMs"
+                case .action: "use the header X-Time-Left-Ms or Idempotency-Key, or send a message"
+                case .destroy: "for conditions, use POST /delete"
+                default: "send options as members of the JSON body"
+                }
+            throw .init(error: .badRequest("the query parameter \"\(name)\" is not supported; \(advice)"))
+        }
     }
 
     /// Returns the operation that matches the request's method and path. Some operations also require a query
@@ -116,7 +139,14 @@ struct ActorRouteParser {
                 match = definition
             }
         }
-        if let match { return match }
+        if let match {
+            // Reject a wrong value, so that `?run=prev` does not return the current run's history.
+            for candidate in candidates where !values.isEmpty && match.route?.selector == nil {
+                guard let selector = candidate.route?.selector, values[selector.name] != nil else { continue }
+                throw .init(error: .badRequest("\(selector.name) must be \(selector.value)"))
+            }
+            return match
+        }
         // No operation matches. `choose` throws an error that lists the methods that the path supports.
         return try HTTPRoute.choose(otherMethods, method)
     }

@@ -98,8 +98,8 @@ final class ActivityHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
 
-    /// Whether part of a message has been read. Each read sets this flag, and `messageEnded` clears it.
-    private(set) var hasUnfinishedBytes = false
+    /// The number of bytes that were read since `messageEnded`.
+    private(set) var unfinishedBytes: Int = 0
     /// Returns the connection's current activity. The active protocol handler sets this closure.
     var activity: (_ hasUnfinishedBytes: Bool) -> ConnectionDeadlines.Activity = { _ in .handshake }
     let timer: ConnectionTimer
@@ -112,20 +112,20 @@ final class ActivityHandler: ChannelInboundHandler {
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
-    func messageEnded() { hasUnfinishedBytes = false }
+    func messageEnded() { unfinishedBytes = 0 }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        hasUnfinishedBytes = true
+        unfinishedBytes += unwrapInboundIn(data).readableBytes
         context.fireChannelRead(data)
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
         context.fireChannelReadComplete()
-        let now = activity(hasUnfinishedBytes)
+        let now = activity(unfinishedBytes > 0)
         timer.record(now)
         // Request one more read while the response is pending. Otherwise, pausing and resuming reads would
         // cost two system calls per request. Backpressure still applies if the client sends more data.
-        if now == .answering, !hasUnfinishedBytes { context.read() }
+        if now == .answering, unfinishedBytes == 0 { context.read() }
     }
 
     func channelInactive(context: ChannelHandlerContext) {

@@ -50,6 +50,7 @@ final class EventStream: StreamedBody {
 
     var acceptsComment: Bool { true }
     var hasKnownLength: Bool { false }
+    var bufferBytes: Int { 0 }
 
     /// Does not send the error to the client. The client reconnects after the stream ends, and that request
     /// fails if the cause persists.

@@ -17,6 +17,8 @@ package struct GatewayConfiguration: Sendable {
     package var inputBytesMax = 4 << 20
     /// The maximum size of any other HTTP body, in bytes.
     package var bodyBytesMax = 1 << 20
+    /// The memory for the buffered requests and responses of all clients, in bytes.
+    package var bufferBytesMax: Int = 1 << 30
     /// The maximum size of a request line and its headers, in bytes.
     package var headBytesMax = 32 << 10
     /// The maximum number of header fields in a request.

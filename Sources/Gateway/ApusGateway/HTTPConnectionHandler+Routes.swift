@@ -58,13 +58,13 @@ extension HTTPConnectionHandler {
             }
             respondInTask { _ in Payload(await document.makeBody()) }
         case .success(.actor(let address, let definition, let values)):
-            submit(exchange, address, definition, values)
+            ActorCall(exchange, on: self).submit(definition, to: address, values)
         case .success(.upload): exchange.upload?.sendNextPart(exchange, self)
         case .success(.download(let download)): download.start(exchange, self)
-        case .success(.databaseUnlessActor(_, let actor)): submit(exchange, actor, .describe)
+        case .success(.databaseUnlessActor(_, let actor)):
+            ActorCall(exchange, on: self).submit(.describe, to: actor)
         case .success(.events(let actor, let event, let position, let other)):
-            startEventStream(
-                exchange,
+            ActorCall(exchange, on: self).subscribe(
                 .init(
                     id: exchange.number, actor: actor, event: event, after: exchange.lastEventID ?? position),
                 unlessActor: other)
@@ -135,10 +135,8 @@ extension HTTPConnectionHandler {
     }
 
     private func receiveWebhook(_ name: String, of kind: String, _ exchange: HTTPExchange) {
-        guard let webhook = gateway.configuration.webhook(name, of: kind), let raw = exchange.raw
-        else {
-            let message = "kind \"\(kind.prefix(64))\" declares no webhook \"\(name.prefix(64))\""
-            return respond(GatewayResponse(ActorError(.routeNotFound, message)))
+        guard let webhook = gateway.configuration.webhook(name, of: kind), let raw = exchange.raw else {
+            return respond(GatewayResponse(HTTPRoute.notFoundRejection))
         }
         let methods = webhook.handlesVerification ? ["GET", "HEAD", "POST"] : ["POST"]
         guard methods.contains(exchange.method.rawValue) else {
@@ -147,7 +145,10 @@ extension HTTPConnectionHandler {
         let query = raw.head.uri.drop { $0 != "?" }
         let request = raw.request(target: webhook.path + query, body: exchange.body)
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-        Task { [gateway, inbox] in
+        exchange.body = ByteBuffer()
+        Task { [gateway, inbox, reservation = exchange.reservation] in
+            // The task keeps the body in memory even if the client disconnects.
+            defer { withExtendedLifetime(reservation) {} }
             do throws(ActorError) {
                 let response = try await webhook.deliver(request, submit: gateway.requestMonitor.submit)
                 inbox.post(.response(GatewayResponse(response)), to: receiver)
@@ -189,14 +190,7 @@ extension HTTPConnectionHandler {
             if request.identity == nil, request.operation.definition.idempotency != .readOnly {
                 request.identity = try exchange.identity
             }
-            submit(request, exchange)
-            guard let timeout else { return }
-            context?.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
-                [weak self, weak exchange] in
-                guard let self, let exchange, isPending(exchange) else { return }
-                exchange.abandon(at: gateway.service)
-                respond(GatewayResponse(ActorReply.timedOut))
-            }
+            ActorCall(exchange, on: self).submit(request, timeout: timeout)
         }
     }
 

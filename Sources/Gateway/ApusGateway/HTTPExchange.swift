@@ -48,6 +48,11 @@ final class HTTPExchange {
     var keepAlive: Bool
     var isHTTP10: Bool
     var body = ByteBuffer()
+    /// Covers the head and the body until the exchange ends.
+    private(set) var reservation: BufferReservation = BufferReservation()
+    private let headBytes: Int
+    /// Ends a wait that has a timeout.
+    var timer: Scheduled<Void>?
     /// The handle of the submitted actor request, used to abandon it if the client disconnects.
     var token: RequestToken?
     /// Receives the parts of a streamed reply. `nil` if the operation does not support streaming.
@@ -69,6 +74,7 @@ final class HTTPExchange {
         let hostRejection = gateway.configuration.hostRejection(of: headers)
         hasForeignHost = hostRejection != nil
         self.number = number
+        headBytes = head.uri.utf8.count + headers.byteCount
         method = head.method
         requestID = Self.requestID(headers.requestID)
         keepAlive = head.isKeepAlive
@@ -96,9 +102,10 @@ final class HTTPExchange {
             if let hostRejection, !route.isPublic { throw HTTPRoute.Rejection(error: hostRejection) }
             switch route {
             // Allow a compressed body on these routes, because they pass it to user code without parsing it.
-            case .actor(_, .request, _), .webhook: break
+            case .actor(_, .request, _): break
+            case .webhook(let kind, let name): try gateway.configuration.requireWebhook(name, of: kind)
             default:
-                if headers.hasContentEncoding, let rejection = head.encodingRejection {
+                if headers.hasModifier, let rejection = head.encodingRejection ?? head.modifierRejection {
                     throw HTTPRoute.Rejection(error: rejection)
                 }
             }
@@ -127,11 +134,22 @@ final class HTTPExchange {
         }
     }
 
-    /// The error for a body that exceeds `bodyBytesMax`. If a multipart request also failed routing, this is
-    /// the routing error instead, because it is more helpful.
-    var oversizedBodyError: ActorError {
-        if isMultipart, case .failure(let rejection) = route { return rejection.error }
-        return .tooLarge("the body", limit: bodyBytesMax)
+    deinit { timer?.cancel() }
+
+    /// Reserves memory for the head, and returns whether the declared body fits now. The body is reserved
+    /// only as it arrives, so that a client cannot occupy the budget without sending anything.
+    func reserveForHead(in budget: BufferBudget) -> Bool {
+        guard upload == nil else { return reserve(bodyBytes: declaredBytes ?? 0, in: budget) }
+        return budget.hasRoom(for: declaredBytes ?? 0, .input) && reserve(bodyBytes: 0, in: budget)
+    }
+
+    /// Reserves memory for the buffered body. A large upload reserves its maximum at once, so that it is
+    /// never rejected halfway.
+    func reserve(bodyBytes: Int, in budget: BufferBudget) -> Bool {
+        let isLargeUpload: Bool = bodyBytes > BufferBudget.smallBytesMax && upload != nil
+        let bytes: Int =
+            headBytes + (isLargeUpload ? min(declaredBytes ?? .max, BlobUpload.bufferBytesMax) : bodyBytes)
+        return bytes <= reservation.bytes || reservation.resize(to: bytes, .input, in: budget)
     }
 
     /// The position from the `Last-Event-ID` header, after which a streamed reply resumes. It is `nil` if the
@@ -256,6 +274,28 @@ final class HTTPExchange {
             timeLeftMillis: timeLeftMillis)
     }
 
+    /// Returns the `timeoutMs` of a wait for a run, from the query or the body.
+    func awaitTimeout(_ values: [String: String]) throws(ActorError) -> Duration? {
+        let arguments: OperationArguments = OperationArguments(
+            try payload(field: "body") ?? .null, texts: values)
+        try arguments.rejectTypos(of: ["timeoutMs"], corrections: ["timeout": "timeoutMs"])
+        return try arguments.integer("timeoutMs", in: 0...365 * 86_400_000).map { .milliseconds($0) }
+    }
+
+    /// Converts a document that the node produced into a response with the route's content type.
+    func response(for document: Payload, _ configuration: GatewayConfiguration) -> GatewayResponse {
+        var response: GatewayResponse = GatewayResponse(status: .ok, body: document.bytes)
+        switch route {
+        case .success(.document(let path)):
+            response.contentType = configuration.documents[path]?.contentType ?? response.contentType
+        case .success(.backup(let operation)) where operation.returnsBytes:
+            response.contentType = "application/octet-stream"
+        case .success(.metrics): response.contentType = NodeMetric.mediaType
+        default: break
+        }
+        return response
+    }
+
     /// Converts an actor's reply into an HTTP response. If the operation declares a `verbatim` reply, its
     /// output becomes the body without the `{"output": …}` wrapper.
     func response(for reply: ActorReply) -> GatewayResponse {
@@ -271,156 +311,6 @@ final class HTTPExchange {
             answer.body = output.bytes
         }
         return answer
-    }
-}
-
-/// A complete HTTP response.
-struct GatewayResponse {
-    var status: HTTPResponseStatus
-    var body: [UInt8]
-    var allowedMethods: [String] = []
-    var retryAfterSeconds: Int?
-    var contentType = "application/json"
-    /// Headers in addition to the standard ones.
-    var headers: [(String, String)] = []
-
-    init(_ page: InspectorPage) {
-        self.init(status: .ok, body: page.bytes)
-        (contentType, headers) = (page.contentType, InspectorPage.headers)
-    }
-
-    init(status: HTTPResponseStatus, body: [UInt8]) {
-        self.status = status
-        self.body = body
-    }
-
-    init(_ refusal: HTTPRoute.Rejection) {
-        self.init(refusal.error)
-        allowedMethods = refusal.allowedMethods
-    }
-
-    init(_ error: ActorError) {
-        status = HTTPResponseStatus(statusCode: error.httpStatus)
-        retryAfterSeconds = error.retryAfterSeconds
-        body = Array("{\"error\":".utf8)
-        JSONWriter.append(error: error, to: &body)
-        body.append(UInt8(ascii: "}"))
-    }
-
-    init(_ reply: ActorReply) {
-        status = .ok
-        switch reply {
-        case .created(let isNew, let document):
-            status = isNew ? .created : .ok
-            body = document.bytes
-        case .document(let document): body = document.bytes
-        case .output(let output): body = Self.wrap("{\"output\":", output.bytes)
-        case .accepted(let id): body = Array("{\"id\":\(id)}".utf8)
-        case .completed(let response):
-            body = Self.wrap("{\"status\":\"completed\",\"response\":", response.bytes)
-        case .timedOut: body = Array("{\"status\":\"timedOut\"}".utf8)
-        case .destroyed: body = Array("{\"destroyed\":true}".utf8)
-        }
-    }
-
-    /// Adapts an error response for a browser's `EventSource`, which stops reconnecting after any status
-    /// other than 200. A 429 or 503 response becomes an empty event stream that tells the browser when to
-    /// reconnect.
-    func adapted(to exchange: HTTPExchange?) -> GatewayResponse {
-        guard let exchange, exchange.isEventSource, exchange.raw == nil,
-            status == .serviceUnavailable || status == .tooManyRequests
-        else { return self }
-        let text = Array("retry: \((retryAfterSeconds ?? 1) * 1_000)\n: ".utf8) + body + Array("\n\n".utf8)
-        var answer = GatewayResponse(status: .ok, body: text)
-        (answer.contentType, answer.headers) = ("text/event-stream", [("cache-control", "no-store")])
-        return answer
-    }
-
-    /// The response to a CORS preflight request.
-    static let preflight = GatewayResponse(status: .noContent, body: [])
-
-    private static func addCORSHeaders(_ exchange: HTTPExchange, to headers: inout HTTPHeaders) {
-        guard let origin = exchange.origin else { return }
-        headers.add(name: "access-control-allow-origin", value: origin)
-        headers.add(name: "vary", value: "Origin")
-        guard exchange.isPreflight else {
-            return headers.add(name: "access-control-expose-headers", value: "X-Request-Id, Retry-After")
-        }
-        headers.add(name: "access-control-allow-methods", value: "GET, HEAD, PUT, POST, DELETE")
-        headers.add(
-            name: "access-control-allow-headers",
-            value: "Authorization, Content-Type, Idempotency-Key, Last-Event-ID, X-Request-Id, X-Time-Left-Ms"
-                + ", Traceparent, Tracestate, MCP-Protocol-Version, Mcp-Method, Mcp-Name"
-                + ", Range, If-Range, If-None-Match"
-        )
-        headers.add(name: "access-control-allow-private-network", value: "true")
-        headers.add(name: "access-control-max-age", value: "600")
-        exchange.raw?.allowPreflight(in: &headers)
-    }
-
-    /// Encodes the head and the body into one buffer, so that the response can be sent with a single write.
-    func encoded(for exchange: HTTPExchange?, keepAlive: Bool) -> ByteBuffer {
-        var buffer = ByteBufferAllocator().buffer(capacity: 192 + body.count)
-        buffer.writeString(
-            status.code == 200 ? "HTTP/1.1 200 OK" : "HTTP/1.1 \(status.code) \(status.reasonPhrase)")
-        buffer.writeStaticString("\r\ncontent-type: ")
-        buffer.writeString(contentType)
-        if status.mayHaveResponseBody {
-            buffer.writeStaticString("\r\ncontent-length: ")
-            buffer.writeString(String(body.count))
-        }
-        if let exchange {
-            buffer.writeStaticString("\r\nx-request-id: ")
-            buffer.writeString(exchange.requestID)
-        }
-        for (name, value) in optionalHeaders(for: exchange, keepAlive: keepAlive) {
-            buffer.writeString("\r\n\(name): \(value)")
-        }
-        buffer.writeStaticString("\r\n\r\n")
-        if status.mayHaveResponseBody, exchange?.method != .HEAD { buffer.writeBytes(body) }
-        return buffer
-    }
-
-    private func optionalHeaders(for exchange: HTTPExchange?, keepAlive: Bool) -> HTTPHeaders {
-        var all = HTTPHeaders(headers)
-        if let exchange { Self.addCORSHeaders(exchange, to: &all) }
-        if case .unauthorized = status { all.add(name: "www-authenticate", value: "Bearer") }
-        if case .unsupportedMediaType = status { all.add(name: "accept-encoding", value: "identity") }
-        if let retryAfterSeconds { all.add(name: "retry-after", value: String(retryAfterSeconds)) }
-        if !allowedMethods.isEmpty { all.add(name: "allow", value: allowedMethods.joined(separator: ", ")) }
-        if case .upgradeRequired = status {
-            all.add(name: "upgrade", value: "websocket")
-            all.add(name: "connection", value: keepAlive ? "upgrade" : "upgrade, close")
-        } else if !keepAlive {
-            all.add(name: "connection", value: "close")
-        } else if exchange?.isHTTP10 == true {
-            all.add(name: "connection", value: "keep-alive")
-        }
-        return all
-    }
-
-    /// Returns the response head for server-sent events.
-    static func eventStreamHead(for exchange: HTTPExchange) -> HTTPResponseHead {
-        // Responses to HTTP/1.0 and to HEAD are not chunked, so closing the connection ends them.
-        let hasChunks = !exchange.isHTTP10 && exchange.method != .HEAD
-        var head = HTTPResponseHead(version: hasChunks ? .http1_1 : .http1_0, status: .ok)
-        addCORSHeaders(exchange, to: &head.headers)
-        head.headers.add(name: "content-type", value: "text/event-stream")
-        head.headers.add(name: "cache-control", value: "no-store")
-        // Disable buffering in nginx, which would delay events until several kilobytes accumulate.
-        head.headers.add(name: "x-accel-buffering", value: "no")
-        head.headers.add(name: "x-request-id", value: exchange.requestID)
-        if !exchange.keepAlive || !hasChunks { head.headers.add(name: "connection", value: "close") }
-        return head
-    }
-
-    private static func wrap(_ before: String, _ payload: [UInt8]) -> [UInt8] {
-        var body: [UInt8] = []
-        body.reserveCapacity(before.utf8.count + payload.count + 1)
-        JSONWriter.append(raw: before, to: &body)
-        body.append(contentsOf: payload)
-        body.append(UInt8(ascii: "}"))
-        return body
     }
 }
 

@@ -14,15 +14,17 @@ struct RequestHeaders {
     private(set) var origin: String?
     private(set) var requestID: String?
     private(set) var timeLeft: String?
-    private(set) var hasContentEncoding: Bool = false
+    /// Whether a header may change the meaning of the body or the method. See `modifierRejection`.
+    private(set) var hasModifier: Bool = false
+    private(set) var byteCount: Int = 0
     private(set) var hasTrace: Bool = false
 
     init(_ headers: HTTPHeaders) {
         for (name, value) in headers {
+            byteCount += name.utf8.count + value.utf8.count
             switch Name(text: name) {
             case "accept": accept = accept ?? value
             case "authorization": authorization = authorization ?? value
-            case "content-encoding": hasContentEncoding = true
             case "content-length": contentLength = contentLength ?? value
             case "content-type": contentType = contentType ?? value
             case "expect": expect = expect ?? value
@@ -33,6 +35,10 @@ struct RequestHeaders {
             case "traceparent": hasTrace = true
             case "x-request-id": requestID = requestID ?? value
             case "x-time-left-ms": timeLeft = timeLeft ?? value
+            case "content-encoding", "transfer-encoding", "content-transfer-encoding", "content-range",
+                "content-md5", "content-digest", "repr-digest", "digest", "upload-offset", "upload-complete",
+                "if-match", "if-none-match", "if-unmodified-since", "x-http-method-override":
+                hasModifier = true
             default: break
             }
         }

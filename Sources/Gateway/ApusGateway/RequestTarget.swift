@@ -17,17 +17,45 @@ extension HTTPRequestHead {
         return head
     }
 
-    /// The error to return if the body is compressed, and otherwise `nil`.
+    /// The error to return if the body is compressed or encoded, and otherwise `nil`.
     var encodingRejection: ActorError? {
-        let codings = headers[canonicalForm: "content-encoding"]
+        let codings = ["content-encoding", "transfer-encoding", "content-transfer-encoding"]
+            .flatMap { headers[canonicalForm: $0] }
         // Reject only known compressions, because some clients put a character set in this header.
-        let compressions = ["gzip", "x-gzip", "deflate", "br", "zstd", "compress", "x-compress"]
+        let compressions = [
+            "gzip", "x-gzip", "deflate", "br", "zstd", "compress", "x-compress", "aws-chunked", "base64",
+            "quoted-printable",
+        ]
         guard let coding = codings.first(where: { compressions.contains($0.lowercased()) }) else {
             return nil
         }
         return ActorError(
             .unsupportedEncoding,
             "the content encoding \(coding) is not supported; send the body uncompressed")
+    }
+
+    /// The error for a header that makes a change partial, conditional or verified. The node implements none
+    /// of these, and ignoring one would do something that the client did not ask for (A81).
+    var modifierRejection: ActorError? {
+        guard method != .GET, method != .HEAD else { return nil }
+        let length: Int = headers.first(name: "content-length").flatMap { Int(UInt32($0) ?? 0) } ?? 0
+        for (name, value) in headers {
+            let advice: String
+            switch (name.lowercased(), value) {
+            // `curl -C -` describes a whole file as a range.
+            case ("content-range", "bytes 0-\(length - 1)/\(length)"), ("upload-complete", "?1"): continue
+            case ("content-range", _), ("upload-offset", _), ("upload-complete", _):
+                advice = "send the whole body, or upload a blob in parts with apus:blob-write"
+            case ("if-match", _), ("if-none-match", _), ("if-unmodified-since", _):
+                advice = "use Idempotency-Key, or the ifRun or ifMatch of a command"
+            case ("content-md5", _), ("content-digest", _), ("repr-digest", _), ("digest", _):
+                advice = "the node does not verify checksums, so remove the header"
+            case ("x-http-method-override", _): advice = "use that method in the request line"
+            default: continue
+            }
+            return .badRequest("the header \(name) is not supported; \(advice)")
+        }
+        return nil
     }
 }
 

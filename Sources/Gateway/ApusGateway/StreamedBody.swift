@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import NIOCore
 import NIOHTTP1
@@ -10,6 +11,8 @@ protocol StreamedBody: AnyObject {
     var acceptsComment: Bool { get }
     /// Whether the body has a declared length. A stopping node lets such a response finish.
     var hasKnownLength: Bool { get }
+    /// The memory to reserve before the response begins.
+    var bufferBytes: Int { get }
     /// Whether all output has reached the socket.
     var isWritten: Bool { get }
 
@@ -51,6 +54,7 @@ final class ReplyBody: StreamedBody {
     let head: HTTPResponseHead
     let credentials: ClientAuth
     let hasKnownLength: Bool
+    let bufferBytes: Int
     private let service: any ActorService
     private let isRaw: Bool
     private let isEventStream: Bool
@@ -77,6 +81,10 @@ final class ReplyBody: StreamedBody {
         isRaw = rawHeaders != nil
         func header(_ name: String) -> String? { rawHeaders?.first { $0.name == name }?.value }
         hasKnownLength = header("content-length") != nil
+        // A download buffers three chunks. `onRequest` can keep its whole body until the client has read it.
+        let limit: Int =
+            if case .success(.download) = exchange.route { 3 * BlobRecord.chunkBytes } else { 16 << 20 }
+        bufferBytes = min(header("content-length").flatMap { Int($0) } ?? 0, limit)
         let isPlainEventStream =
             header("content-type")?.hasPrefix("text/event-stream") == true
             && header("content-encoding") == nil

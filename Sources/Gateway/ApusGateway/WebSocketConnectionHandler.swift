@@ -5,9 +5,6 @@ import NIOCore
 import NIOWebSocket
 
 /// Serves one WebSocket on its event loop, by performing the I/O that `ClientSession` requests.
-///
-/// Outgoing frames are encoded into one buffer, which is written once per batch. NIO's frame encoder would
-/// pass each frame through the pipeline separately.
 final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, TokenHolder {
     typealias InboundIn = WebSocketFrame
     typealias OutboundIn = ByteBuffer
@@ -24,18 +21,18 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private let inbox: LoopWorkQueue
     private let activity: ActivityHandler
     private let decoder: BoundaryFrameDecoder
-    /// Whether the client uses CBOR, which is converted to and from JSON here.
-    private let isCBOR: Bool
     /// The client's credentials, from the upgrade request or from `hello`.
     private var credentials: ClientAuth
     private var context: ChannelHandlerContext?
     private var phase = Phase.open
     private var session: ClientSession
-    private var assembler: MessageAssembler
-    /// The message that is being read.
-    private var incomingMessage: [UInt8] = []
-    private var output = ByteBuffer()
-    private var outputFrames = 0
+    private var codec: WebSocketCodec
+    /// Covers the incomplete message and the messages in `heldFrames`.
+    private var input: BufferReservation = BufferReservation()
+    /// Covers the output that the socket has not accepted.
+    private var output: BufferReservation = BufferReservation()
+    /// Cover the large requests that have no reply yet, keyed by request ID.
+    private var requestReservations: [UInt64: BufferReservation] = [:]
     private var isReadPending = false
     private var mapRequests: [UInt64: Task<Void, Never>] = [:]
     /// The reply channels of the requests that accept a streamed reply, keyed by request ID.
@@ -55,15 +52,13 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         credentials: ClientAuth, isCBOR: Bool
     ) {
         self.credentials = credentials
-        self.isCBOR = isCBOR
         self.gateway = gateway
         self.inbox = inbox
         self.activity = activity
         self.decoder = decoder
         let limits = gateway.configuration.session
         session = ClientSession(limits: limits, node: gateway.configuration.nodeName)
-        assembler = MessageAssembler(
-            bytesMax: limits.messageBytesMax, expectsMask: true, isBinary: isCBOR)
+        codec = WebSocketCodec(isCBOR: isCBOR, messageBytesMax: limits.messageBytesMax)
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -104,12 +99,15 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         for mapRequest in mapRequests.values { mapRequest.cancel() }
         mapRequests = [:]
         for channel in channels.values { channel.close() }
-        channels = [:]
+        (channels, requestReservations, input) = ([:], [:], BufferReservation())
+        heldFrames.removeAll()
+        codec.discardFragments()
+        decoder.discardsInput = true
         pauseTimer.take()?.cancel()
     }
 
     private func currentActivity() -> ConnectionDeadlines.Activity {
-        if decoder.isInsideFrame || assembler.isInsideMessage {
+        if decoder.isInsideFrame || codec.isInsideMessage {
             return session.hasReceivedHello ? .partialMessage : .handshake
         }
         return session.hasReceivedHello ? .open : .handshake
@@ -120,57 +118,28 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard phase == .open else { return }
         isReading = true
-        let frame = unwrapInboundIn(data)
-        let decision = assembler.receive(
-            MessageAssembler.Frame(
-                opcode: UInt8(webSocketOpcode: frame.opcode), isFinal: frame.fin,
-                isMasked: frame.maskKey != nil,
-                hasReservedBits: frame.rsv1 || frame.rsv2 || frame.rsv3, byteCount: frame.length))
-        switch decision {
-        case .message, .lastFragment:
-            WebSocketBytes.appendPayload(of: frame, to: &incomingMessage)
-            handleMessage()
-            incomingMessage.removeAll(keepingCapacity: incomingMessage.capacity <= 64 << 10)
-        case .fragment: WebSocketBytes.appendPayload(of: frame, to: &incomingMessage)
-        case .ping:
-            var payload: [UInt8] = []
-            WebSocketBytes.appendPayload(of: frame, to: &payload)
-            append(opcode: 10, payload)
-        case .pong: break
-        case .peerCloses: close(WebSocketBytes.reply(toClose: frame))
-        case .close(let reason): close(reason)
+        switch codec.receive(unwrapInboundIn(data)) {
+        case .nothing: break
+        case .frame(let frame, let bytes):
+            let frame: ClientFrame = gateway.configuration.kindAliases.resolve(frame)
+            if awaitsAuth { heldFrames.append((frame, bytes)) } else { perform(frame, bytes: bytes) }
+        case .invalid(let reply?, _) where session.hasReceivedHello: append(reply)
+        case .invalid(_, let reason), .close(let reason): close(reason)
+        case .ping(let payload): append(opcode: 10, payload)
         }
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
         isReading = false
+        reserveInput()
         flush()
         context.fireChannelReadComplete()
     }
 
-    private func handleMessage() {
-        if isCBOR {
-            let limit = gateway.configuration.session.messageBytesMax
-            do throws(CBORError) {
-                incomingMessage = try CBORReader.json(from: incomingMessage, jsonBytesMax: limit)
-            } catch {
-                let reason: CloseReason =
-                    error.reason == .tooLarge ? .tooLarge(limit: limit) : .violation("\(error)")
-                return close(reason)
-            }
-        }
-        let frame: ClientFrame
-        do throws(FrameError) {
-            frame = gateway.configuration.kindAliases.resolve(try ClientFrame.decode(incomingMessage.span))
-        } catch {
-            if session.hasReceivedHello, let refusal = ClientFrame.rejectionFrame(for: incomingMessage, error)
-            {
-                return append(refusal)
-            }
-            return close(CloseReason(code: error.closeCode, text: error.description))
-        }
-        if awaitsAuth { return heldFrames.append((frame, incomingMessage.count)) }
-        perform(frame, bytes: incomingMessage.count)
+    private func reserveInput() {
+        guard phase == .open else { return }
+        let bytes: Int = heldFrames.reduce(decoder.bufferedBytes + codec.fragmentBytes) { $0 + $1.bytes }
+        if !input.resize(to: bytes, .input, in: gateway.buffers) { close(.buffersFull) }
     }
 
     private func perform(_ frame: ClientFrame, bytes: Int) {
@@ -184,11 +153,17 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         if case .renewToken(let id, let token) = frame, session.hasReceivedHello {
             return renew(token, id: id)
         }
-        if case .cancel(let id) = frame { channels.removeValue(forKey: id)?.close() }
+        if case .cancel(let id) = frame { release(id) }
         switch session.receive(frame, bytes: bytes) {
         case .nothing: break
         case .send(let frame): append(frame)
         case .submit(let id, var request):
+            // The request replaces the partial message. `reserveInput` covers any later input again.
+            var reservation: BufferReservation = exchange(&input, with: BufferReservation())
+            guard reservation.resize(to: bytes, .input, in: gateway.buffers) else {
+                return finish(id, .failure(.buffersFull))
+            }
+            if reservation.bytes > 0 { requestReservations[id] = reservation }
             if case .request(_, let frame) = frame { prepare(&request, id: id, from: frame) }
             awaitsAuth = gateway.access.authorizeKind(
                 of: request.target, about: .init(request.operation), credentials,
@@ -274,7 +249,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         guard phase == .open else { return }
         for asked in session.takeResumable() { _ = subscribe(asked, .allowed) }
         sendStreams()
-        if outputFrames > 0 { flush() }
+        if codec.hasOutput { flush() }
     }
 
     private func requestMap(_ id: UInt64, _ mapRequest: ClusterOperation) {
@@ -339,14 +314,20 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             while !awaitsAuth, phase == .open, let held = heldFrames.popFirst() {
                 perform(held.frame, bytes: held.bytes)
             }
+            reserveInput()
         case .document, .response, .result: break
         }
     }
 
     func batchEnded() { flush() }
 
-    private func finish(_ id: UInt64, _ result: Result<ActorReply, ActorError>) {
+    private func release(_ id: UInt64) {
         channels.removeValue(forKey: id)?.close()
+        if !requestReservations.isEmpty { requestReservations[id] = nil }
+    }
+
+    private func finish(_ id: UInt64, _ result: Result<ActorReply, ActorError>) {
+        release(id)
         guard session.completeRequest(id: id) else { return }
         switch result {
         case .success(let reply): append(.reply(id: id, reply))
@@ -369,37 +350,31 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     // MARK: Output
 
     private func append(_ frame: ServerFrame) {
-        var json: [UInt8] = []
-        json.reserveCapacity(256)
-        frame.sanitized.encode(into: &json)
-        guard isCBOR else { return append(opcode: 1, json) }
-        var cbor: [UInt8] = []
-        cbor.reserveCapacity(json.count)
-        // This conversion should not fail, because `sanitized` guarantees valid JSON.
-        do throws(JSONError) { try CBORWriter.append(json: json.span, to: &cbor) } catch {
-            return close(CloseReason(code: 1011, text: "cannot encode a response as CBOR: \(error)"))
+        do throws(JSONError) { session.outbound.recordWrite(bytes: try codec.append(frame)) } catch {
+            close(CloseReason(code: 1011, text: "cannot encode a response as CBOR: \(error)"))
         }
-        append(opcode: 2, cbor)
     }
 
     private func append(opcode: UInt8, _ payload: [UInt8]) {
-        let before = output.readableBytes
-        WebSocketBytes.append(opcode: opcode, payload, to: &output)
-        session.outbound.recordWrite(bytes: output.readableBytes - before)
-        outputFrames += 1
+        session.outbound.recordWrite(bytes: codec.append(opcode: opcode, payload))
     }
 
     /// Writes the buffered frames. Does nothing during a read, because `channelReadComplete` flushes.
     private func flush() {
         guard context != nil, let socket = activity.context, !isReading, phase != .closed else { return }
         sendStreams()
-        if outputFrames > 0 {
-            let (bytes, frames) = (output.readableBytes, exchange(&outputFrames, with: 0))
+        if codec.hasOutput {
+            let (buffer, frames) = codec.takeOutput()
+            let bytes: Int = buffer.readableBytes
             let written = inbox.loop.makePromise(of: Void.self)
             written.futureResult.assumeIsolated().whenComplete { _ in self.didWrite(bytes, frames: frames) }
-            socket.writeAndFlush(wrapOutboundOut(exchange(&output, with: ByteBuffer())), promise: written)
+            socket.writeAndFlush(wrapOutboundOut(buffer), promise: written)
             // Start the write timeout only if the write did not complete immediately.
             if session.outbound.pendingFrames > 0 { activity.timer.setWriteState(pending: true) }
+            // A close frame would wait behind the unread output, so disconnect a slow reader without one.
+            guard output.resize(to: session.outbound.pendingBytes, .output, in: gateway.buffers) else {
+                return abort()
+            }
         }
         resumeReading()
         closeIfDrained()
@@ -407,6 +382,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     private func didWrite(_ bytes: Int, frames: Int) {
         session.outbound.recordFlush(bytes: bytes, frames: frames)
+        _ = output.resize(to: min(output.bytes, session.outbound.pendingBytes), .output, in: gateway.buffers)
         activity.timer.recordWriteProgress(isComplete: session.outbound.pendingFrames == 0)
         resumeSubscriptions()
         resumeReading()
@@ -442,6 +418,11 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     // MARK: Closing
 
+    private func abort() {
+        phase = .closed
+        context?.close(promise: nil)
+    }
+
     private func closeIfDrained() {
         if phase == .open, session.isDrained { close(.stopping) }
     }
@@ -476,9 +457,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
                 finish(id, .failure(.moved))
             }
             flush()
-        case ChannelEvent.inputClosed:
-            phase = .closed
-            context.close(promise: nil)
+        case ChannelEvent.inputClosed: abort()
         default: context.fireUserInboundEventTriggered(event)
         }
     }
@@ -489,9 +468,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             close(.tooLarge(limit: gateway.configuration.session.messageBytesMax))
         case is NIOWebSocketError:
             close(.violation("a control frame must be at most 125 bytes and not fragmented"))
-        case is IOError, is ChannelError:
-            phase = .closed
-            context.close(promise: nil)
+        case is IOError, is ChannelError: abort()
         default: break
         }
     }

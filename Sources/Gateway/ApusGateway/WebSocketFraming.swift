@@ -10,13 +10,22 @@ final class BoundaryFrameDecoder: ByteToMessageDecoder {
 
     private let decoder: WebSocketFrameDecoder
     private(set) var isInsideFrame = false
+    /// The size of the partially received frame.
+    private(set) var bufferedBytes: Int = 0
+    /// Set this when the connection closes, so that it no longer buffers frames.
+    var discardsInput: Bool = false
 
     init(frameBytesMax: Int) { decoder = WebSocketFrameDecoder(maxFrameSize: frameBytesMax) }
 
     func decode(context: ChannelHandlerContext, buffer: inout ByteBuffer) throws -> DecodingState {
+        guard !discardsInput else {
+            buffer.moveReaderIndex(to: buffer.writerIndex)
+            return .needMoreData
+        }
         let hadBytes = buffer.readableBytes > 0
         let state = try decoder.decode(context: context, buffer: &buffer)
         isInsideFrame = state == .needMoreData && (isInsideFrame || hadBytes)
+        bufferedBytes = buffer.readableBytes
         return state
     }
 

@@ -44,7 +44,8 @@ private final class EchoingAdministration: ClusterAdministration {
             service.rejectRequests(with: .startingInCluster)
             let path = "/actors/counter/a/events/changed"
             let answer = try await http.request("GET", path, headers: ["Accept: text/event-stream"])
-            #expect(answer.status == 200 && answer.headers["content-type"] == "text/event-stream")
+            #expect(
+                answer.status == 200 && answer.headers["content-type"] == "text/event-stream; charset=utf-8")
             #expect(answer.body.hasPrefix("retry: 1000\n: {"))
             #expect(try await http.request("GET", path).status == 503)
         }

@@ -31,7 +31,7 @@ extension RawConnection {
             let head = try await connection.openEventStream(Self.path)
             #expect(head.status == 200)
             for (name, value) in [
-                ("content-type", "text/event-stream"), ("cache-control", "no-store"),
+                ("content-type", "text/event-stream; charset=utf-8"), ("cache-control", "no-store"),
                 ("x-accel-buffering", "no"), ("transfer-encoding", "chunked"),
             ] { #expect(head.headers[name] == value) }
             #expect(try await connection.takeChunk() == ":\n\n")
@@ -64,7 +64,7 @@ extension RawConnection {
             let head = try await running.connect()
             #expect(
                 try await head.openEventStream(Self.path, method: "HEAD").headers["content-type"]
-                    == "text/event-stream")
+                    == "text/event-stream; charset=utf-8")
             #expect(await head.takeAll() == "")
             #expect(running.service.subscriptionCount == 0)
             let old = try await running.connect()

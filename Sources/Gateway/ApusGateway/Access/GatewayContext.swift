@@ -13,6 +13,7 @@ final class GatewayContext: Sendable {
     let backups: any BackupSource
     let drainTracker = DrainTracker()
     let requestMonitor: RequestMonitor
+    let buffers: BufferBudget
 
     init(
         service: any ActorService, cluster: any ClusterAdministration, access: any TokenRegistry,
@@ -22,6 +23,7 @@ final class GatewayContext: Sendable {
         (self.service, self.cluster, self.configuration) = (service, cluster, configuration)
         (self.logger, self.backups) = (logger, backups)
         requestMonitor = RequestMonitor(service, configuration)
+        buffers = BufferBudget(bytesMax: configuration.bufferBytesMax)
         self.access = AccessGate(configuration.access, access)
     }
 
@@ -113,7 +115,8 @@ final class GatewayContext: Sendable {
         let certificate =
             configuration.tlsListener.map { [NodeMetric.certificateExpiry("clients", $0.certificate.expiry)] }
             ?? []
-        return await service.metrics() + requestMonitor.metrics + backups.metrics() + certificate
+        return await service.metrics() + requestMonitor.metrics + buffers.metrics + backups.metrics()
+            + certificate
     }
 
     /// Removes the actor's description from a creation reply, for callers that cannot read the actor.

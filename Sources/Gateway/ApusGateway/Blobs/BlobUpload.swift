@@ -8,6 +8,9 @@ import NIOHTTP1
 /// The body is sent in parts, one at a time. For backpressure, the connection stops reading if the next part
 /// is fully buffered while the previous part is still in flight.
 final class BlobUpload {
+    /// The most that an upload buffers: the part in flight, the next part, and one burst of reads.
+    static let bufferBytesMax: Int = 2 * BlobWrite.nodePartBytes + (512 << 10)
+
     private let address: ActorAddress
     private var part: BlobWrite
     private var context: RequestContext?
@@ -85,7 +88,7 @@ final class BlobUpload {
     {
         setPaused(false, handler)
         if handler.currentExchange === exchange {
-            handler.respond(answer, closing: !handler.isPending(exchange))
+            handler.respond(answer)
         }
     }
 

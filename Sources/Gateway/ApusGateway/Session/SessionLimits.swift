@@ -60,6 +60,8 @@ package struct CloseReason: Hashable, Sendable, CustomStringConvertible {
         code: 1003, text: "this subprotocol requires binary messages")
     package static let slowReader = CloseReason(code: 1008, text: "the client reads its events too slowly")
     package static let notReading = CloseReason(code: 1008, text: "the client is not reading its responses")
+    package static let buffersFull: CloseReason = CloseReason(
+        code: 1013, text: "the node's memory for large messages is in use; try again later")
     package static func tooLarge(limit: Int) -> CloseReason {
         CloseReason(code: 1009, text: "a message exceeds the limit of \(limit) bytes")
     }

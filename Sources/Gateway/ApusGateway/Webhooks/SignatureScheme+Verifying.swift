@@ -23,6 +23,16 @@ extension SignatureScheme {
     /// - Returns: The secret that signed the request, or `nil` if a public key verified it.
     @discardableResult
     package func verify(_ request: RawRequest, now: UInt64) throws(ActorError) -> [UInt8]? {
+        do { return try verifySignature(of: request, now: now) } catch {
+            // Shopify's review of an app requires status 401 for a wrong signature.
+            guard case .header(let name, _) = format, name.starts(withLowercase: "x-shopify-"),
+                error.is(.invalidSignature)
+            else { throw error }
+            throw ActorError(.unauthenticated, error.message)
+        }
+    }
+
+    private func verifySignature(of request: RawRequest, now: UInt64) throws(ActorError) -> [UInt8]? {
         guard !keys.isEmpty || !publicKeys.isEmpty else {
             throw ActorError(.webhookUnconfigured, "this webhook has no valid signing secret")
         }

@@ -88,6 +88,12 @@ extension GatewayConfiguration {
     func webhook(_ name: String, of kind: String) -> WebhookRoute? {
         webhooks().first { $0.kind.name == kind && $0.name == name }
     }
+
+    func requireWebhook(_ name: String, of kind: String) throws(HTTPRoute.Rejection) {
+        guard webhook(name, of: kind) == nil else { return }
+        let message: String = "kind \"\(kind.prefix(64))\" declares no webhook \"\(name.prefix(64))\""
+        throw HTTPRoute.Rejection(error: ActorError(.routeNotFound, message))
+    }
 }
 
 extension GatewayResponse {

@@ -29,6 +29,14 @@ import Testing
     private static let v0Signature: String =
         "v0=07aebdc6916b6e73fc409326640460400c04e67f1337545b0bfbb3c83feb3ee6"
 
+    @Test("A wrong Shopify signature has status 401, as Shopify requires")
+    func shopifyGets401() {
+        let name = "X-Shopify-Hmac-Sha256"
+        let sample = Sample(
+            format: .header(name: name, prefix: ""), secret: "secret", headers: [name: "AA=="])
+        #expect(sample.errorCode() == "unauthenticated")
+    }
+
     static let samples: [Sample] =
         [
             Sample(

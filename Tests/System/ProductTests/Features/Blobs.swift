@@ -42,6 +42,11 @@ struct Blobs: Feature {
         let path = "/v2\(actor.path)/blobs"
         switch operation {
         case .upload(let number):
+            // `check` finds the blob if a partial upload is stored.
+            let tail = try await WireExchange(port: actor.deployment.ports[0]).send(
+                "PUT subject/\(actor.key)/blobs?name=\(number)", "x", headers: ["Content-Range: bytes 9-9/10"]
+            )
+            try verify(tail.status == 400, "a partial upload is rejected", "\(tail.status)")
             let response = try await actor.world.send(.POST, "\(path)?name=\(number)", Self.content(number))
             try verify(response.isSuccess != actor.isParked, "a client can upload a blob", "\(response)")
             if response.isSuccess { blobNumbers.insert(number) }

@@ -129,7 +129,7 @@ private struct Checks {
     func checkServerSentEvents() async throws {
         let route = "POST radio/values/actions/"
         let resumed = try await wire.send(route + "numbers", "3", headers: ["Last-Event-ID: 0"])
-        #expect(resumed.headers["content-type"] == "text/event-stream" && resumed.isComplete)
+        #expect(resumed.headers["content-type"] == "text/event-stream; charset=utf-8" && resumed.isComplete)
         #expect(resumed.text == ":\n\nid: 1\ndata: 1\n\nid: 2\ndata: 2\n\nevent: end\ndata: null\n\n")
         #expect(try await wire.send(route + "numbers", "\"three\"").status == 400)
         let key = ["Idempotency-Key: \(wire.port)"]

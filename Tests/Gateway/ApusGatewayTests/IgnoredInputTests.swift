@@ -1,0 +1,76 @@
+import ApusGateway
+import ApusProtocol
+import TestSupport
+import Testing
+
+@Suite("Options that would be ignored", .timeLimit(.minutes(5))) struct IgnoredInputTests {
+    private static let actor = "/v2/actors/counter/a"
+
+    @Test(
+        "A81: an option that the node does not implement is rejected before the actor is reached",
+        arguments: [
+            ("PUT", "/blobs", "x", "Content-Range: bytes 9-9/10", "Content-Range"),
+            ("PUT", "/blobs", "x", "Upload-Offset: 9", "Upload-Offset"),
+            ("PUT", "/blobs", "x", "Content-MD5: AA==", "checksums"),
+            ("PUT", "/blobs", "x", "Content-Encoding: aws-chunked", "aws-chunked"),
+            ("DELETE", "", "", "If-Match: \"1\"", "If-Match"),
+            ("PUT", "", "1", "If-None-Match: *", "If-None-Match"),
+            ("DELETE", "?ifRun=1", "", "", "POST /delete"),
+            ("POST", "/rewind?preview=true", #"{"step":"a"}"#, "", "JSON body"),
+            ("POST", "/queues/requests?delay_ms=5", #"{"body":1}"#, "", "JSON body"),
+            ("POST", "/rewind", #"{"step":"a","dryRun":true}"#, "", "did you mean"),
+            ("POST", "/cancel", #"{"roll_back":true}"#, "", "did you mean"),
+            ("POST", "/restart", #"{"preview":true}"#, "", "only rewind"),
+            ("POST", "/delete", #"{"preview":true}"#, "", "only rewind"),
+            ("POST", "/await", #"{"timeout":5}"#, "", "timeoutMs"),
+            ("POST", "/await?timeoutMs=5s", "", "", "timeoutMs"),
+            ("GET", "/history?run=prev", "", "", "previous"),
+        ])
+    func unsupportedOptionIsRejected(
+        method: String, path: String, body: String, header: String, hint: String
+    )
+        async throws
+    {
+        try await RunningGateway.with { running in
+            let response = try await running.connect().request(
+                method, Self.actor + path, body, headers: header.isEmpty ? [] : [header])
+            #expect([400, 415].contains(response.status) && response.body.contains(hint), "\(response.body)")
+            #expect(running.service.requests.isEmpty)
+        }
+    }
+
+    @Test("A range that covers the whole body, and a parameter of another system, are accepted")
+    func harmlessOptionsAreAccepted() async throws {
+        try await RunningGateway.with { running in
+            let response = try await running.connect().request(
+                "PUT", Self.actor + "?utm_source=a", "12", headers: ["Content-Range: bytes 0-1/2"])
+            #expect(response.status == 201)
+        }
+    }
+
+    @Test(
+        "A wait for a run ends after timeoutMs", arguments: [("?timeoutMs=1", ""), ("", #"{"timeoutMs":1}"#)])
+    func awaitTimesOut(query: String, body: String) async throws {
+        try await RunningGateway.with { running in
+            let http = try await running.connect()
+            #expect(
+                try await http.request("POST", Self.actor + "/await" + query, body).body
+                    == #"{"status":"timedOut"}"#)
+            #expect(
+                try await http.request("POST", Self.actor + "/actions/echo", "1").body == #"{"output":1}"#)
+        }
+    }
+
+    @Test(
+        "A large body for a wrong URL receives the error about the URL",
+        arguments: [
+            (actor + "/blobs/cat.png", 405), (actor + "/blobs?filename=a", 400), ("/webhooks/counter/a", 404),
+        ])
+    func wrongURLIsNamed(path: String, status: Int) async throws {
+        try await RunningGateway.with { running in
+            let http = try await running.connect()
+            try await http.send("POST \(path) HTTP/1.1\r\ncontent-length: 2000000\r\n\r\n")
+            #expect(try await http.takeResponse().status == status)
+        }
+    }
+}
