@@ -146,9 +146,12 @@ final class HTTPExchange {
     /// Reserves memory for the buffered body. A large upload reserves its maximum at once, so that it is
     /// never rejected halfway.
     func reserve(bodyBytes: Int, in budget: BufferBudget) -> Bool {
-        let isLargeUpload: Bool = bodyBytes > BufferBudget.smallBytesMax && upload != nil
-        let bytes: Int =
-            headBytes + (isLargeUpload ? min(declaredBytes ?? .max, BlobUpload.bufferBytesMax) : bodyBytes)
+        let isLarge: Bool = bodyBytes > BufferBudget.smallBytesMax
+        // Count a large raw body twice, because its handler copies it again to parse a form or store a blob.
+        var bytes: Int = headBytes + (isLarge && raw != nil ? 2 * bodyBytes : bodyBytes)
+        if isLarge, upload != nil {
+            bytes = headBytes + min(declaredBytes ?? .max, BlobUpload.bufferBytesMax)
+        }
         return bytes <= reservation.bytes || reservation.resize(to: bytes, .input, in: budget)
     }
 
