@@ -135,7 +135,8 @@ struct ServeCommand: ParsableCommand {
         _ = try origins
         for flag in ["idle-seconds", "no-inspector", "no-polling"] {
             let name: String = "APUS_" + flag.uppercased().replacing("-", with: "_")
-            if Self.environment(name) != nil {
+            // A manifest can define the variable only to pass its value to the flag.
+            if Self.environment(name) != nil, !CommandLine.arguments.contains(where: { $0.contains(flag) }) {
                 throw ValidationError("\(name) is not supported; pass --\(flag)")
             }
         }

@@ -44,6 +44,9 @@ extension HTTPRequestHead {
             switch (name.lowercased(), value) {
             // `curl -C -` describes a whole file as a range.
             case ("content-range", "bytes 0-\(length - 1)/\(length)"), ("upload-complete", "?1"): continue
+            case ("x-http-method-override", method.rawValue): continue
+            // Only a blob has an entity tag, so this condition holds for any other target.
+            case ("if-none-match", _) where value != "*" && method != .DELETE: continue
             case ("content-range", _), ("upload-offset", _), ("upload-complete", _):
                 advice = "send the whole body, or upload a blob in parts with apus:blob-write"
             case ("if-match", _), ("if-none-match", _), ("if-unmodified-since", _):

@@ -16,6 +16,8 @@ struct AWSProfile: Sendable {
     let name: String
     /// Whether a variable names the profile.
     let isSelected: Bool
+    /// Whether a configuration file exists but lacks the profile, whose name is then probably mistyped.
+    private let isMissing: Bool
     private var values: [String: String]
     private let configuration: Sections
 
@@ -33,15 +35,17 @@ struct AWSProfile: Sendable {
         let (settings, credentials) = (
             configuration["profile \(name)"] ?? configuration[name], stored[name] ?? stored["profile \(name)"]
         )
-        guard name == "default" || settings != nil || credentials != nil else {
-            throw .ended("the AWS configuration and credentials files have no section [\(name)]")
-        }
+        isMissing = name != "default" && !configuration.isEmpty && settings == nil && credentials == nil
         values = settings ?? [:]
         // Drop the configuration file's credentials, so that values from the two files are never mixed.
         if named != nil || credentials?["aws_access_key_id"] != nil {
             values = values.filter { !$0.key.hasPrefix("aws_") && $0.key != "credential_process" }
         }
-        if credentialsFile != nil { values = values.filter { !Self.unsupportedSources.contains($0.key) } }
+        // Login tools store the session of an SSO or role profile under that profile's name.
+        let isExported: Bool = credentials?["aws_session_token"] != nil && values["source_profile"] != name
+        if credentialsFile != nil || isExported {
+            values = values.filter { !Self.unsupportedSources.contains($0.key) }
+        }
         values.merge(credentials ?? [:]) { $1 }
     }
 
@@ -75,6 +79,7 @@ struct AWSProfile: Sendable {
     }
 
     private func ownEndpoint() throws(OperatorFailure) -> String? {
+        if isMissing { throw .ended("the AWS configuration and credentials files have no section [\(name)]") }
         if let services = values["services"] {
             guard let section = configuration["services \(services)"] else {
                 throw .ended("the AWS profile \"\(name)\" refers to a missing section [services \(services)]")

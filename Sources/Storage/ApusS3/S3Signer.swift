@@ -38,6 +38,8 @@ struct S3Signer: Sendable {
         else { throw .ended("the S3 endpoint is not a valid URL; expected https://HOST or http://HOST:PORT") }
         self.scheme = scheme
         let port = url.port.map { $0 == (scheme == "https" ? 443 : 80) ? "" : ":\($0)" } ?? ""
+        // An IP address has no subdomains.
+        let isVirtualHosted: Bool = isVirtualHosted && !name.contains(":") && name.contains(where: \.isLetter)
         host = (isVirtualHosted ? "\(bucket).\(name)" : name) + port
         let base: String = url.path.split(separator: "/").map { "/" + $0 }.joined()
         bucketPath = isVirtualHosted ? base : "\(base)/\(bucket)"

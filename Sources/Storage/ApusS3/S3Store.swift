@@ -130,7 +130,8 @@ struct S3Store: BackupStore {
             switch response.awsCode {
             case "NoSuchBucket": "; create the bucket \(folder.bucket) first"
             case _ where Self.rejectsKey(response): "; check the S3 credentials"
-            case "AccessDenied" where encryptionHeaders.values.contains { $0.hasPrefix("aws:kms") }:
+            case "AccessDenied" where response.awsSummary.contains("kms:"),
+                "AccessDenied" where encryptionHeaders.values.contains { $0.hasPrefix("aws:kms") }:
                 "; allow kms:GenerateDataKey and kms:Decrypt for the key, in addition to the S3 actions"
             case "AccessDenied": "; allow s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject"
             case "RequestTimeTooSkewed": "; correct this machine's clock"

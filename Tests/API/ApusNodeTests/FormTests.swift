@@ -39,6 +39,9 @@ import Testing
             (multipart(("text", "", "\u{D6}\u{D0}"), ("charsets", "", #"{"text":"gb2312"}"#)), "中"),
             (multipart(("text", "", "\u{B0}"), ("_charset_", "", "iso-8859-5")), "А"),
             (multipart(("text", "", "\u{E0}"), ("_charset_", "", "windows-1255")), "א"),
+            (multipart(("text", "", "\u{8C}c"), ("_charset_", "", "ks_c_5601-1987")), "똠"),
+            (multipart(("text", "", "\u{F9}"), ("_charset_", "", "iso-8859-8-i")), "ש"),
+            (multipart(("text", "", "\u{E4}"), ("_charset_", "", "windows-874")), "ไ"),
             (multipart(("text", "", "plain"), ("_charset_", "", "x-unknown")), "plain"),
         ])
     func fieldIsDecoded(request: ActorHTTPRequest, text: String) throws {
@@ -57,6 +60,17 @@ import Testing
     func garbledFieldIsRejected(request: ActorHTTPRequest) {
         #expect(throws: ActorError.self) { try request.formParts() }
         #expect(request.form("text") == nil)
+    }
+
+    @Test(
+        "A raw mail and a binary field keep their bytes",
+        arguments: [
+            multipart(("email", "", "\u{FC}a"), ("charsets", "", #"{"subject":"UTF-8"}"#)),
+            multipart(("data", "", "\u{FC}\u{0}")),
+            multipart(("data", "\r\nContent-Type: application/octet-stream", "\u{FC}a")),
+        ])
+    func binaryFieldKeepsBytes(request: ActorHTTPRequest) throws {
+        #expect(try request.formParts().first?.bytes.first == 0xFC)
     }
 
     @Test("A file keeps its bytes, and its name can have a character set")

@@ -6,6 +6,7 @@ import ApusServer
 import ArgumentParser
 import Foundation
 import Logging
+import Synchronization
 import TestSupport
 import Testing
 
@@ -18,6 +19,19 @@ struct JWTProviderTests {
         var name, token: String
         var options, foreign: [String]
         var documents: [String: String]
+    }
+
+    private struct RecordingHandler: LogHandler {
+        var logLevel = Logger.Level.error
+        var metadata: Logger.Metadata = [:]
+        let record: @Sendable (String) -> Void
+
+        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+            get { metadata[key] }
+            set { metadata[key] = newValue }
+        }
+
+        func log(event: LogEvent) { record("\(event.message)") }
     }
 
     @Test("The manual's options accept each provider's tokens, alone and combined")
@@ -46,6 +60,26 @@ struct JWTProviderTests {
                 }
             }
         }
+    }
+
+    @Test(
+        "A discovery document with another issuer causes an error in the log",
+        arguments: [
+            ("https://login.test", false), ("https://login.test/", true), ("https://login.test/{id}", false),
+        ])
+    func mismatchedIssuerIsLogged(issuer: String, isLogged: Bool) async throws {
+        let lines = Mutex<[String]>([])
+        let handler = RecordingHandler { line in lines.withLock { $0.append(line) } }
+        let logger = Logger(label: "test") { _ in handler }
+        let options = try JWTOptions.parse(["--oidc-issuer", "https://login.test", "--jwt-audience", "a"])
+        let (downloads, download) = AsyncStream<String>.makeStream()
+        let verifier = try await TrustedIssuers(options.issuers, logger: logger) { url in
+            download.yield(url)
+            return Array(#"{"issuer":"\#(issuer)","jwks_uri":"https://login.test/keys"}"#.utf8)
+        }
+        for await url in downloads where url.hasSuffix("/keys") { break }
+        withExtendedLifetime(verifier) {}
+        #expect(lines.withLock { $0.contains { $0.contains("correct --oidc-issuer") } } == isLogged)
     }
 }
 #endif

@@ -1,3 +1,4 @@
+import ApusRuntime
 import ApusServer
 import ArgumentParser
 import Foundation
@@ -14,6 +15,15 @@ import Testing
         ])
     func oddValueIsRejected(arguments: [String]) {
         #expect(throws: (any Error).self) { try ServeCommand.parse(arguments) }
+    }
+
+    @Test("The memory limit never exceeds that of the container or the machine")
+    func memoryLimitIsCapped() throws {
+        for (size, expected) in [("64M", 64 << 20), ("900T", ProcessMemory().limitBytes)] {
+            var settings = NodeConfiguration(dataDirectory: "data").settings
+            try CapacityOptions.parse(["--max-memory", size]).apply(to: &settings)
+            #expect(settings.memoryBytesMax == expected)
+        }
     }
 
     @Test("A misspelled variable causes a warning, and the variables of other programs do not")

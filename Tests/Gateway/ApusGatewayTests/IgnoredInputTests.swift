@@ -39,11 +39,14 @@ import Testing
         }
     }
 
-    @Test("A range that covers the whole body, and a parameter of another system, are accepted")
+    @Test("Headers without an effect, and a parameter of another system, are accepted")
     func harmlessOptionsAreAccepted() async throws {
         try await RunningGateway.with { running in
             let response = try await running.connect().request(
-                "PUT", Self.actor + "?utm_source=a", "12", headers: ["Content-Range: bytes 0-1/2"])
+                "PUT", Self.actor + "?utm_source=a", "12",
+                headers: [
+                    "Content-Range: bytes 0-1/2", "If-None-Match: \"a\"", "X-HTTP-Method-Override: PUT",
+                ])
             #expect(response.status == 201)
         }
     }

@@ -2,13 +2,15 @@
 import ApusHTTP
 import ArgumentParser
 import Foundation
+import Synchronization
+import TestSupport
 import Testing
 
 @testable import ApusS3
 @testable import ApusBackup
 @testable import ApusCLI
 
-/// None of these tests sends a request.
+/// These tests send requests only to local mocks.
 @Suite("S3 URLs, credentials and listings")
 struct S3SettingsTests {
     private static let credentialVariables = ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret\n"]
@@ -138,6 +140,11 @@ struct S3SettingsTests {
                 "[profile b]\naws_access_key_id: c\naws_secret_access_key: d=", ["AWS_DEFAULT_PROFILE": "b"],
                 "amazonaws.com/f c"
             ),
+            ("endpoint_url = http://[::1]\ns3 =\n addressing_style = virtual", [:], "[::1]/bucket/f a"),
+            (
+                "", ["AWS_PROFILE": "c", "AWS_ENDPOINT_URL": "http://a"].merging(credentialVariables) { $1 },
+                "http://a/bucket/f id"
+            ),
             ("", ["AWS_DEFAULT_PROFILE": "b", "AWS_PROFILE": "c"], "differ"),
             ("", ["AWS_PROFILE": "c"], "no section [c]"), ("services = own", [:], "missing section"),
             ("role_arn = r\nsource_profile = default", [:], "role_arn"),
@@ -148,6 +155,71 @@ struct S3SettingsTests {
     ) async throws {
         let found = try await outcome(of: lines, variables)
         #expect(found.contains(expected), "\(found)")
+    }
+
+    @Test(
+        "A session that a login tool has stored is used, unless it is the source of the profile's role",
+        arguments: [
+            ("sso_session = s", "/f c"), ("role_arn = r\nsource_profile = other", "/f c"),
+            ("role_arn = r\nsource_profile = default", "role_arn"),
+        ])
+    func storedSessionIsUsed(lines: String, expected: String) async throws {
+        let file = NSTemporaryDirectory() + "apus-credentials-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: file) }
+        try "[default]\naws_access_key_id = c\naws_secret_access_key = d\naws_session_token = t"
+            .write(toFile: file, atomically: false, encoding: .utf8)
+        #expect(try await outcome(of: lines, ["AWS_SHARED_CREDENTIALS_FILE": file]).contains(expected))
+    }
+
+    /// Writes to a mock that always sends one error. Returns the failure and the number of requests.
+    private func failure(
+        status: Int, code: String, message: String = "", options: [String] = []
+    ) async throws -> (text: String, requests: Int) {
+        let count = Atomic<Int>(0)
+        let server = try await StubHTTPServer { _, response in
+            count.add(1, ordering: .relaxed)
+            try await response.send(
+                status, headers: [:], body: Array("<Code>\(code)</Code><Message>\(message)</Message>".utf8))
+        }
+        let parsed = try S3Options.parse(["--s3-endpoint", server.url] + options)
+        var store = try #require(
+            try parsed.store(at: "s3://bucket", environment: Self.credentialVariables) as? S3Store)
+        store.sleep = { _ in }
+        var text = ""
+        do { try await store.write([1], to: "f") } catch { text = "\(error)" }
+        await server.stop()
+        return (text, count.load(ordering: .relaxed))
+    }
+
+    @Test("A denial names the KMS permissions if the flag or the bucket uses KMS")
+    func denialNamesPermissions() async throws {
+        for (message, options, advice) in [
+            ("", [], "allow s3:ListBucket"), ("", ["--s3-encryption", "aws:kms"], "allow kms:"),
+            ("not authorized to perform: kms:GenerateDataKey", [], "allow kms:"),
+        ] as [(String, [String], String)] {
+            let found = try await failure(
+                status: 403, code: "AccessDenied", message: message, options: options)
+            #expect(found.text.contains(advice), "\(found)")
+        }
+    }
+
+    @Test("Only a temporary conflict is retried")
+    func temporaryConflictIsRetried() async throws {
+        #expect(try await failure(status: 409, code: "OperationAborted").requests > 1)
+        #expect(try await failure(status: 409, code: "InvalidBucketState").requests == 1)
+    }
+
+    @Test(
+        "A key's expiry respects its UTC offset",
+        arguments: ["1970-01-02T00:00:00Z", "1970-01-02T02:00:00.000000+02:00", "1970-01-01T19:00:00-0500"])
+    func expiryRespectsOffset(text: String) async throws {
+        let server = try await StubHTTPServer { _, response in
+            let json = #"{"AccessKeyId":"a","SecretAccessKey":"b","Expiration":"\#(text)"}"#
+            try await response.send(200, headers: [:], body: Array(json.utf8))
+        }
+        let source = S3CredentialSource.container(url: server.url, token: nil, tokenFile: nil)
+        #expect(try await source.load(environment: [:]).expiry == Date(timeIntervalSince1970: 86_400))
+        await server.stop()
     }
 
     @Test("An incomplete listing is rejected")

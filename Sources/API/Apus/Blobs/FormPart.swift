@@ -12,7 +12,7 @@ public struct FormPart: Hashable, Sendable {
     /// The content.
     public let bytes: [UInt8]
     /// The character set that the part or its form declares.
-    private var charset: String?
+    fileprivate var charset: String?
     /// The `Content-Transfer-Encoding` header, which RFC 7578 deprecates.
     private var transferEncoding: String?
 
@@ -31,7 +31,9 @@ public struct FormPart: Hashable, Sendable {
         guard fileName == nil, contentType?.lowercased().hasPrefix("text/") ?? true, validText == nil else {
             return nil
         }
-        return "cannot be decoded as \(charset?.prefix(40) ?? "UTF-8"); declare its charset, or send UTF-8"
+        // A field with control bytes is binary data. Python's `requests` sends it without a type.
+        if charset == nil, contentType == nil, bytes.contains(where: { $0 < 0x09 }) { return nil }
+        return "cannot be decoded as \(charset?.prefix(40) ?? "UTF-8"); declare its charset or a binary type"
     }
 
     /// Splits a query string or a URL-encoded form into fields. As in browsers, a percent sign that does not
@@ -135,7 +137,9 @@ extension ActorHTTPRequest {
     public func formParts() throws -> [FormPart] {
         guard isForm else { throw invalid("is not a URL-encoded form or multipart/form-data") }
         let parts: [FormPart] = try uncheckedFormParts()
-        for part in parts {
+        // SendGrid declares a character set for each text field. The others, such as a raw mail, are bytes.
+        let isSendGrid: Bool = parts.contains { $0.name == "charsets" && Payload($0.bytes).members != nil }
+        for part in parts where !isSendGrid || part.charset != nil {
             if let problem = part.problem {
                 throw invalid("has a field \"\(part.name.prefix(64))\" that \(problem)")
             }
