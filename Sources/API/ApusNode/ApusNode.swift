@@ -6,6 +6,7 @@ import ApusRuntime
 import ApusServer
 import ArgumentParser
 import CApusTraps
+import Foundation
 import Logging
 import NIOCore
 import NIOPosix
@@ -67,11 +68,15 @@ public enum ApusNode {
         // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread
         // that makes the first call (D57).
         if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
+        for warning in ServeCommand.warnings(aboutVariables: ProcessInfo.processInfo.environment.keys) {
+            logger.warning("\(warning)")
+        }
         let listen = try command.mainAddress
         var configuration = NodeConfiguration(
             dataDirectory: command.data, host: listen.host, port: listen.port,
             cluster: command.membership.configuration)
         configuration.ownsProcess = true
+        try configuration.checkDataDirectory()
         try command.threads.apply(to: &configuration)
         try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion
