@@ -81,7 +81,9 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     /// Returns the record to store, including any changes to `state` and `presence`.
     func updatedRecord() throws -> ConnectionRecord {
         var record = storedRecord
-        if let changedState, var stateCoding { record.state = try stateCoding.encode(changedState) }
+        if let changedState, var stateCoding {
+            record.state = try stateCoding.encode(changedState, limit: ConnectionLimits.stateBytesMax)
+        }
         if let changedPresence { record.presence = try changedPresence.map(PayloadCoding.encode) }
         return record
     }

@@ -12,8 +12,8 @@ package protocol ActorInstance: AnyObject, Sendable {
     /// Decodes the stored state. If decoding migrates the state or erases a property, `encodedState` then
     /// differs from `state`.
     func restore(state: [UInt8]?) throws
-    /// The paths of the members in the stored JSON that the state type does not decode.
-    var unreadPaths: [String] { get }
+    /// Describes the members in the stored JSON that the state type does not decode.
+    var unreadFindings: [DeployFinding] { get }
     func wake(now: Timestamp) throws -> TurnEffects
     func sleep(now: Timestamp) throws -> TurnEffects
     /// Runs the turn for an external request to destroy the actor.
@@ -47,6 +47,8 @@ package protocol ActorKindDefinition: Sendable {
     var stateCoding: StateCoding { get }
     /// The persisted types that `declaration` does not describe, keyed by what each type is used for.
     var otherStoredTypes: [String: any (Codable & Sendable).Type] { get }
+    /// Returns the input type of the action with this stored name, or of the actor if `action` is nil.
+    func inputType(of action: String?) -> (any Codable.Type)?
     /// Throws if the kind's renames or state migrations are inconsistent.
     func checkEvolution() throws
     var options: ActorOptions { get }
@@ -333,10 +335,12 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         guard let state else { return }
         guard !Self.isEmptyState(state) else { return liveState.withLock { $0.encoded = state } }
         let coding = kind.stateCoding
-        let loaded = try coding.load(Definition.State.self, from: state)
+        var loaded = try coding.load(Definition.State.self, from: state)
         var encoded = state
         if coding.isOutdated(state), !loaded.nativeJSON.isEmpty {
-            encoded = try coding.storedForm(loaded.unreadValues?.mergedJSON ?? loaded.nativeJSON)
+            encoded =
+                try loaded.unreadValues?.storedForm(of: loaded.nativeJSON, coding, limit: Self.stateBytesMax)
+                ?? coding.storedForm(loaded.nativeJSON)
             try Self.checkSize(of: encoded)
         }
         liveState.withLock {
@@ -345,8 +349,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         }
     }
 
-    package var unreadPaths: [String] {
-        liveState.withLock { $0.unreadValues }.map { Set($0.paths).sorted() } ?? []
+    package var unreadFindings: [DeployFinding] {
+        liveState.withLock { $0.unreadValues }?.findings(reader: "State", type: "State") ?? []
     }
 
     private static func checkSize(of encoded: [UInt8]) throws(ActorError) {
@@ -413,7 +417,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         now: Timestamp, scheduledAt: Timestamp? = nil, caller: RequestContext? = nil,
         _ body: (inout Turn<Definition>) throws -> Result
     ) throws -> (value: Result, effects: TurnEffects) {
-        let before = liveState.withLock { $0 }
+        var before = liveState.withLock { $0 }
         var turn = Turn<Definition>(
             state: before.state, key: key, now: now, db: Database(database, .write), scheduledAt: scheduledAt,
             scheduleNumber: before.scheduleNumber, memory: before.memory, instance: self)
@@ -430,9 +434,14 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             effects.commitMemory = { [memory = turn.memory] in self.liveState.withLock { $0.memory = memory }
             }
         }
+        if turn.discardsUnreadValues { (before.unreadValues, before.collections) = (nil, nil) }
         // A destroyed actor's state is not stored, so it need not be encodable or within the size limit.
         if !effects.destroysActor { effects.state = try storeState(turn.state, after: before) }
-        if effects.state != nil { effects.attributes = kind.attributeTable.record(of: turn.state) }
+        if let stored = effects.state {
+            effects.attributes = kind.attributeTable.record(of: turn.state)
+            let exist = SetAsideValues.exist(in: stored)
+            if exist != SetAsideValues.exist(in: before.encoded) { effects.hasSetAsideValues = exist }
+        }
         if turn.scheduleNumber != before.scheduleNumber {
             let number = turn.scheduleNumber
             liveState.withLock { $0.scheduleNumber = number }
@@ -451,8 +460,12 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         if before.unreadValues == nil, kind.stateCoding.storesNativeJSON {
             encoded = try PayloadCoding.encode(state, previous: before.encoded, &collections)
         } else if let plain = try PayloadCoding.encode(state, previous: [], &collections) {
-            unread = before.unreadValues?.reattached(plain)
-            let stored = try kind.stateCoding.storedForm(unread?.mergedJSON ?? plain)
+            unread = before.unreadValues
+            try unread?.reattach(to: plain, of: Definition.State.self)
+            let stored =
+                try unread?.storedForm(of: plain, kind.stateCoding, limit: Self.stateBytesMax)
+                ?? kind.stateCoding.storedForm(plain)
+            if unread?.isEmpty == true { unread = nil }
             if stored != before.encoded { encoded = stored }
         }
         if let encoded { try Self.checkSize(of: encoded) }

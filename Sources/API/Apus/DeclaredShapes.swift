@@ -32,6 +32,15 @@ extension KindDefinition {
         return types
     }
 
+    func inputType(of action: String?) -> (any Codable.Type)? {
+        func input<Declaration: TypedDeclaration>(of _: Declaration) -> any Codable.Type {
+            Declaration.Input.self
+        }
+        guard let action else { return Definition.Input.self }
+        let member = DeclarationTable<Definition.Actions>.shared.members.first { $0.name == action }
+        return (member?.declared as? any TypedDeclaration).map { input(of: $0) }
+    }
+
     func declaration(_ inferShape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind {
         func shape(_ type: any (Codable & Sendable).Type) -> TypeShape? {
             let none: [any Any.Type] = [NoInput.self, NoOutput.self, Never.self]
@@ -75,18 +84,21 @@ extension StateCoding {
     /// Returns `shape` with each renamed property under its former name, to match the stored JSON that
     /// clients receive.
     fileprivate func storedShape(_ shape: TypeShape, at path: [String] = []) -> TypeShape {
-        switch shape {
+        func stored(_ field: TypeShape.Field) -> TypeShape.Field {
+            let inner = path + [field.name]
+            return TypeShape.Field(
+                name: renames.first { $0.matches(inner) }?.formerName ?? field.name,
+                shape: storedShape(field.shape, at: inner), isOptional: field.isOptional)
+        }
+        return switch shape {
         case .optional(let wrapped): .optional(storedShape(wrapped, at: path))
         case .array(let element): .array(storedShape(element, at: path + ["*"]))
         case .map(let element): .map(storedShape(element, at: path + ["*"]))
+        case .pairs(let key, let value):
+            .pairs(key: storedShape(key, at: path + ["*"]), value: storedShape(value, at: path + ["*"]))
+        case .cases(let cases): .cases(cases.map(stored))
         case .object(let fields, let isWhole):
-            .object(
-                fields.map { field in
-                    let inner = path + [field.name]
-                    return TypeShape.Field(
-                        name: renames.first { $0.matches(inner) }?.formerName ?? field.name,
-                        shape: storedShape(field.shape, at: inner), isOptional: field.isOptional)
-                }, isWhole: isWhole && (migrations.isEmpty || !path.isEmpty))
+            .object(fields.map(stored), isWhole: isWhole && (migrations.isEmpty || !path.isEmpty))
         default: shape
         }
     }

@@ -20,7 +20,7 @@ struct DefaultsOverlay<Value: Decodable>: Decodable {
     }
 }
 
-/// Runs `Value.init(from:)` to record which JSON members it reads, and discards the decoded value.
+/// Runs `Value.init(from:)` to record which JSON members it reads.
 struct TracedDecoding<Value: Decodable>: Decodable {
     let trace: DecodingTrace = DecodingTrace()
 
@@ -38,11 +38,12 @@ private enum OverlayDecoding {
         let inherited = type is any AnyDictionary.Type ? [] : inherited
         let own = (type as? any Defaulted.Type).flatMap { Defaults(of: $0.init()) }
         let defaults = (own.map { [$0] } ?? []) + inherited
+        // An optional and its wrapped value share a trace, so the innermost type is recorded.
+        trace?.type = ObjectIdentifier(type)
+        trace?.form = type is any AnyDictionary.Type ? .dictionary : type is any AnySet.Type ? .set : .plain
         let value = try Value(from: OverlayDecoder(base: stored, defaults: defaults, trace: trace))
-        if let trace {
-            if type is any AnyDictionary.Type { trace.isDictionary = true }
-            if let set = value as? any AnySet { trace.hasMergedElements = set.count < trace.children.count }
-        }
+        trace?.value = value
+        if let trace, let dictionary = value as? any AnyDictionary { trace.entryCount = dictionary.count }
         return value
     }
 
@@ -82,10 +83,10 @@ private struct Defaults {
     subscript(key: any CodingKey) -> [UInt8]? { members[key.stringValue]?.payload(in: json.span).bytes }
 }
 
-private protocol AnyDictionary {}
+private protocol AnyDictionary { var count: Int { get } }
 extension Dictionary: AnyDictionary {}
 
-private protocol AnySet { var count: Int { get } }
+private protocol AnySet {}
 extension Set: AnySet {}
 
 /// Adds the coding path to Foundation's error for an out-of-range number, which lacks one.
@@ -129,12 +130,17 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
 
     var codingPath: [any CodingKey] { base.codingPath }
     var allKeys: [Key] { base.allKeys }
-    func contains(_ key: Key) -> Bool { base.contains(key) }
     func decodeNil(forKey key: Key) throws -> Bool { try base.decodeNil(forKey: key) }
+
+    func contains(_ key: Key) -> Bool {
+        if base.contains(key) { return true }
+        trace?.lacksMember = true
+        return false
+    }
 
     func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value {
         let trace = trace?.recordRead(key.stringValue)
-        guard base.contains(key) else {
+        guard contains(key) else {
             guard let standard = defaults.lazy.compactMap({ $0[key] }).first else {
                 return try base.decode(type, forKey: key)
             }

@@ -1,18 +1,26 @@
+import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
 extension FailureRecord {
+    private static let messageBytesMax: Int = 4_096
+
     /// The storable form of an error: its type, its truncated message, and its value if it is `Codable`.
     package init(describing error: any Error) {
         switch error {
-        case let failure as StepFailure: self.init(type: "StepFailure", message: failure.description)
+        case let failure as StepFailure:
+            self.init(type: "StepFailure", message: failure.description.prefix(bytes: Self.messageBytesMax))
         case let error as UnstorableResult: self.init(type: Self.unstorableResult, message: error.description)
-        case let error as ActorError:
+        case var error as ActorError:
+            let value = Self.value(of: error)
+            error.message = error.message.prefix(bytes: Self.messageBytesMax)
             self.init(
-                type: "ActorError", message: "\(error.code): \(error.message)", value: Self.value(of: error))
+                type: "ActorError",
+                message: "\(error.code): \(error.message)".prefix(bytes: 2 * Self.messageBytesMax),
+                value: value ?? Self.value(of: error))
         default:
             self.init(
-                type: "\(Swift.type(of: error))", message: String("\(error)".prefix(4_096)),
+                type: "\(Swift.type(of: error))", message: "\(error)".prefix(bytes: Self.messageBytesMax),
                 value: (error as? any Codable).flatMap { Self.value(of: $0) })
         }
     }

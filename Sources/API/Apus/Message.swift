@@ -19,7 +19,7 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
 
     /// Decodes a received message. `record` reads the history of the operation that received it.
     init(_ taken: TakenMessage, node: WorkflowCore.Node, index: Int, _ record: RecordReader) throws {
-        body = try record.read(Body.self, from: taken.body)
+        body = try record.read(Body.self, from: taken.body, message: taken)
         sender = try taken.sender.map(RequestOrigin.decode)?.client
         self.takenMessage = taken
         self.node = node

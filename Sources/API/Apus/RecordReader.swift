@@ -20,35 +20,50 @@ struct RecordReader: Sendable {
         }
     }
 
-    func read<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        try read(type) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
+    /// Decodes a recorded value, which is the body of `message` if that is set.
+    func read<Value: Decodable>(
+        _ type: Value.Type, from bytes: [UInt8], message: TakenMessage? = nil
+    ) throws -> Value {
+        let value = try read(type, message: message) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
+        if let report = driver.reportFinding, let type = type as? any Codable.Type {
+            DeployFinding.findings(in: bytes, as: type, subject: "the recorded value of \"\(name)\"")
+                .forEach(report)
+        }
+        return value
     }
 
     /// Returns the result of `decode`. If decoding fails, stalls the run and throws.
-    func read<Value, Result>(_ type: Value.Type, _ decode: () throws -> Result) throws -> Result {
+    func read<Value, Result>(
+        _ type: Value.Type, message: TakenMessage? = nil, _ decode: () throws -> Result
+    ) throws -> Result {
         do { return try decode() } catch {
             let place = HistoryPath(path.components + [.name(name)])
-            throw driver.stall("the recorded value of \"\(place)\"", expectedType: type, error, in: scope)
+            // Omit the number in a deploy check, which groups equal problems.
+            let origin = message.flatMap {
+                driver.reportFinding == nil ? ", message \($0.number) of queue \"\($0.queue)\"," : nil
+            }
+            throw driver.stall(
+                "the recorded value of \"\(place)\"\(origin ?? "")", expectedType: type, error, in: scope)
         }
     }
 }
 
 extension Workflow {
-    /// See `RunDriver.reportDeployProblem`.
-    package var reportDeployProblem: (@Sendable (String) -> Void)? { driver.reportDeployProblem }
+    /// Reports a problem to the deploy check that is replaying this run. It is nil in normal execution.
+    package var reportDeployProblem: (@Sendable (String) -> Void)? {
+        driver.reportFinding.map { report in { @Sendable in report(DeployFinding($0)) } }
+    }
 }
 
 extension RecordReader {
     /// Decodes a loop's state, and preserves any stored members that `Value` does not decode. During a deploy
-    /// check, reports each such member as a problem.
+    /// check, reports each such member.
     func load<Value>(_ stored: [UInt8], with coding: inout EvolvingValue<Value>) throws -> Value {
         let value = try read(Value.self) { try coding.load(stored) }
-        for path in coding.unreadPaths {
-            let remedy = StateCoding.remedy(
-                forUnread: path, in: "\(Value.self), which must be a DurableState")
-            driver.reportDeployProblem?(
-                "the loop \"\(name)\" does not read \"\(path)\" in its state; \(remedy)")
-        }
+        guard let report = driver.reportFinding else { return value }
+        coding.unreadValues?.findings(
+            reader: "the loop \"\(name)\"", type: "\(Value.self), which must be a DurableState"
+        ).forEach(report)
         return value
     }
 

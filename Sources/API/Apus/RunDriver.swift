@@ -18,7 +18,7 @@ package protocol RunDriver: AnyObject, Sendable {
     func stall(_ reason: String, in scope: WorkflowCore.Node)
     /// Reports a non-fatal incompatibility to the deploy check that is replaying this run. It is nil in
     /// normal execution.
-    var reportDeployProblem: (@Sendable (String) -> Void)? { get }
+    var reportFinding: (@Sendable (DeployFinding) -> Void)? { get }
 
     /// Searches the actors of all partitions.
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult

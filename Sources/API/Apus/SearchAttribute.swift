@@ -75,7 +75,7 @@ struct AttributeTable<Definition: DurableActor>: Sendable {
             members.map {
                 .init(
                     name: $0, type: $1.type, isList: $1.isList, version: $1.version, isClamped: $1.isClamped)
-            })
+            }, migrationCount: Definition.State.stateMigrations.count)
     }
 
     /// The encoded `AttributeRecord` of a state; nil if the kind has no attributes. Runs user code.

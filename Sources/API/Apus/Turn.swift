@@ -41,6 +41,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     var scheduleNumber: UInt64
     /// A deferred error from a non-throwing method, such as `send`. It fails the whole turn.
     var deferredError: (any Error)?
+    private(set) var discardsUnreadValues: Bool = false
 
     init(
         state: Definition.State, key: ActorKey, now: Timestamp, db: Database, scheduledAt: Timestamp?,
@@ -153,6 +154,12 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// Destroys the actor when the turn commits. This deletes its data and frees its key.
     public mutating func destroy() { effects.destroysActor = true }
 
+    /// Erases the stored properties that `State` does not read, and those that were set aside, when the turn
+    /// commits.
+    ///
+    /// Resetting ``state`` keeps such values for other releases. Call this method to erase personal data.
+    public mutating func discardUnreadValues() { discardsUnreadValues = true }
+
     /// Exempts this actor from its kind's ``RetentionPolicy``. It can still be destroyed explicitly.
     public mutating func keep() { effects.isRetentionExempt = true }
 
@@ -240,6 +247,8 @@ package struct TurnEffects: Sendable {
     package var countedEvents: [CountedEvent] = []
     /// All reasons why the actor now needs attention, or nil if the turn does not report them.
     package var attention: Set<AttentionReason>?
+    /// Whether the new state has values that were set aside, or nil if that is unchanged.
+    package var hasSetAsideValues: Bool?
     /// Applies the turn's changes to the actor's `memory`. Call it when the turn can no longer fail.
     package var commitMemory: (@Sendable () -> Void)?
     package var destroysActor = false
@@ -254,6 +263,6 @@ package struct TurnEffects: Sendable {
     package var concernsParts: Bool {
         !broadcasts.isEmpty || !messages.isEmpty || !posts.isEmpty || !schedules.isEmpty || !streams.isEmpty
             || !connections.isEmpty || !decisions.isEmpty || !blobs.isEmpty || !countedEvents.isEmpty
-            || isRetentionExempt != nil || attention != nil || attributes != nil
+            || isRetentionExempt != nil || attention != nil || attributes != nil || hasSetAsideValues != nil
     }
 }

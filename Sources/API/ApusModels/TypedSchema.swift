@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 
 /// The JSON Schema of a `Codable` type, for tool arguments and typed output, with the matching decoder.
 ///
@@ -13,14 +14,15 @@ public struct TypedSchema<Value: Codable>: Sendable {
 
     /// Derives the schema by running the type's `init(from:)`. Create a schema once and keep it.
     public init(_ type: Value.Type = Value.self) {
-        let builder = SchemaBuilder()
-        let schema = builder.build(type).schema
+        let probe = TypeProbe(hints: TypeHints.forModels)
+        let schema = probe.shape(of: type).modelSchema
         isWrapped = schema["properties"] == nil
-        let definitions = RawJSON.object(builder.definitions.sorted { $0.key < $1.key }.map { ($0, $1) })
+        let definitions = RawJSON.object(
+            probe.definitions.sorted { $0.key < $1.key }.map { ("type\($0)", $1.modelSchema) })
         json = (isWrapped ? .objectSchema([("value", schema)], required: ["value"]) : schema).merging([
-            "$defs": builder.definitions.isEmpty ? nil : definitions
+            "$defs": probe.definitions.isEmpty ? nil : definitions
         ])
-        problem = builder.incompleteTypes.first.map {
+        problem = probe.incompleteTypes.first.map {
             "cannot derive the schema of \($0), because decoding rejects sample values; conform it to "
                 + "SchemaDescribed and declare a valid schemaExample"
         }

@@ -93,7 +93,7 @@ actor RunCountCache {
         return Self.gauges("apus_runs", "Stored runs, by kind and status.", "status", runs)
             + Self.gauges(
                 "apus_actors_needing_attention",
-                "Actors with a failed answer, an open approval or dead letters, by kind and reason.",
+                "Actors that match the attention filter, by kind and reason.",
                 "reason", attention)
             + Self.gauges(
                 "apus_oldest_message_age_seconds", "Age of the oldest waiting message, by kind and queue.",

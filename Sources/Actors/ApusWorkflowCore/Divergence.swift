@@ -15,6 +15,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case attemptRemoved(successor: String)
         /// The code used one name twice in a scope.
         case nameReused
+        /// The code uses a name that also belongs to a removed or renamed operation in the scope.
+        case nameReserved
         /// The name or the nesting depth exceeds a limit.
         case limit(String)
     }
@@ -51,7 +53,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     package func message(isCodeUnchanged: Bool) -> String {
         let removal = #"replace it with `try await workflow.removed("…", was: …)`"#
         switch reason {
-        case .nameReused, .limit, .attemptRemoved: return mismatch
+        case .nameReused, .nameReserved, .limit, .attemptRemoved: return mismatch
         case _ where isCodeUnchanged:
             return "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
         case .kind, .branches: return mismatch
@@ -89,6 +91,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             the name \(place) is used twice in its scope\(locationDetails); give each \
             operation a unique name
             """
+        case .nameReserved:
+            "the name \(place) also belongs to a removed or renamed operation; choose a new name"
         case .limit(let what): "at \(place): \(what)"
         }
     }

@@ -22,3 +22,28 @@ package struct HeldMessages {
         }
     }
 }
+
+extension WorkflowCore {
+    /// Returns a taken message, and the entry of its `next` or `batch` without it. Returns nil if the run has
+    /// recorded anything later in that scope, because a replay without the message could then diverge.
+    package func removingUnusedMessage(_ number: UInt64) -> (message: TakenMessage, entry: HistoryEntry)? {
+        for item in items where item.children.isEmpty {
+            guard var entry = item.entry, case .next(let deadline, var taken?) = entry.operation,
+                let index = taken.firstIndex(where: { $0.number == number }),
+                HeldMessages(in: self).all.contains(where: { $0.number == number }),
+                items[Int(item.parent)].children.values.allSatisfy({
+                    firstSequence(under: $0) <= entry.sequence
+                })
+            else { continue }
+            let message = taken.remove(at: index)
+            // An empty list would mean a timeout, so reopen the wait instead.
+            entry.operation = .next(deadline: deadline, taken: taken.isEmpty ? nil : taken)
+            return (message, entry)
+        }
+        return nil
+    }
+}
+
+extension RunRecovery {
+    package init(replacing entry: HistoryEntry) { self.init(changedEntries: [entry]) }
+}

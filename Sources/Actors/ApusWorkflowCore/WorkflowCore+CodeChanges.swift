@@ -28,7 +28,10 @@ extension WorkflowCore {
     package mutating func skipRemoved(
         _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool = false
     ) throws(Divergence) {
-        guard let child = items[Int(scope.index)].children[.name(name)] else { return }
+        guard let child = items[Int(scope.index)].children[.name(name)] else {
+            reservedNames[scope.index, default: []].insert(name)
+            return
+        }
         guard !items[Int(child)].isVisited else {
             throw Divergence(path: path(of: node(child)), reason: .nameReused)
         }
@@ -37,12 +40,30 @@ extension WorkflowCore {
         guard recorded == kind || entry == nil && recorded == .join && [.race, .attempt].contains(kind) else {
             throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
         }
+        recordedFormerNames.insert(name)
         items[Int(scope.index)].unvisitedChildCount -= 1
         if let entry { advancePast(entry, at: child) }
         markSubtreeVisited(child)
         if !abandonsAttempts, !hasEnded(scope), let step = interruptedStep(under: child) {
             removedAttempts[scope] = step
         }
+    }
+
+    /// Reserves the name under which this run does not record a renamed step, so that every run rejects a
+    /// reuse of either name before the operation executes (W84).
+    /// - Parameter used: The name that this run uses for the step.
+    package mutating func reserve(
+        _ name: String, formerly: String, used: String, in scope: Node
+    ) throws(Divergence) {
+        guard name != formerly else { return }
+        // If the former name was recorded first, the current name belongs to another step of the old code.
+        if let former = node(named: formerly, in: scope), let current = node(named: name, in: scope),
+            firstSequence(under: former.index) < firstSequence(under: current.index)
+        {
+            throw Divergence(path: path(of: current), reason: .nameReserved)
+        }
+        if node(named: formerly, in: scope) != nil, used == formerly { recordedFormerNames.insert(formerly) }
+        reservedNames[scope.index, default: []].insert(used == name ? formerly : name)
     }
 
     /// Returns the path of a step under `index` that was interrupted and may already have had side effects,

@@ -42,6 +42,10 @@ package struct WorkflowCore: Sendable {
     /// For each scope, the path of an interrupted step that was just skipped with `removed`. See
     /// `checkSuccessor`.
     var removedAttempts: [Node: HistoryPath] = [:]
+    /// The names that `removed` and `formerly:` have reserved in this execution, by the index of their scope.
+    var reservedNames: [Int32: Set<String>] = [:]
+    /// The removed operations and former names that this execution has found in the history.
+    package internal(set) var recordedFormerNames: Set<String> = []
     package private(set) var nextSequence: UInt64 = 1
     /// The node indexes of pending compensations, by sequence number.
     var dueRollbacks: [UInt64: Int32] = [:]
@@ -146,6 +150,11 @@ package struct WorkflowCore: Sendable {
     private func checkNewOperation(
         _ component: PathComponent, kind: OperationKind, under parent: Int32
     ) throws(Divergence) {
+        if !reservedNames.isEmpty, case .name(let name) = component,
+            reservedNames[parent]?.contains(name) == true
+        {
+            throw Divergence(path: path(of: component, under: parent), reason: .nameReserved)
+        }
         if kind != .completion, items[Int(parent)].unvisitedChildCount > 0 {
             throw Divergence(
                 path: path(of: component, under: parent),
@@ -402,6 +411,7 @@ package struct WorkflowCore: Sendable {
             if !items[Int(index)].isVisited, entry.operation.kind.isVisitedByCode { unvisitedEntryCount -= 1 }
         }
         branches[index] = nil
+        if !reservedNames.isEmpty { reservedNames[index] = nil }
         items[Int(index)] = Item(
             component: .name(""), parent: -1, entry: nil, isVisited: true, depth: 0,
             generation: items[Int(index)].generation &+ 1)

@@ -45,6 +45,7 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
 }
 
 private struct Original: Registry { var shelf = Shelf<String, Cursor>() }
+private struct Earlier: Registry { var shelf = Shelf<String, NoState>() }
 private struct ChangedRegistry: Registry { var shelf = Shelf<Int, NoState>() }
 
 @Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
@@ -80,10 +81,11 @@ struct DeployCheckTests {
         umask(mask)
         try await node.stop()
 
-        func check(_ registry: some Registry) async throws -> DeployCheck {
+        func check(_ registry: some Registry, isRollback: Bool = false) async throws -> DeployCheck {
             var check = DeployCheck(cluster: "\(ClusterID(high: 1, low: 2))", kinds: [])
             check.files = try FileManager.default.subpathsOfDirectory(atPath: copy)
                 .filter { $0.hasSuffix(".db") }.map { "\(copy)/\($0)" }
+            check.isRollback = isRollback
             try await check.run(with: registry)
             return check
         }
@@ -97,6 +99,8 @@ struct DeployCheckTests {
         let accepted: String = "CREATE TABLE books (title, author) \(edit.split(separator: "`")[1])"
         edited.shelf.migrations = [SQL(text: accepted, parameters: [])]
         #expect(try await check(edited).hasPassed)
+        let rollback = try await check(Earlier(), isRollback: true)
+        #expect(rollback.hasPassed && rollback.warnings?.map(\.examples) == [["shelf/loop"]])
         var changed = ChangedRegistry()
         changed.shelf.migrations.append("CREATE UNIQUE INDEX titles ON books (title)")
         let result = try await check(changed)

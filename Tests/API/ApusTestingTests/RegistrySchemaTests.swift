@@ -96,6 +96,21 @@ final class RegistrySchemaTests {
         try await expect(Program<CompatibleState, Inbox>(), "a state migration was removed")
     }
 
+    @Test("A dictionary with UUID keys is compared, and a removed name cannot be used again")
+    func comparesAllDictionaries() async throws {
+        struct Stock<Count: Codable & Sendable>: DurableState { var byID: [UUID: [Count]] = [:] }
+        struct Reused: DurableState {
+            static let propertyChanges: [PropertyChange] = [.removed("byID")]
+            var byID: [UUID: [Int]] = [:]
+        }
+        let earlier = #"{"holder":{"state":"object","state.byID":"array","state.byID.*":"unknown"}}"#
+        try earlier.write(toFile: file, atomically: false, encoding: .utf8)
+        try await expect(Program<Stock<Int>, NoDeclarations>())
+        try await expect(
+            Program<Stock<String>, NoDeclarations>(), "state.byID.*.* changed from Int to String")
+        try await expect(Program<Reused, NoDeclarations>(), "declared as removed")
+    }
+
     @Test("An ignored declaration and a damaged file fail the check")
     func invalidSchemaInputFailsCheck() async throws {
         struct Misplaced: DurableActor { let propertyChanges: [PropertyChange] = [.removed("a")] }

@@ -31,15 +31,19 @@ struct StateCodingTests {
         var loaded = try coding.load(State.self, from: Array(stored.replacing("'", with: "\"").utf8))
         change(&loaded.state)
         let plain = try PayloadCoding.encode(loaded.state)
-        let bytes = try coding.storedForm(loaded.unreadValues?.reattached(plain).mergedJSON ?? plain)
+        try loaded.unreadValues?.reattach(to: plain, of: State.self)
+        let bytes =
+            try loaded.unreadValues?.storedForm(of: plain, coding, limit: 1 << 20) ?? coding.storedForm(plain)
         return String(decoding: bytes, as: UTF8.self).replacing("\"", with: "'")
     }
 
     /// Applies `change` to `stored`, and returns each stored item's name followed by its `tag`, a property
-    /// that `Item` does not decode.
+    /// that `Item` does not decode. Items that were set aside come first, in parentheses.
     private func tags(_ stored: String, _ change: (inout Board) -> Void) throws -> [String] {
-        try jsonAfterTurn(stored, change).matches(of: #/'name':'(\w+)'(?:,'tag':(\d))?/#).map {
-            "\($0.1)\($0.2 ?? "")"
+        let json = try jsonAfterTurn(stored, change)
+        let start = json.firstRange(of: "'byName':")?.lowerBound ?? json.startIndex
+        return json.matches(of: #/'name':'(\w+)'(?:,'tag':(\d))?/#).map {
+            $0.range.lowerBound < start ? "(\($0.1)\($0.2 ?? ""))" : "\($0.1)\($0.2 ?? "")"
         }
     }
 
@@ -47,23 +51,55 @@ struct StateCodingTests {
         "{'count':0,\(id.map { "'id':\($0)," } ?? "")'name':'\(name)','tag':\(tag)}"
     }
 
-    @Test("An unread property follows its element through edits, moves and removals")
+    @Test("An unread property stays with an identified or unchanged element, and is otherwise set aside")
     func unreadPropertyFollowsItsElement() throws {
         let list = "{'open':[\(item("a", 1)),\(item("b", 2)),\(item("c", 3))]}"
         #expect(try tags(list) { $0.open.reverse() } == ["c3", "b2", "a1"])
-        #expect(try tags(list) { $0.open[1] = Item(name: "z", count: 5) } == ["a1", "z2", "c3"])
-        #expect(try tags(list) { $0.open = $0.open.dropFirst() + [Item(name: "d")] } == ["b2", "c3", "d"])
-        #expect(
-            try tags(list) { $0.open = $0.open.reversed().map { Item(name: $0.name, count: 1) } } == [
-                "c3", "b2", "a1",
-            ])
-        #expect(try tags(list) { $0.done.append($0.open.removeLast()) } == ["c3", "a1", "b2"])
-        #expect(try tags(list) { $0.current = $0.open.remove(at: 1) } == ["b2", "a1", "c3"])
+        #expect(try tags(list) { $0.open.removeFirst() } == ["b2", "c3"])
+        #expect(try tags(list) { $0.open[1] = Item(name: "z", count: 5) } == ["(b2)", "a1", "z", "c3"])
+        #expect(try tags(list) { $0.done.append($0.open.removeLast()) } == ["(c3)", "c", "a1", "b2"])
+        #expect(try tags(list) { $0.current = $0.open.remove(at: 1) } == ["(b2)", "b", "a1", "c3"])
         let twins = "{'open':[\(item("a", 1)),\(item("a", 2))]}"
-        #expect(try tags(twins) { $0.open[0].name = "b" } == ["b1", "a2"])
+        #expect(try tags(twins) { $0.current = Item(name: "z") } == ["z", "a1", "a2"])
+        #expect(try tags(twins) { $0.open.removeFirst() } == ["(a1)", "(a2)", "a"])
         let identified = "{'open':[\(item("a", 1, id: 1))]}"
+        #expect(try tags(identified) { $0.open[0].name = "z" } == ["z1"])
         #expect(try tags(identified) { $0.open[0].id = 2 } == ["a"])
-        #expect(try tags(identified) { ($0.open, $0.done) = ([], [Item(id: 1, name: "z")]) } == ["z1"])
+        #expect(try tags(identified) { ($0.open, $0.done) = ([], $0.open) } == ["(a1)", "a"])
+    }
+
+    @Test("Added defaults do not separate an element from its unread properties")
+    func defaultsKeepIdentity() throws {
+        struct Row: Defaulted { var id = UUID(), name = "" }
+        struct Table: DurableState { var rows: [Row] = [] }
+        let json = try jsonAfterTurn("{'rows':[{'name':'a','tag':1},{'name':'a','tag':2}]}") {
+            (table: inout Table) in
+            table.rows[1].name = "b"
+        }
+        #expect(
+            json.contains("'name':'a','tag':1") && json.contains("'name':'b','tag':2")
+                && !json.contains("$apus"))
+    }
+
+    @Test("Values that were set aside keep their key, are bounded, and are erased by a removal")
+    func setAsideValuesAreBounded() throws {
+        struct Erasing: DurableState {
+            static let propertyChanges: [PropertyChange] = [.removed("byName"), .removed("byName.*.tag")]
+        }
+        let large = "{'count':0,'name':'b','tag':'\(String(repeating: "x", count: SetAsideValues.bytesMax))'}"
+        let json = try jsonAfterTurn("{'byName':{'a':\(item("a", 1)),'b':\(large)}}") {
+            (board: inout Board) in
+            board.byName = ["c": Item(name: "c")]
+        }
+        let object = "{'key':'a','path':'byName.*','unread':[['byName','*','tag']],'value':\(item("a", 1))}"
+        #expect(json.hasPrefix("{'$apusSetAside':{'dropped':1,'objects':[\(object)]},"))
+        #expect(try jsonAfterTurn(json) { (_: inout Board) in } == json)
+        #expect(try !jsonAfterTurn(json) { (_: inout Erasing) in }.contains("'tag'"))
+
+        var coding = EvolvingValue<[Item]>()
+        _ = try coding.load(Array(#"[{"count":0,"name":"a","tag":1}]"#.utf8))
+        let stored = try coding.encode([Item(name: "b")])
+        #expect(try SetAsideValues.exist(in: stored) && coding.load(stored) == [Item(name: "b")])
     }
 
     @Test("Unread properties survive in dictionaries, sets and enums, with their exact text")
@@ -78,9 +114,7 @@ struct StateCodingTests {
             try jsonAfterTurn(stored) { (_: inout Board) in }.contains(
                 "'old':[1.50E+000,18446744073709551617]"))
         #expect(try jsonAfterTurn("{'old':1}") { (_: inout NoState) in } == "{'old':1}")
-        #expect(throws: EvolutionError.self) {
-            try tags("{'unique':[\(item("a", 1)),\(item("a", 2))]}") { _ in }
-        }
+        #expect(try tags("{'unique':[\(item("a", 1)),\(item("a", 2))]}") { _ in } == ["(a1)", "(a2)", "a"])
     }
 
     @Test("A property that a custom decoder has consumed is not kept, so it is not converted twice")

@@ -135,7 +135,7 @@ export interface Filter<Name extends string = string> {
   /** Whether the run has an error. */
   failing?: boolean
   /** Selects actors that need attention although their runs have not failed. */
-  attention?: "failedAnswer" | "approval" | "deadLetters"
+  attention?: "failedAnswer" | "approval" | "deadLetters" | "setAsideValues"
   /** The minimum time that the run has had its status, such as `90s`, `15m`, `1h` or `2d`. */
   older?: string
   newer?: string

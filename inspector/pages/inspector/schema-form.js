@@ -117,7 +117,8 @@ function fieldsOf(schema) {
 
 /** @returns {Field | undefined} */
 function field(schema, name, isRequired) {
-  const { type, enum: texts } = bare(schema)
+  const { type, enum: values } = bare(schema)
+  const texts = type === "number" ? undefined : values
   const choices = texts ?? (type === "boolean" ? ["true", "false"] : undefined)
   if (!choices?.length && !["string", "integer", "number"].includes(type)) return undefined
   const isOptional = !isRequired || bare(schema) !== schema

@@ -4,13 +4,12 @@ import Synchronization
 /// read. If the type is a `DurableState`, its `propertyChanges` apply.
 struct EvolvingValue<Value: Codable> {
     private let coding: StateCoding = .shared(for: Value.self)
-    private var unreadValues: UnreadValues?
-
-    var unreadPaths: [String] { Set(unreadValues?.paths ?? []).sorted() }
+    private(set) var unreadValues: UnreadValues?
 
     /// Decodes a stored value and collects its unread members, which `encode` then adds to each new value.
     mutating func load(_ stored: [UInt8]) throws -> Value {
         guard stored.contains(UInt8(ascii: "{")) else { return try decode(stored) }
+        if !coding.renames.isEmpty { try coding.validate(kind: "\(Value.self)") }
         let loaded = try coding.read(Value.self, from: stored, coding.removals)
         unreadValues = loaded.unreadValues
         return loaded.state
@@ -20,17 +19,17 @@ struct EvolvingValue<Value: Codable> {
         try PayloadCoding.decodeWithPaths(Value.self, from: coding.withCurrentNames(stored))
     }
 
-    mutating func encode(_ value: Value) throws -> [UInt8] {
+    mutating func encode(_ value: Value, limit: Int = RecordedValue.bytesMax) throws -> [UInt8] {
         let plain = try PayloadCoding.encode(value)
-        unreadValues = unreadValues?.reattached(plain)
-        return try coding.storedForm(unreadValues?.mergedJSON ?? plain)
+        try unreadValues?.reattach(to: plain, of: Value.self)
+        return try unreadValues?.storedForm(of: plain, coding, limit: limit) ?? coding.storedForm(plain)
     }
 }
 
 extension StateCoding {
     private static let byType: Mutex<[ObjectIdentifier: StateCoding]> = Mutex([:])
 
-    fileprivate static func shared(for type: Any.Type) -> StateCoding {
+    static func shared(for type: Any.Type) -> StateCoding {
         if let coding = byType.withLock({ $0[ObjectIdentifier(type)] }) { return coding }
         // `propertyChanges` is user code and may trap, so it must not run under the lock.
         let coding = StateCoding(type as? any DurableState.Type ?? NoState.self, migrates: false)

@@ -54,9 +54,23 @@ package final class StateCoding: Sendable {
         {
             throw EvolutionError(
                 """
-                \(kind): the property change "\(change.path.joined(separator: "."))" is invalid; write a \
-                path such as "items.*.name", and a former name without a path
+                \(kind): the property change "\(change.path.dotted)" is invalid; write a path such as \
+                "items.*.name", and a former name without a path
                 """)
+        }
+        // Renames apply in order, so a rename must not touch a name that an earlier one has assigned or used.
+        for (index, later) in renames.enumerated() {
+            let former = later.path.dropLast() + [later.formerName ?? ""]
+            for earlier in renames[..<index]
+            where earlier.matches(later.path) || earlier.matches(Array(former))
+                || earlier.formerName == later.formerName && earlier.path.dropLast() == later.path.dropLast()
+            {
+                throw EvolutionError(
+                    """
+                    \(kind): the renames of "\(earlier.path.dotted)" and "\(later.path.dotted)" use the same \
+                    name; to exchange or reuse names, keep the stored names with CodingKeys
+                    """)
+            }
         }
     }
 
@@ -77,11 +91,9 @@ package final class StateCoding: Sendable {
         _: State.Type, in description: [UInt8]
     ) throws -> [UInt8] {
         let coding = StateCoding(State.self)
-        guard !coding.storesNativeJSON, var document = JSONContainer(description),
-            let stored = document["state"]
-        else {
-            return description
-        }
+        guard var document = JSONContainer(description), let stored = document["state"],
+            !coding.storesNativeJSON || SetAsideValues.exist(in: stored)
+        else { return description }
         document["state"] = try PayloadCoding.encode(coding.decode(State.self, from: stored))
         return document.json
     }
@@ -104,41 +116,50 @@ package final class StateCoding: Sendable {
             return (loaded.state, loaded.unreadValues)
         }
         let source = migrations[version].source
-        let (old, unread) = try readSource(source)
-        guard let state = try migrations[version...].reduce(old, { try $1.convert($0) }) as? State else {
+        var (old, unread) = try readSource(source)
+        for migration in migrations[version...] { old = try migration.convert(old) }
+        guard let state = old as? State else {
             throw EvolutionError("the last state migration must return \(State.self)")
         }
         let plain = try PayloadCoding.encode(state)
-        let kept = unread?.reattached(plain)
-        if let lost = Set(unread?.paths ?? []).subtracting(kept?.paths ?? []).min() {
+        let paths = Set(unread?.paths ?? [])
+        let setAside = try unread?.reattach(to: plain, of: State.self, isTurn: false) ?? []
+        if let lost = paths.subtracting(setAside + (unread?.paths ?? [])).min() {
             throw EvolutionError(
                 """
                 the state migration would erase "\(lost)"; add that property to \(source), or declare it as \
                 removed
                 """)
         }
-        return LoadedState(state: state, nativeJSON: plain, unreadValues: kept)
+        return LoadedState(state: state, nativeJSON: plain, unreadValues: unread)
     }
 
     func read<State: Codable>(
         _: State.Type, from stored: [UInt8], _ removed: [PropertyChange]
     ) throws -> LoadedState<State> {
-        let json = withCurrentNames(stored)
+        let (json, setAside) = parts(of: stored, removed: removed)
         var loaded = LoadedState(
             state: try PayloadCoding.decodeWithPaths(State.self, from: json), nativeJSON: json)
         loaded.collections = EncodedCollections()
         do {
-            // If re-encoding reproduces the stored bytes, the type decoded every member, so skip the search
-            // for unread members.
-            guard let plain = try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections)
-            else {
-                return loaded
-            }
-            loaded.nativeJSON = plain
+            loaded.nativeJSON =
+                try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections) ?? json
         } catch { (loaded.nativeJSON, loaded.collections) = ([], nil) }
-        guard Self.unorderedHash(of: loaded.nativeJSON) != Self.unorderedHash(of: json) else { return loaded }
-        var unread = try UnreadValues(in: json, PayloadCoding.trace(State.self, in: json), removed: removed)
-        if !loaded.nativeJSON.isEmpty { unread = unread.reattached(loaded.nativeJSON) }
+        // If encoding reproduces the stored bytes, the type decoded every member, so skip the slow trace.
+        let isComplete =
+            loaded.nativeJSON == json
+            || Self.unorderedHash(of: loaded.nativeJSON) == Self.unorderedHash(of: json)
+        if isComplete, setAside.isEmpty { return loaded }
+        let trace = try PayloadCoding.trace(State.self, in: json)
+        var unread = UnreadValues(tree: try ValueTree(json, trace, removed: removed), setAside: setAside)
+        guard !unread.isEmpty else { return loaded }
+        // Continue with the traced value, because each decoding can generate other defaults, such as an `id`.
+        if let state = trace.value as? State, let plain = try? PayloadCoding.encode(state) {
+            loaded = LoadedState(state: state, nativeJSON: plain)
+        }
+        if !loaded.nativeJSON.isEmpty {
+            try unread.reattach(to: loaded.nativeJSON, of: State.self, isTurn: false)
+        }
         if !unread.isEmpty { loaded.unreadValues = unread }
         return loaded
     }
@@ -155,13 +176,18 @@ package final class StateCoding: Sendable {
         return Int(String(decoding: digits, as: UTF8.self)) ?? .max
     }
 
+    func withCurrentNames(_ stored: [UInt8]) -> [UInt8] { parts(of: stored, removed: []).json }
+
     // Converts stored JSON to the current property names. If an earlier release renamed a property without
     // declaring it, both names can have a value. Swap the two members so that neither value is lost.
-    func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
+    private func parts(
+        of stored: [UInt8], removed: [PropertyChange]
+    ) -> (json: [UInt8], setAside: SetAsideValues) {
         var json = stored
         if Self.version(of: stored) > 0 {
             json = JSONContainer.editing(json, at: []) { $0[Self.versionName] = nil }
         }
+        let setAside = SetAsideValues(takingFrom: &json, removed: removed)
         for rename in renames {
             guard let name = rename.path.last, let former = rename.formerName else { continue }
             json = JSONContainer.editing(json, at: rename.path.dropLast()) { object in
@@ -170,7 +196,7 @@ package final class StateCoding: Sendable {
                 object[name] = value
             }
         }
-        return json
+        return (json, setAside)
     }
 
     /// Whether a stored state has a pending migration or a removed property. Runs no user code.
@@ -189,7 +215,8 @@ package final class StateCoding: Sendable {
     // MARK: Writing
 
     /// Converts a state's JSON for storage: restores former property names and adds the migration version.
-    func storedForm(_ json: [UInt8]) throws -> [UInt8] {
+    /// - Parameter extend: Adds members to the renamed JSON.
+    func storedForm(_ json: [UInt8], extend: ([UInt8]) -> [UInt8] = { $0 }) throws -> [UInt8] {
         var json = json
         for rename in renames.reversed() {
             guard let name = rename.path.last, let former = rename.formerName else { continue }
@@ -199,6 +226,7 @@ package final class StateCoding: Sendable {
                 object[name] = other
             }
         }
+        json = extend(json)
         guard !migrations.isEmpty else { return json }
         guard json.first == UInt8(ascii: "{") else {
             throw EvolutionError("a state with migrations must be encoded as a JSON object")
@@ -212,13 +240,5 @@ package final class StateCoding: Sendable {
     /// false for repeats, and after `reportedPathsMax` distinct paths.
     package func markReported(path: String) -> Bool {
         reportedPaths.withLock { $0.count < Self.reportedPathsMax && $0.insert(path).inserted }
-    }
-
-    /// Returns advice for the warning about a stored property that the state type does not decode.
-    package static func remedy(forUnread path: String, in type: String = "State") -> String {
-        """
-        add `.renamed("…", formerly: "\(path.split(separator: ".").last ?? "")")` or `.removed("\(path)")` \
-        to `static let propertyChanges: [PropertyChange]` in \(type)
-        """
     }
 }

@@ -66,6 +66,9 @@ extension KindDefinition {
         try StoredNames.checkUnambiguous(storedNames.actions, among: actions, in: "\(name).Actions")
         let queues = DeclarationTable<Definition.Queues>.shared.members.map(\.name)
         try StoredNames.checkUnambiguous(storedNames.queues, among: queues, in: "\(name).Queues")
+        let schedules = definition.formerNames.filter { !$0.isKind }.map(\.former)
+        try StoredNames.checkUnambiguous(storedNames.schedules, among: schedules, in: "\(name).formerNames")
         try stateCoding.validate(kind: name)
+        try StateCoding.shared(for: Definition.PerConnectionState.self).validate(kind: name)
     }
 }

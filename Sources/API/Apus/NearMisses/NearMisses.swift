@@ -12,7 +12,27 @@ package enum NearMisses {
         let missing = nonStoredProperties(in: registry).filter {
             !served.contains($0.type) && TypeMember.protocols(of: $0.type).contains("Apus.DurableActor")
         }
-        return missing.map { "\(type(of: registry)): \(notStoredWarning($0))" } + kinds.flatMap(\.diagnostics)
+        return (missing.map(notStoredWarning) + duplicateWarnings(in: registry)).map {
+            "\(type(of: registry)): \($0)"
+        }
+            + kinds.flatMap(\.diagnostics)
+    }
+
+    /// Warns about kinds that no key path can name, because they share a type of size zero.
+    private static func duplicateWarnings(in registry: some Registry) -> [String] {
+        func isEmpty<Definition: DurableActor>(_: Definition) -> Bool { MemoryLayout<Definition>.size == 0 }
+        let empty = Mirror(reflecting: registry).children.filter {
+            ($0.value as? any DurableActor).map { isEmpty($0) } == true
+        }
+        return Dictionary(grouping: empty) { ObjectIdentifier(type(of: $0.value)) }.values.filter {
+            $0.count > 1
+        }.map {
+            """
+            \($0.compactMap(\.label).joined(separator: " and ")) have the type \
+            \(type(of: $0[0].value)), so Swift code cannot address them; give the type a stored \
+            property, such as `let name: String`
+            """
+        }.sorted()
     }
 
     /// Returns a warning for each ignored declaration of one kind.

@@ -79,13 +79,17 @@ extension KindSchema.Table {
         case .literals(let cases):
             entries[key] = "enum"
             for name in cases { entries["\(key).\(Self.escaped(name))"] = "case" }
+        case .numbers(let constants):
+            add(.literals(constants.map { "\($0.name)=\($0.text)" }), at: key, path: path)
         case .array(let element), .map(let element):
             entries[key] = shape == .array(element) ? "array" : "dictionary"
             add(element, at: "\(key).*", path: path + ["*"], renames: renames)
-        case .object(let fields, let isWhole):
-            // Detect enums. `TypeProbe.storedShape` represents an enum as an object with `isWhole` set to
-            // false and one optional field for each case.
-            let isEnum = !isWhole && fields.allSatisfy(\.isOptional)
+        case .pairs(let keyShape, let value):
+            entries[key] = "keys and values"
+            add(keyShape, at: "\(key).$key", path: path + ["*"], renames: renames)
+            add(value, at: "\(key).*", path: path + ["*"], renames: renames)
+        case .object(let fields, _), .cases(let fields):
+            let isEnum = shape == .cases(fields)
             entries[key] = isEnum ? "enum object" : "object"
             for field in fields {
                 let inner = path + [field.name]
@@ -93,8 +97,9 @@ extension KindSchema.Table {
                 let child = "\(key).\(Self.escaped(name))"
                 add(field.shape, at: child, path: inner, renames: renames)
                 if isEnum { entries[child] = "case" }
-                if !field.isOptional { requiredKeys.insert(child) }
+                if !isEnum, !field.isOptional { requiredKeys.insert(child) }
             }
+        case .reference: entries[key] = "unknown"
         default: entries[key] = "\(shape)"
         }
     }

@@ -31,6 +31,14 @@ struct SchemaComparison {
         new.currentPaths = state.currentPaths
         removals = coding.removals + (schema.states.last?.coding.removals ?? [])
         breakingChanges = Set(old.keys).union(new.entries.keys).sorted().compactMap(problem(at:))
+        guard schema.states.count == 1 else { return }
+        for removal in removals where state.currentPaths.values.contains(where: removal.matches) {
+            breakingChanges.append(
+                """
+                "\(removal.path.joined(separator: "."))" is declared as removed, but State reads it, so only \
+                some actors would have their old value; give the new property another name
+                """)
+        }
     }
 
     private func problem(at key: String) -> String? {
@@ -64,6 +72,9 @@ struct SchemaComparison {
                 coding key, or \(fallback)
                 """
         case (_?, nil): return removalProblem(of: key, path, parent: parent)
+        // Release 0.4 described a dictionary with other keys than strings as an array of unknown elements.
+        case (_?, let after?) where after.hasPrefix("keys and values") && old["\(key).*"] == "unknown":
+            return nil
         case (let before?, let after?) where !Self.canDecode(before, as: after):
             return key.hasPrefix("migration ")
                 ? "database \(key) was edited, but existing actors never repeat it; "
@@ -78,7 +89,7 @@ struct SchemaComparison {
         if let current = new.currentPaths[parent].map({ $0 + [name] }) {
             guard !removals.contains(where: { $0.matches(current) }) else { return nil }
             return
-                "\(key) is no longer read; \(StateCoding.remedy(forUnread: current.joined(separator: ".")))"
+                "\(key) is no longer read; \(DeployFinding.remedy(forUnread: current.joined(separator: ".")))"
         }
         guard path.count == 1 else {
             return """

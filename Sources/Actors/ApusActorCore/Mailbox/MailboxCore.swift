@@ -81,6 +81,9 @@ package struct MailboxCore: Sendable {
         return [ready, nextVisibleTime(in: names)].compactMap { $0 }.min()
     }
 
+    /// A lower bound on the times at which a queue's messages became available. `expire` raises it.
+    package func earliestArrival(in name: String) -> UInt64 { queues[name]?.earliestArrival ?? .max }
+
     /// Removes and returns the messages that became available before `time`.
     package mutating func expire(_ queue: String, before time: UInt64) -> [QueuedMessage] {
         queues[queue]?.expire(before: time).sorted { $0.number < $1.number } ?? []

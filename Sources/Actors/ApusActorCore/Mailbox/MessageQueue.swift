@@ -11,7 +11,7 @@ struct MessageQueue: Sendable {
     /// messages that become available later are ordered after it.
     private var lastDeliveryPositions: [UInt8: UInt64] = [:]
     /// A lower bound on the `availableAt` of all messages, which lets `expire` skip its scan.
-    private var earliestArrival = UInt64.max
+    private(set) var earliestArrival = UInt64.max
     /// Whether `ready` is sorted by `availableAt`. If so, `expire` only needs to remove messages from the
     /// front.
     private var isChronological = true

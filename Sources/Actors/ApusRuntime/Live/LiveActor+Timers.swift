@@ -26,6 +26,7 @@ extension LiveActor {
         if next < lastActivity { next = .max }
         var deadline = min(run.nextDeadline(), parts.deadline)
         deadline = min(deadline, slot.queue.nextTimeout)
+        if waiterCount > 0 { deadline = min(deadline, parts.queues.nextExpiry(self)) }
         if !commit.isEmpty, run.isWaiting { deadline = min(deadline, run.progressDeadline) }
         next = min(next, deadline)
         guard armedDeadline.map({ next < $0 }) ?? true else { return }
@@ -40,6 +41,7 @@ extension LiveActor {
         // Tests disable this rule to make timers fire up to 500 ms early.
         let time = shard.settings.rules.contains(.noEarlyTimers) ? now : now + .milliseconds(500)
         expireWaiters(time.rawValue)
+        if waiterCount > 0 { parts.queues.expire(in: kind.queues.keys.sorted(), self) }
         parts.timerFired(at: time, self)
         run.timeOutSteps(at: time)
         if shard.reading.wall.rawValue >= run.progressDeadline { recordProgress() }

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusStorage
+import Logging
 
 /// Stores an actor's search attributes and the reasons why it needs an operator's attention. Both are written
 /// in the record of the turn that changes them.
@@ -45,14 +46,36 @@ final class AttributePart: ActorPart {
         return true
     }
 
+    /// Reports values that were set aside outside a turn: by a migration, or before format version 5.
+    func reviewSetAsideValues(_ host: any TurnHost) throws {
+        guard SetAsideValues.exist(in: host.instance.encodedState),
+            try host.storage.item(AttentionReason.setAsideValues.itemID, in: .attention) == nil
+        else { return }
+        host.addToCommit(reportSetAsideValues(true, host))
+    }
+
+    private func reportSetAsideValues(_ exist: Bool, _ host: any PartHost) -> [TurnOperation] {
+        if exist {
+            host.logger.warning(
+                """
+                \(host.address): stored properties that State does not read were set aside, because their \
+                objects changed or moved; see "\(SetAsideValues.name)" in the actor's state
+                """)
+        }
+        guard host.admission.version >= .v5 else { return [] }
+        let id = AttentionReason.setAsideValues.itemID
+        return [exist ? .put(.attention, id: id, AttentionReason.itemValue) : .delete(.attention, id: id)]
+    }
+
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
         effects.attributes.map { 32 + $0.count } ?? 0
     }
 
     /// Stores changed attributes. Before format version 3 they are skipped, and the backfill adds them later.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
+        if let exist = effects.hasSetAsideValues { turn.operations += reportSetAsideValues(exist, host) }
         if let reasons = effects.attention, host.admission.version >= .v4 {
-            for reason in AttentionReason.storedReasons
+            for reason in AttentionReason.chatReasons
             where reasons.contains(reason) != attention?.contains(reason) {
                 turn.operations.append(
                     reasons.contains(reason)

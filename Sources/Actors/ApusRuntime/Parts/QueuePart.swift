@@ -219,9 +219,21 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         let published = blobHolder.map { blobs.release(heldBy: $0, publishing: true, host) } ?? []
         store(message, published + memory, host) { if !waits { request.reply(.success(accepted)) } }
         if waits { host.wait(for: message.number, timeout, request) }
+        if !isRefused { warnIfNeverRead(queue, host) }
         guard isRefused else { return }
         host.offerLateEvent(message)
         if mailbox.count(in: queue) == 1 { logWaitingEvents(in: queue, "the run has ended", host) }
+    }
+
+    /// Warns about the first message for an actor whose run completed before its kind had a workflow.
+    private func warnIfNeverRead(_ queue: String, _ host: any QueueHost) {
+        guard host.hasRunEnded, mailbox.count(in: queue) == 1 else { return }
+        host.logger.warning(
+            """
+            no run reads queue "\(queue)" of \(host.address); if its kind has a workflow now, start it with \
+            `apus runs restart`
+            """
+        )
     }
 
     private func logWaitingEvents(in queue: String, _ cause: String, _ host: any PartHost) {
@@ -270,6 +282,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
         let memory = storeKey(delivery.deduplicationKey, of: message, host)
         store(message, [position()] + memory, host) {}
+        warnIfNeverRead(queue, host)
         return true
     }
 
@@ -310,6 +323,16 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// message, or nil if the message is not queued.
     func setRequester(_ identity: RequestIdentityID, of number: UInt64) -> TurnOperation? {
         mailbox.setRequester(identity.encoded, of: number).map { .put($0) }
+    }
+
+    /// Returns the earliest time at which `expire` can drop a message.
+    func nextExpiry(_ host: any PartHost) -> UInt64 {
+        host.kind.queues.reduce(UInt64.max) { next, queue in
+            guard let retention = queue.value.rules.retention else { return next }
+            let (time, overflows) = mailbox.earliestArrival(in: queue.key)
+                .addingReportingOverflow(UInt64(clamping: retention.wholeMicroseconds) + 1)
+            return overflows ? next : min(next, time)
+        }
     }
 
     /// Drops messages that have waited longer than their queue's retention, and fails their senders.

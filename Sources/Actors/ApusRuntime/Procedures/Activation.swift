@@ -112,6 +112,7 @@ struct Activation: ActorProcedure {
         let isUpdated = stored.state.map { $0 != actor.instance.encodedState } ?? false
         if isUpdated { actor.addToCommit([.set(.state, actor.instance.encodedState)]) }
         parts.attributes.refresh(actor, hasNewState: isUpdated)
+        try parts.attributes.reviewSetAsideValues(actor)
         actor.compatibility.reportUnreadState()
         let checksums = try actor.compatibility.reviewMigrations(isNewActor: false)
         migrate(isInterrupted: hasStagedChange) { failure in

@@ -66,6 +66,25 @@ enum PendingWork {
         }
         return nil
     }
+
+    /// Returns the problem of the work, or else the members of its value that the kind does not read.
+    /// - Parameter failure: The start of the problem's text.
+    func findings(in kind: any ActorKindDefinition, failure: String) -> [DeployFinding] {
+        if let problem = problem(in: kind) { return [DeployFinding("\(failure): \(problem)")] }
+        let (type, bytes, subject): ((any Codable.Type)?, [UInt8], String) =
+            switch self {
+            case .action(let name, let input):
+                (kind.inputType(of: kind.storedNames.action(name)), input, "the input of action \"\(name)\"")
+            case .creation(let input): (kind.inputType(of: nil), input, "the actor's input")
+            case .message(let name, let body):
+                (
+                    kind.queues[kind.storedNames.queue(name)]?.bodyType as? any Codable.Type, body,
+                    "a message for queue \"\(name)\""
+                )
+            }
+        guard let type else { return [] }
+        return DeployFinding.findings(in: bytes, as: type, subject: subject)
+    }
 }
 
 /// Reports the stored values and pending work of an actor that this program cannot use.
@@ -73,12 +92,10 @@ struct CodeCompatibility: ActorProcedure {
     let actor: LiveActor
 
     func reportUnreadState() {
-        for path in actor.instance.unreadPaths {
-            let problem = "State does not read the stored property \"\(path)\""
-            actor.replayCheck?.add("\(problem); \(StateCoding.remedy(forUnread: path))")
-            guard actor.kind.stateCoding.markReported(path: path) else { continue }
-            shard.logger.warning(
-                "\(address): \(problem), whose value is kept; \(StateCoding.remedy(forUnread: path))")
+        for finding in actor.instance.unreadFindings {
+            actor.replayCheck?.report(finding)
+            guard actor.kind.stateCoding.markReported(path: finding.reason) else { continue }
+            shard.logger.warning("\(address): \(finding.reason)")
         }
     }
 
@@ -130,24 +147,53 @@ struct CodeCompatibility: ActorProcedure {
         }
     }
 
-    /// Reports to a replay check each schedule and queued message that the code cannot handle.
+    /// Reports to a replay check the values outside the state and the history that the code cannot read.
     private func checkPendingWork(_ check: ReplayFindings.Reporter) {
         let mailbox = parts.queues.mailbox
         let messages = actor.hasRunEnded ? [] : mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
         let (invocations, kind) = (parts.schedules.table.pendingInvocations, actor.kind)
+        let connections = (parts.connections?.table.openRecords.values.map(\.state) ?? []).filter {
+            !$0.isEmpty
+        }
+        let (input, output) = (actor.hasRunEnded ? nil : run.input, run.record.output)
         actor.runUserCode(.value) {
-            for call in invocations {
-                let problem = PendingWork.action(call.action, input: call.input).problem(in: kind)
-                if let problem { check.add("a schedule cannot fire: \(problem)") }
+            var findings = invocations.flatMap {
+                PendingWork.action($0.action, input: $0.input).findings(
+                    in: kind, failure: "a schedule cannot fire")
             }
-            for message in messages {
-                let problem = PendingWork.message(queue: message.queue, body: message.body).problem(in: kind)
-                if let problem { check.add("a queued message cannot be delivered: \(problem)") }
+            findings += messages.flatMap {
+                PendingWork.message(queue: $0.queue, body: $0.body)
+                    .findings(in: kind, failure: "a queued message cannot be delivered")
             }
+            // The run may read its input after the point where the replay ends.
+            if let input {
+                findings += PendingWork.creation(input: input).findings(
+                    in: kind, failure: "the run cannot read its input")
+            }
+            if let type = kind.otherStoredTypes["connection state"] {
+                for state in connections {
+                    findings += DeployFinding.findings(inConnectionState: state, as: type)
+                }
+            }
+            if let output, let type = kind.otherStoredTypes["run output"] {
+                findings += Self.findings(inOutput: output, as: type)
+            }
+            findings.forEach(check.report)
         }
         // Remove the messages from memory. If the replay took one, it would wait for a commit that never
         // happens.
         for message in messages { parts.queues.remove(message) }
+    }
+
+    private static func findings<Value: Codable>(
+        inOutput output: [UInt8], as type: Value.Type
+    ) -> [DeployFinding] {
+        do { _ = try PayloadCoding.decode(type, from: output) } catch {
+            return [
+                DeployFinding("`awaitRun` cannot decode the run's result: \(PayloadCoding.explain(error))")
+            ]
+        }
+        return DeployFinding.findings(in: output, as: type, subject: "the run's result")
     }
 }
 

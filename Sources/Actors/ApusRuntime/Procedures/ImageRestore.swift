@@ -146,7 +146,7 @@ extension ActorImage.Item {
         case .attention:
             fits =
                 body == AttentionReason.itemValue
-                && AttentionReason.storedReasons.contains { $0.itemID == id }
+                && AttentionReason.allCases.contains { $0.itemID == id }
         case .retention: fits = id == ActorImage.retentionExemptionID
         case .actionTurn:
             _ = try ActionTurn.decode(body)

@@ -72,7 +72,8 @@ struct ManagementCommand {
         case .recover: return try recover(commands)
         case .retryNow: return try commands.retryNow()
         case .cancelMessage(let number, let queue):
-            return MessageCommands(actor: actor, recordCommand: recordCommand).cancel(number, in: queue)
+            return try MessageCommands(actor: actor, recordCommand: recordCommand).cancel(
+                number, in: queue, commands)
         case .redeliver(let queue, let number, let target):
             return try MessageCommands(actor: actor, recordCommand: recordCommand).redeliver(
                 number, from: queue, to: target)

@@ -19,11 +19,11 @@ struct MessageCommands {
     private var queues: QueuePart { actor.parts.queues }
 
     /// Deletes a message, and fails the request of a sender that waits for its reply.
-    func cancel(_ number: UInt64, in queue: String) -> String? {
-        guard let message = queues.mailbox.messages(in: queue).first(where: { $0.number == number }) else {
-            return Self.notFoundMessage(number, queue)
-        }
+    func cancel(_ number: UInt64, in queue: String, _ run: RunCommands) throws -> String? {
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
+        guard let message = queues.mailbox.messages(in: queue).first(where: { $0.number == number }) else {
+            return try run.cancelTakenMessage(number, in: queue, with: error)
+        }
         queues.remove(message)
         let operations =
             [.deleteMessage(number)] + queues.storeReply(message.requester, .failure(error), actor)

@@ -29,7 +29,7 @@ extension DeployCheck {
                 let page = try file.actors(limit: Self.pageSize, after: last)
                 last = page.last?.address
                 for actor in page where !actor.isTombstone && isSelected(actor.address) {
-                    let found = try await checker.problems(of: actor) {
+                    let found = try await checker.findings(of: actor) {
                         space, first, last throws(StoreError) in
                         try file.items(of: actor.id, space: space, from: first, through: last)
                     }
@@ -38,7 +38,7 @@ extension DeployCheck {
                 }
             } while last != nil
             for message in try Self.messagesInTransit(in: file) where isSelected(message.target) {
-                if let problem = Self.problem(of: message, definitions) { add([problem], of: message.target) }
+                add(Self.findings(of: message, definitions), of: message.target)
             }
         }
     }
@@ -49,14 +49,27 @@ extension DeployCheck {
             .compactMap { try? ActorMessage.decode($0.body) }.filter { !$0.isResponse }
     }
 
-    private static func problem(of message: ActorMessage, _ kinds: [any ActorKindDefinition]) -> String? {
+    private static func findings(
+        of message: ActorMessage, _ kinds: [any ActorKindDefinition]
+    ) -> [DeployFinding] {
         let name = message.target.kind.name
         guard let kind = kinds.first(where: { $0.name == name }) else {
-            return ReplayChecker.missingKindMessage(kind: name)
+            return [DeployFinding(ReplayChecker.missingKindMessage(kind: name))]
         }
-        return PendingWork(message)?.problem(in: kind).map {
-            "a message in transit cannot be delivered: \($0)"
+        return PendingWork(message)?.findings(in: kind, failure: "a message in transit cannot be delivered")
+            ?? []
+    }
+
+    private mutating func add(_ findings: [DeployFinding], of actor: ActorAddress) {
+        var (problems, warnings): ([String], [String]) = ([], [])
+        for finding in findings {
+            if finding.severity == .warning || finding.severity == .unread && isRollback == true {
+                warnings.append(finding.rollbackReason ?? finding.reason)
+            } else {
+                problems.append(finding.reason)
+            }
         }
+        add(problems: problems, warnings: warnings, of: actor)
     }
 }
 

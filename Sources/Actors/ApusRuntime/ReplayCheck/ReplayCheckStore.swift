@@ -77,16 +77,13 @@ final class ReplayCheckStore: HostStore {
 }
 
 extension StoredActor {
-    /// A copy of the actor that is due immediately and is not parked, paused or stalled.
-    var wakeableCopy: StoredActor {
-        get throws {
-            var record =
-                try runRecord() ?? RunRecord(status: .pending, since: createdAt, startedAt: createdAt)
-            (record.parking, record.crashWakeCount) = (nil, 0)
-            if record.status.isSuspended { record.status = .running }
-            var actor = self
-            (actor.run, actor.wakeAt) = (record.encoded(), WakeTime.atOnce.storedValue)
-            return actor
-        }
+    /// Returns a copy of the actor that is due immediately and is not parked, paused or stalled.
+    func wakeableCopy(reopensRun: Bool = false) throws -> StoredActor {
+        var record = try runRecord() ?? RunRecord(status: .pending, since: createdAt, startedAt: createdAt)
+        (record.parking, record.crashWakeCount) = (nil, 0)
+        if record.status.isSuspended || reopensRun { (record.status, record.output) = (.running, nil) }
+        var actor = self
+        (actor.run, actor.wakeAt) = (record.encoded(), WakeTime.atOnce.storedValue)
+        return actor
     }
 }

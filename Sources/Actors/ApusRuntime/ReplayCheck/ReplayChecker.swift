@@ -16,7 +16,7 @@ package final class ReplayChecker {
 
     private let kinds: [any ActorKindDefinition]
     private let store: ReplayCheckStore
-    private let findings: ReplayFindings = ReplayFindings()
+    private let collector: ReplayFindings = ReplayFindings()
     private let host: ActorHost
     private let watchdog: Task<Void, any Error>
 
@@ -24,13 +24,13 @@ package final class ReplayChecker {
         self.kinds = kinds
         store = try ReplayCheckStore(cluster: cluster)
         var settings = HostSettings(shards: 1, idleOverride: .seconds(3_600))
-        settings.replayCheck = findings
+        settings.replayCheck = collector
         let logger = Logger(label: "apus") { _ in SwiftLogNoOpLogHandler() }
         host = ActorHost(kinds: kinds, store: store, settings: settings, logger: logger) { _ in }
-        watchdog = Task { [findings] in
+        watchdog = Task { [collector] in
             while true {
                 try await Task.sleep(for: .seconds(1))
-                findings.finishIfOverdue()
+                collector.finishIfOverdue()
             }
         }
     }
@@ -50,28 +50,45 @@ package final class ReplayChecker {
     }
 
     package func problems(of run: SavedRun) async throws -> [String] {
+        try await findings(of: run).filter { $0.severity != .warning }.map(\.reason)
+    }
+
+    package func findings(of run: SavedRun) async throws -> [DeployFinding] {
         let items = try run.items
-        return try await problems(of: run.actor) { space, first, last in
+        return try await findings(of: run.actor) { space, first, last in
             (items[space] ?? []).filter {
                 !$0.id.lexicographicallyPrecedes(first) && last?.lexicographicallyPrecedes($0.id) != true
             }
         }
     }
 
-    func problems(
+    func findings(
         of stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader
-    ) async throws -> [String] {
+    ) async throws -> [DeployFinding] {
         let name = stored.address.kind.name
         guard let kind = kinds.first(where: { $0.name == name }) else {
-            return [Self.missingKindMessage(kind: name)]
+            return [DeployFinding(Self.missingKindMessage(kind: name))]
         }
-        let actor = try stored.wakeableCopy
-        let timeout = kind.migrations.isEmpty ? Self.timeout : Self.migrationTimeout
-        return await withCheckedContinuation { continuation in
-            let epoch = findings.begin(within: timeout, continuation)
-            store.serve(actor, items, in: epoch)
+        func activate(_ actor: StoredActor) async -> [DeployFinding] {
+            let timeout = kind.migrations.isEmpty ? Self.timeout : Self.migrationTimeout
+            return await withCheckedContinuation { continuation in
+                store.serve(actor, items, in: collector.begin(within: timeout, continuation))
+            }
         }
+        let found = await activate(try stored.wakeableCopy())
+        // The run of a kind without a workflow completes with an empty history. Replay it, to learn whether
+        // the kind has a workflow now.
+        guard try stored.runRecord()?.status == .completed, try items(.history, [], nil).isEmpty else {
+            return found
+        }
+        _ = await activate(try stored.wakeableCopy(reopensRun: true))
+        return found + (collector.hasReachedOperation ? [DeployFinding(Self.addedWorkflowMessage)] : [])
     }
+
+    private static let addedWorkflowMessage: String = """
+        the run completed before the kind had this workflow, so the workflow will not start or read \
+        messages; after the deploy, start it with `apus runs restart`
+        """
 
     package static func missingKindMessage(kind: String) -> String {
         """
@@ -87,8 +104,9 @@ package final class ReplayFindings: Sendable {
     private struct Check {
         var epoch: Epoch = Epoch(rawValue: 0)
         var deadline: ContinuousClock.Instant = .now
-        var problems: [String] = []
-        var continuation: CheckedContinuation<[String], Never>?
+        var problems: [DeployFinding] = []
+        var hasReachedOperation: Bool = false
+        var continuation: CheckedContinuation<[DeployFinding], Never>?
     }
 
     /// Reports the problems of one actor.
@@ -96,10 +114,17 @@ package final class ReplayFindings: Sendable {
         let findings: ReplayFindings
         let epoch: Epoch
 
-        func add(_ problem: String) {
+        func add(_ problem: String) { report(DeployFinding(problem)) }
+
+        func report(_ finding: DeployFinding) {
             findings.check.withLock {
-                if $0.epoch == epoch, !$0.problems.contains(problem) { $0.problems.append(problem) }
+                if $0.epoch == epoch, !$0.problems.contains(finding) { $0.problems.append(finding) }
             }
+        }
+
+        /// Records that the replay ended at a new or unfinished operation.
+        func markOperationReached() {
+            findings.check.withLock { if $0.epoch == epoch { $0.hasReachedOperation = true } }
         }
 
         /// Adds `problem`, if any, and returns the collected problems to the waiting checker.
@@ -113,7 +138,11 @@ package final class ReplayFindings: Sendable {
 
     private let check: Mutex<Check> = Mutex(Check())
 
-    fileprivate func begin(within timeout: Duration, _ done: CheckedContinuation<[String], Never>) -> Epoch {
+    fileprivate var hasReachedOperation: Bool { check.withLock { $0.hasReachedOperation } }
+
+    fileprivate func begin(
+        within timeout: Duration, _ done: CheckedContinuation<[DeployFinding], Never>
+    ) -> Epoch {
         check.withLock {
             $0 = Check(
                 epoch: Epoch(rawValue: $0.epoch.rawValue + 1), deadline: .now + timeout, continuation: done)

@@ -120,6 +120,23 @@ struct RunCommands {
         return nil
     }
 
+    /// Removes a message that a stalled run has taken but not used, and replays the run without it.
+    func cancelTakenMessage(_ number: UInt64, in queue: String, with error: ActorError) throws -> String? {
+        let notFound = "message \(number) is not in queue \"\(queue)\""
+        guard run.state.core.record.status == .stalled else { return notFound }
+        try run.execution.loadHistory()
+        guard let (message, entry) = run.state.core.history.removingUnusedMessage(number),
+            run.host.kind.storedNames.queue(message.queue) == queue
+        else { return notFound }
+        try request.claimActor(true)
+        let reply = run.host.queues.storeReply(message.requester, .failure(error), run.host)
+        replay(
+            "message \(number) in queue \"\(queue)\" was cancelled",
+            with: reset.apply(RunRecovery(replacing: entry)) + reply,
+            RunChange(onCommit: { [host = run.host] in host.notifyWaiters(of: number, .failure(error)) }))
+        return nil
+    }
+
     // MARK: Recovering
 
     /// Reopens a run that has failed or stalled. The caller records the operations.
@@ -184,9 +201,22 @@ struct RunCommands {
     }
 
     func restart(input: [UInt8]?) throws -> String? {
-        if let reason = try admit(.restart) { return reason }
+        // A restarted parent cancels its child before it starts it again. Let that rollback finish.
+        let awaitsRollback = request.parent != nil && run.state.core.record.status == .rollingBack
+        if !awaitsRollback, let reason = try admit(.restart) { return reason }
         if let input { try run.host.turns.validate { try run.host.kind.validate(input: input) } }
         try run.execution.loadHistory()
+        if awaitsRollback, let parent = request.parent {
+            try request.claimActor(true)
+            let history = run.state.core.history
+            let due = Set(history.rollbacks(under: .root).compactMap(history.sequence))
+            run.state.core.link(to: parent, isNew: false)
+            run.state.core.postpone(
+                PendingCommand(.restart(input: input), after: due), "the rollback ends before the restart",
+                at: run.now)
+            run.host.record(request.recordCommand("the run will be restarted after its rollback"))
+            return nil
+        }
         let (entries, hasEnded) = (
             run.state.core.entriesIfInterrupted(at: run.now), run.state.core.record.status.hasEnded
         )
@@ -309,7 +339,8 @@ struct RunReset {
             return apply(recovery) + rewind.messagesToRequeue.map { run.messages.reinsert($0) }
         case .restart(let input):
             run.execution.close()
-            var operations: [TurnOperation] = []
+            // The previous run ends here, and the new run may give its children other keys.
+            var operations: [TurnOperation] = ChildRuns(run: run).cancelAll()
             // Delete the history of older runs, because only the most recent previous run is kept.
             if case let first = run.state.core.record.lineage.firstSequence, first > 1 {
                 let (from, through) = (TurnOperation.itemID(0), TurnOperation.itemID(first - 1))

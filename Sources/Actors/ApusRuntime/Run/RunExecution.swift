@@ -142,7 +142,17 @@ struct RunExecution {
     // MARK: Ending
 
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
-        if let check = host.replayCheck { return check.finish(incompatibility(of: result)) }
+        if let check = host.replayCheck {
+            if run.state.core.history.isAtEnd { check.markOperationReached() }
+            for name in run.state.core.history.recordedFormerNames {
+                let text = """
+                    the history still has the removed or renamed operation "\(name)"; keep its \
+                    declaration, and do not reuse the name later in the run, which this check cannot see
+                    """
+                check.report(DeployFinding(text, .warning))
+            }
+            return check.finish(incompatibility(of: result))
+        }
         guard !run.state.core.isClosed else { return }
         if let failure = run.state.core.rollbackCause { return unwind(because: failure) }
         switch result {

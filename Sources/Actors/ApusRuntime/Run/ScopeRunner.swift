@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusWorkflowCore
+import Logging
 
 /// Performs the operations that structure a run's history: loops, `attempt` scopes and version markers.
 struct ScopeRunner {
@@ -43,6 +44,13 @@ struct ScopeRunner {
             let next = run.state.core.history.reenter(iteration: iteration + 1, of: loop)
             run.publishPosition(at: loop)
             return call.resume(.success(next.scope))
+        }
+        if SetAsideValues.exist(in: state),
+            run.host.kind.stateCoding.markReported(path: "loop of \(run.host.address)")
+        {
+            run.host.logger.warning(
+                "\(run.host.address): unread properties of a loop's state were set aside; see its history"
+            )
         }
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
@@ -184,6 +192,15 @@ struct ScopeRunner {
         let abandons = abandonsAttempts || run.state.core.rollbackCause != nil
         do throws(Divergence) {
             try run.state.core.history.skipRemoved(name, kind, in: scope, abandonsAttempts: abandons)
+        } catch { throw run.stall(error) }
+    }
+
+    /// Reserves both names of a renamed step, or stalls the run if the history has two steps with them.
+    func reserve(_ former: String, for step: StepRequest) throws(RunClosed) {
+        try run.requireOpen(step.scope)
+        let used = run.steps.name(of: step)
+        do throws(Divergence) {
+            try run.state.core.history.reserve(step.name, formerly: former, used: used, in: step.scope)
         } catch { throw run.stall(error) }
     }
 }

@@ -26,6 +26,7 @@ struct StepRunner {
     func start(_ request: StepRequest, _ continuation: StepContinuation) {
         if run.execution.shouldAbandonCall() { return }
         do {
+            if let former = request.formerName { try ScopeRunner(run: run).reserve(former, for: request) }
             let (node, recorded) = try run.visit(name(of: request), .step, in: request.scope)
             start(request, at: node, recorded, continuation)
         } catch {

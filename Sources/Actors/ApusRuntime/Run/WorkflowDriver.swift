@@ -22,7 +22,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     var address: ActorAddress { run.host.address }
-    var reportDeployProblem: (@Sendable (String) -> Void)? { run.host.replayCheck?.add }
+    var reportFinding: (@Sendable (DeployFinding) -> Void)? { run.host.replayCheck?.report }
     private var scopes: ScopeRunner { ScopeRunner(run: run) }
 
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {

@@ -30,6 +30,9 @@ struct AttentionFilter: Sendable {
             let kind = kinds[actor.address.kind.name]
             return try actor.mailbox().counts.contains { $1 > 0 && kind?.isDeadLetterQueue($0) == true }
         }
+        if case .live(let live) = actor, reason == .setAsideValues {
+            return SetAsideValues.exist(in: live.instance.encodedState)
+        }
         if case .live(let live) = actor, let known = live.parts.attributes.attention {
             return known.contains(reason)
         }

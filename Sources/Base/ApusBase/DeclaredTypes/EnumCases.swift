@@ -1,5 +1,5 @@
 /// Lists the cases of an enum that is not `CaseIterable`, using the runtime metadata of Swift's stable ABI.
-package enum EnumCases {
+enum EnumCases {
     private static let enumMetadataKind: Int = 0x201
 
     /// Returns the numbers of cases with and without a payload; nil if the type is not an enum.
@@ -18,7 +18,7 @@ package enum EnumCases {
 
     /// Returns all cases of an enum without payloads, or nil for any other type. This relies on each case
     /// being represented in memory by its index.
-    package static func all<Value>(of type: Value.Type) -> [Value]? {
+    static func all<Value>(of type: Value.Type) -> [Value]? {
         guard let counts = counts(of: type), counts.withPayload == 0, MemoryLayout<Value>.size <= 2 else {
             return nil
         }

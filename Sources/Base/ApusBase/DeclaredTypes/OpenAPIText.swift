@@ -30,7 +30,7 @@ package enum OpenAPIText {
         ]
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted, .withoutEscapingSlashes]
-        // Encoding cannot fail, because the document contains no floating-point numbers.
+        // Encoding cannot fail, because every number in the document is finite.
         return (try? encoder.encode(document)).map(Array.init) ?? []
     }
 
@@ -155,7 +155,8 @@ package enum OpenAPIText {
 
     private static func schema(_ shape: TypeShape) -> JSONValue {
         switch shape {
-        case .unknown: [:]
+        case .unknown, .reference, .custom: [:]
+        case .described(let shape, _): schema(shape)
         case .boolean: ["type": "boolean"]
         case .integer: ["type": "integer"]
         case .number: ["type": "number"]
@@ -163,6 +164,9 @@ package enum OpenAPIText {
         case .formatted(let format): ["type": "string", "format": .string(format)]
         case .literals(let texts): ["enum": .array(texts.map { .string($0) })]
         case .array(let element): ["type": "array", "items": schema(element)]
+        case .numbers(let constants): ["type": "number", "enum": .array(constants.map(\.value))]
+        case .cases(let cases): ["anyOf": .array(cases.map { object([$0], isWhole: true) })]
+        case .pairs(let key, let value): ["type": "array", "items": ["anyOf": [schema(key), schema(value)]]]
         case .map(let value): ["type": "object", "additionalProperties": schema(value)]
         case .optional(let wrapped): ["anyOf": [schema(wrapped), ["type": "null"]]]
         case .object(let fields, let isWhole):

@@ -4,119 +4,198 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Infers the JSON shape of a `Codable` type by recording the calls that it makes to a `ProbingDecoder`.
+/// The additions that a type declares for its derived shape.
+package struct TypeHints {
+    /// The descriptions of the type's fields.
+    package var descriptions: [String: String]
+    /// A JSON Schema that replaces the derived shape.
+    package var schema: [UInt8]?
+    /// Decodes the value at a path in a valid example of the type.
+    package var example: (_ path: [String], any Decodable.Type) -> Any?
+
+    package init(
+        descriptions: [String: String] = [:], schema: [UInt8]? = nil,
+        example: @escaping ([String], any Decodable.Type) -> Any? = { _, _ in nil }
+    ) { (self.descriptions, self.schema, self.example) = (descriptions, schema, example) }
+}
+
+/// Infers the JSON shape of a `Codable` type by recording the calls that it makes to a `ProbingDecoder`. The
+/// schema test, OpenAPI, TypeScript, MCP and the tools of agents all use this one description (W85).
 ///
 /// This runs the type's own `init(from:)` with sample strings and numbers that it may not expect.
-package struct TypeProbe {
+package final class TypeProbe {
     /// A type's shape and a sample value, which the enclosing type needs to continue decoding.
     struct ProbeResult<Value> {
         var shape: TypeShape
         var value: Value?
     }
 
+    /// The shapes of recursive types, by the number in `TypeShape.reference`.
+    package private(set) var definitions: [Int: TypeShape] = [:]
+    /// The types with fields that could not be discovered.
+    package private(set) var incompleteTypes: [String] = []
     /// The types currently being probed, for detecting recursive types.
     private var enclosingTypes: [ObjectIdentifier] = []
-    private let budget: Budget
-
+    private var referenceNumbers: [ObjectIdentifier: Int] = [:]
+    /// A value of each recursive type, for the fields that refer to it.
+    private var recursiveSamples: [ObjectIdentifier: Any] = [:]
+    private var referenceCount: Int = 0
+    private var completeResults: [ObjectIdentifier: Any] = [:]
     /// The number of decoding attempts that remain. It bounds the work for types that reject every sample.
-    private final class Budget { var remaining = 10_000 }
-
+    private var remainingAttempts: Int = 10_000
+    private let hints: (any Any.Type) -> TypeHints?
     /// Whether a type provides defaults for its missing fields. It is set only for `storedShape`.
     private var hasDefaults: ((any Any.Type) -> Bool)?
 
-    private init() { budget = Budget() }
+    package init(hints: @escaping (any Any.Type) -> TypeHints? = { _ in nil }) { self.hints = hints }
 
     /// Returns the shape that is used to detect incompatible changes to a stored type.
     ///
-    /// It is more detailed than `shape(of:)`: scalars include their Swift type name, enums list their cases,
-    /// and a field is optional if stored values may omit it.
+    /// Unlike in `shape(of:)`, scalars have their Swift type name, and a field is optional if stored values
+    /// may omit it.
     package static func storedShape<Value: Codable>(
         of type: Value.Type, hasDefaults: @escaping (any Any.Type) -> Bool
     ) -> TypeShape {
-        var probe = TypeProbe()
+        let probe = TypeProbe()
         probe.hasDefaults = hasDefaults
-        return probe.inferShape(of: type).shape
+        return probe.shape(of: type)
     }
 
-    /// Returns the type's shape, or `unknown` if the type encodes differently than it decodes.
     package static func shape<Value: Codable>(of type: Value.Type) -> TypeShape {
-        let finding = TypeProbe().inferShape(of: type)
-        guard let value = finding.value else { return finding.shape }
-        let encoder = JSONEncoder()
-        encoder.dateEncodingStrategy = .iso8601
-        guard let bytes = try? encoder.encode([value]),
-            case .array(let written) = try? JSONDecoder().decode(JSONValue.self, from: bytes),
-            written.allSatisfy(finding.shape.matches)
-        else { return .unknown }
-        return finding.shape
+        TypeProbe().shape(of: type)
     }
+
+    /// Returns the type's shape. A type that encodes differently than it decodes is `unknown`.
+    package func shape<Value: Codable>(of type: Value.Type) -> TypeShape { inferShape(of: type).shape }
 
     func inferShape<Value: Decodable>(of type: Value.Type) -> ProbeResult<Value> {
-        if let builtInTypes = Self.builtInTypes[ObjectIdentifier(type)] {
-            let shape: TypeShape = hasDefaults == nil ? builtInTypes.shape : .formatted("\(type)")
-            return ProbeResult(shape: shape, value: builtInTypes.value as? Value)
+        let id = ObjectIdentifier(type)
+        if let builtIn = Self.builtInTypes[id] {
+            let shape: TypeShape = hasDefaults == nil ? builtIn.shape : .formatted("\(type)")
+            return ProbeResult(shape: shape, value: builtIn.value as? Value)
         }
         if let container = type as? any ProbedContainer.Type {
             let found = container.inferShape(using: self)
             return ProbeResult(shape: found.shape, value: found.value as? Value)
         }
-        guard !enclosingTypes.contains(ObjectIdentifier(type)), enclosingTypes.count < 32 else {
-            return ProbeResult(shape: .unknown)
+        if let known = completeResults[id] as? ProbeResult<Value> { return known }
+        if enclosingTypes.contains(id) {
+            let number = referenceNumbers[id] ?? referenceNumbers.count + 1
+            (referenceNumbers[id], referenceCount) = (number, referenceCount + 1)
+            return ProbeResult(
+                shape: .reference(number), value: recursiveSamples[id].flatMap { $0 as? Value })
         }
-        var inner = self
-        inner.enclosingTypes.append(ObjectIdentifier(type))
-        guard let hasDefaults else { return inner.sample(type) }
-        if let cases = inner.enumCases(of: type) { return cases }
-        var result = inner.sample(type)
-        result.shape = result.shape.withExplicitOptionals
-        if hasDefaults(type) { result.shape = result.shape.withDefaults }
+        guard enclosingTypes.count < 32 else { return ProbeResult(shape: .unknown) }
+        enclosingTypes.append(id)
+        defer { enclosingTypes.removeLast() }
+        let (earlier, references, hints) = (incompleteTypes, referenceCount, hints(type))
+        var result = derive(type, hints)
+        if let first = result.value, referenceNumbers[id] != nil, incompleteTypes != earlier {
+            // Decoding stopped at a recursive field for lack of a value. Repeat it with the first result as
+            // that value, to discover the remaining fields.
+            (recursiveSamples[id], incompleteTypes) = (first, earlier)
+            result = derive(type, hints)
+        }
+        result.value = result.value ?? hints?.example([], type).flatMap { $0 as? Value }
+        if let schema = hints?.schema { (result.shape, incompleteTypes) = (.custom(schema), earlier) }
+        if let number = referenceNumbers[id] { definitions[number] = result.shape }
+        if references == referenceCount, incompleteTypes == earlier { completeResults[id] = result }
         return result
     }
 
-    /// Infers an enum's shape from its raw values or, if it has none, by decoding each case in turn. Returns
-    /// nil if the type is not an enum or its cases cannot be determined.
-    private func enumCases<Value: Decodable>(of type: Value.Type) -> ProbeResult<Value>? {
-        guard let counts = EnumCases.counts(of: type) else { return nil }
-        if type is any RawRepresentable.Type, let values = EnumCases.all(of: type) {
-            let names: [String] = values.map { value in
-                let raw: Any = (value as? any RawRepresentable)?.rawValue ?? value
-                // Include the case's name with a numeric raw value, because reordering the cases changes the
-                // number's meaning.
-                return raw as? String ?? "\(value)=\(raw)"
-            }
-            return ProbeResult(shape: .literals(names), value: values.first)
+    private func derive<Value: Decodable>(_ type: Value.Type, _ hints: TypeHints?) -> ProbeResult<Value> {
+        if let constants = constants(of: type) { return constants }
+        var result = enumCases(of: type, hints) ?? sample(type, hints)
+        result.shape = finished(result.shape)
+        if let hasDefaults {
+            if hasDefaults(type) { result.shape = result.shape.withDefaults }
+        } else if let json = result.value.flatMap({ Self.encoded($0) }), !result.shape.matches(json.value) {
+            result.shape = .unknown
         }
-        var (cases, first): ([TypeShape.Field], Value?) = ([], nil)
-        for index in 0..<counts.withPayload + counts.empty where budget.remaining > 0 {
-            budget.remaining -= 1
-            let recorder = ShapeRecorder(self, ProbeSample.all[0])
-            recorder.caseIndex = index
-            let value = try? Value(from: ProbingDecoder(recorder: recorder, depth: 0))
-            guard let (name, payload) = recorder.nested else { continue }
-            first = first ?? value
-            cases.append(
-                TypeShape.Field(name: name, shape: payload.shape.withExplicitOptionals, isOptional: true))
-        }
-        return cases.isEmpty ? nil : ProbeResult(shape: .object(cases, isWhole: false), value: first)
+        return result
     }
 
-    /// Tries each sample until the type decodes successfully.
-    private func sample<Value: Decodable>(_ type: Value.Type) -> ProbeResult<Value> {
-        var first: TypeShape?
-        for sample in ProbeSample.all {
-            guard budget.remaining > 0 else { break }
-            budget.remaining -= 1
-            let recorder = ShapeRecorder(self, sample)
-            let value = try? Value(from: ProbingDecoder(recorder: recorder, depth: 0))
-            if let value {
-                let shape = confirmedShape(recorder.shape, of: value, sample)
-                return ProbeResult(shape: Self.refine(shape, type), value: value)
+    /// Marks the optional fields of a stored shape.
+    func finished(_ shape: TypeShape) -> TypeShape {
+        hasDefaults == nil ? shape : shape.withExplicitOptionals
+    }
+
+    private static func encoded<Value>(_ value: Value) -> (value: JSONValue, text: String)? {
+        let encoder = JSONEncoder()
+        encoder.dateEncodingStrategy = .iso8601
+        guard let value = value as? any Encodable, let bytes = try? encoder.encode(value),
+            let json = try? JSONValue(Array(bytes))
+        else { return nil }
+        return (json, String(decoding: bytes, as: UTF8.self))
+    }
+
+    /// Returns the shape of a type whose values can be listed, if they are all strings or all numbers.
+    private func constants<Value>(of type: Value.Type) -> ProbeResult<Value>? {
+        func listed<Listed: CaseIterable>(_: Listed.Type) -> [Value] {
+            Listed.allCases.prefix(1_001).compactMap { $0 as? Value }
+        }
+        var values = type is any RawRepresentable.Type ? EnumCases.all(of: type) : nil
+        // A stored value need not be in `allCases`.
+        if hasDefaults == nil, let iterable = type as? any CaseIterable.Type { values = listed(iterable) }
+        guard let values, 1...1_000 ~= values.count else { return nil }
+        let constants: [TypeShape.Constant] = values.compactMap { value in
+            Self.encoded(value).map { TypeShape.Constant(name: "\(value)", value: $0.value, text: $0.text) }
+        }
+        let texts = constants.compactMap(\.value.string)
+        if texts.count == values.count { return ProbeResult(shape: .literals(texts), value: values.first) }
+        let areNumbers = constants.count { TypeShape.number.matches($0.value) } == values.count
+        return areNumbers ? ProbeResult(shape: .numbers(constants), value: values.first) : nil
+    }
+
+    /// Decodes each case of an enum in turn. Returns nil unless the type selects its case by a member's name.
+    private func enumCases<Value: Decodable>(of type: Value.Type, _ hints: TypeHints?) -> ProbeResult<Value>?
+    {
+        guard EnumCases.counts(of: type) != nil else { return nil }
+        var (cases, first, count): ([TypeShape.Field], Value?, Int) = ([], nil, 1)
+        while cases.count < count {
+            let (recorder, value) = decode(type, hints, caseIndex: cases.count)
+            guard recorder.hasListedKeys, recorder.fields.count == 1 else { return nil }
+            var field = recorder.fields[0]
+            if value == nil { incompleteTypes.append("\(type)") }
+            if value == nil, case .object(let known, _) = field.shape {
+                field.shape = .object(known, isWhole: false)
             }
-            first = first ?? Self.refine(recorder.shape, type)
+            cases.append(field)
+            (first, count) = (first ?? value, recorder.keyCount)
+        }
+        return ProbeResult(shape: .cases(cases), value: first)
+    }
+
+    private func sample<Value: Decodable>(_ type: Value.Type, _ hints: TypeHints?) -> ProbeResult<Value> {
+        let (recorder, value) = decode(type, hints)
+        if let value {
+            return ProbeResult(
+                shape: confirmedShape(recorder.shape, of: value, recorder.sample), value: value)
+        }
+        if recorder.fields.count < recorder.keyCount {
+            incompleteTypes.append("\(type)")
+            recorder.markIncomplete()
+        }
+        return ProbeResult(shape: recorder.shape)
+    }
+
+    /// Tries each sample until the type decodes. If none does, returns the attempt that found most fields.
+    private func decode<Value: Decodable>(
+        _ type: Value.Type, _ hints: TypeHints?, caseIndex: Int? = nil
+    ) -> (recorder: ShapeRecorder, value: Value?) {
+        var best: ShapeRecorder?
+        for sample in ProbeSample.all where remainingAttempts > 0 {
+            remainingAttempts -= 1
+            let recorder = ShapeRecorder(self, sample, hints)
+            recorder.caseIndex = caseIndex
+            if let value = try? Value(from: ProbingDecoder(recorder: recorder, depth: 0)) {
+                return (recorder, value)
+            }
+            if recorder.fields.count > best?.fields.count ?? -1 { best = recorder }
             // If the type never read a sample value, it would fail in the same way for every other sample.
             guard recorder.usedSample else { break }
         }
-        return ProbeResult(shape: first ?? .unknown, value: Self.firstEnumCase(type))
+        return (best ?? ShapeRecorder(self, ProbeSample.all[0]), nil)
     }
 
     /// Returns `shape`, or `unknown` if the type may also decode from other shapes. For example, a custom
@@ -140,27 +219,6 @@ package struct TypeProbe {
         }
     }
 
-    /// Returns the first case of a raw-value enum that rejected every sample. For a type of at most one byte,
-    /// the all-zero bit pattern is valid and represents the first case.
-    private static func firstEnumCase<Value>(_ type: Value.Type) -> Value? {
-        guard type is any RawRepresentable.Type, MemoryLayout<Value>.size <= 1 else { return nil }
-        return withUnsafeTemporaryAllocation(of: Value.self, capacity: 1) { memory in
-            UnsafeMutableRawBufferPointer(memory).initializeMemory(as: UInt8.self, repeating: 0)
-            return memory.first
-        }
-    }
-
-    private static func refine(_ shape: TypeShape, _ type: any Any.Type) -> TypeShape {
-        func literals<Value: CaseIterable & RawRepresentable>(_ type: Value.Type) -> [String]? {
-            let texts = type.allCases.prefix(100).map { $0.rawValue as? String }
-            return texts.contains(nil) || texts.count > 99 ? nil : texts.compactMap(\.self)
-        }
-        guard shape == .string, let type = type as? any (CaseIterable & RawRepresentable).Type else {
-            return shape
-        }
-        return literals(type).map { .literals($0) } ?? shape
-    }
-
     /// The shapes and sample values of standard library and Foundation types.
     private static let builtInTypes: [ObjectIdentifier: (shape: TypeShape, value: any Sendable)] = {
         func entry<Value: Sendable>(
@@ -170,24 +228,24 @@ package struct TypeProbe {
         ) { (ObjectIdentifier(Value.self), (shape, value)) }
         let entries = [
             entry(.boolean, false), entry(.string, ""), entry(.string, URL(filePath: "/")),
-            entry(.formatted("uuid"), UUID()), entry(.string, Data()),
+            entry(.formatted("uuid"), UUID()), entry(.described(.string, "Base64"), Data()),
             entry(.formatted("date-time"), Date(timeIntervalSince1970: 0)),
             entry(.number, Decimal(0)), entry(.number, 0.0 as Double), entry(.number, 0 as Float),
             entry(.integer, 0 as Int), entry(.integer, 0 as Int8), entry(.integer, 0 as Int16),
             entry(.integer, 0 as Int32), entry(.integer, 0 as Int64), entry(.integer, 0 as UInt),
             entry(.integer, 0 as UInt8), entry(.integer, 0 as UInt16), entry(.integer, 0 as UInt32),
-            entry(.integer, 0 as UInt64),
+            entry(.integer, 0 as UInt64), entry(.integer, 0 as Int128), entry(.integer, 0 as UInt128),
         ]
         return Dictionary(entries, uniquingKeysWith: { first, _ in first })
     }()
 }
 
 /// A sample string and integer to return to a type that is being probed.
-package struct ProbeSample: Sendable {
-    package var text: String
-    package var number: Int
+struct ProbeSample: Sendable {
+    var text: String
+    var number: Int
 
-    package static let all: [ProbeSample] = [
+    static let all: [ProbeSample] = [
         ProbeSample(text: "", number: 0), ProbeSample(text: "a", number: 1),
         ProbeSample(text: "1", number: 2),
         ProbeSample(text: "2000-01-01T00:00:00Z", number: 10),
@@ -225,7 +283,10 @@ extension Dictionary: ProbedContainer where Key: Decodable, Value: Decodable {
         // alternating keys and values.
         let isObject =
             Key.self == String.self || Key.self == Int.self || Key.self is any CodingKeyRepresentable.Type
-        return (isObject ? .map(probe.inferShape(of: Value.self).shape) : .array(.unknown), [Key: Value]())
+        let value = probe.inferShape(of: Value.self).shape
+        return (
+            isObject ? .map(value) : .pairs(key: probe.inferShape(of: Key.self).shape, value: value), Self()
+        )
     }
 }
 

@@ -44,13 +44,18 @@ package enum TypeScriptText {
     /// Renders a type that starts on a line indented by `indent` spaces.
     private static func render(_ shape: TypeShape, _ indent: Int) -> String {
         switch shape {
-        case .unknown: return "unknown"
+        case .unknown, .reference, .custom: return "unknown"
+        case .described(let shape, _): return render(shape, indent)
         case .boolean: return "boolean"
         case .integer, .number: return "number"
         case .string, .formatted: return "string"
         case .literals(let texts):
             return texts.isEmpty ? "never" : texts.map(stringLiteral).joined(separator: " | ")
         case .array(let element): return "Array<\(render(element, indent))>"
+        case .numbers(let constants): return constants.map(\.text).joined(separator: " | ")
+        case .cases(let cases):
+            return cases.map { render(.object([$0], isWhole: true), indent) }.joined(separator: " | ")
+        case .pairs(let key, let value): return "Array<\(render(key, indent)) | \(render(value, indent))>"
         case .map(let value): return "Record<string, \(render(value, indent))>"
         case .optional(let wrapped): return "\(render(wrapped, indent)) | null"
         case .object(let fields, let isWhole):

@@ -12,6 +12,14 @@ package indirect enum TypeShape: Hashable, Sendable {
         }
     }
 
+    /// An enum case that is encoded as a number.
+    package struct Constant: Hashable, Sendable {
+        package var name: String
+        package var value: JSONValue
+        /// The number as JSON text.
+        package var text: String
+    }
+
     /// The shape could not be inferred, so any JSON is allowed.
     case unknown
     case boolean
@@ -22,19 +30,36 @@ package indirect enum TypeShape: Hashable, Sendable {
     case formatted(String)
     /// One of a fixed set of strings.
     case literals([String])
+    /// One of a fixed set of numbers.
+    case numbers([Constant])
+    /// An enum that is encoded as an object with one member, which is named after the case.
+    case cases([Field])
     case array(TypeShape)
+    /// A dictionary that is encoded as an array of alternating keys and values.
+    case pairs(key: TypeShape, value: TypeShape)
     /// A dictionary with arbitrary keys.
     case map(TypeShape)
     case optional(TypeShape)
     /// An object with named fields. `isWhole` is false if it may have additional fields.
     case object([Field], isWhole: Bool)
+    /// A recursive use of an enclosing type, whose shape is in `TypeProbe.definitions`.
+    case reference(Int)
+    /// A shape with a description for people and models.
+    case described(TypeShape, String)
+    /// A JSON Schema that the type declares itself.
+    case custom([UInt8])
 
     /// Whether the value matches this shape.
     func matches(_ json: JSONValue) -> Bool {
         switch (self, json) {
         case (.unknown, _), (.optional, .null), (.boolean, .boolean), (.number, .number), (.string, .string):
             true
-        case (.formatted, .string): true
+        case (.formatted, .string), (.reference, _), (.custom, _): true
+        case (.described(let shape, _), _): shape.matches(json)
+        case (.numbers(let constants), _): constants.contains { $0.value == json }
+        case (.cases(let cases), _): cases.contains { TypeShape.object([$0], isWhole: true).matches(json) }
+        case (.pairs(let key, let value), .array(let elements)):
+            elements.enumerated().allSatisfy { ($0.isMultiple(of: 2) ? key : value).matches($1) }
         case (.integer, .integer), (.integer, .large), (.number, .integer), (.number, .large): true
         case (.integer, .number(let value)): value.rounded() == value
         case (.literals(let texts), .string(let text)): texts.contains(text)

@@ -41,7 +41,9 @@ extension ActorFilter {
             let reason = AttentionReason.allCases.first {
                 $0.rawValue.lowercased() == value.trimmed.lowercased()
             }
-            try Self.set(&attention, name, to: reason?.rawValue, "failedAnswer, approval or deadLetters")
+            try Self.set(
+                &attention, name, to: reason?.rawValue,
+                "failedAnswer, approval, deadLetters or setAsideValues")
         case "parent":
             try Self.set(
                 &parent, name, to: ActorAddress(path: value)?.description, "an actor address: kind/key")

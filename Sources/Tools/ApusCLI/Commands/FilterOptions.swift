@@ -33,7 +33,8 @@ struct FilterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Select actors that need attention: failedAnswer, approval or deadLetters.", valueName: "reason"))
+            "Select actors that need attention: failedAnswer, approval, deadLetters or setAsideValues.",
+            valueName: "reason"))
     var attention: String?
 
     @Option(help: ArgumentHelp("Select runs whose error contains this text.", valueName: "text"))

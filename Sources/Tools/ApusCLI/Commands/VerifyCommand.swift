@@ -28,6 +28,9 @@ struct VerifyCommand: AsyncParsableCommand {
         completion: .file())
     var with: String
 
+    @Flag(help: "Check an earlier release. Stored properties that it does not read are warnings.")
+    var rollback: Bool = false
+
     @Option(help: "Check only this kind. Repeat the option for several kinds.")
     var kind: [String] = []
 
@@ -56,7 +59,13 @@ struct VerifyCommand: AsyncParsableCommand {
             // Run the program on an empty batch first, to detect an unusable program before any data is
             // copied.
             var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
+            check.isRollback = rollback
             try perform(&check, on: [], in: scratch)
+            if rollback, check.isRollback == nil {
+                Console.printError(
+                    "\(with) predates --rollback, so it fails for each property that it does not read; "
+                        + "ignore those problems, and do not declare the properties as removed")
+            }
             let folder = try s3.folder(at: from ?? "\(scratch)/data")
             if from == nil {
                 Console.printError("copying the data of \(node.location)")
@@ -114,19 +123,24 @@ struct VerifyCommand: AsyncParsableCommand {
         if common.json {
             Console.print(json: Array(try JSONEncoder().encode(check)))
         } else {
-            let problems: [String] = check.problems.sorted { $0.kind < $1.kind }.map { problem in
-                let others = problem.count - problem.examples.count
-                let actors =
-                    problem.examples.joined(separator: ", ") + (others > 0 ? " and \(others) more" : "")
-                return "\(actors): \(problem.reason)"
+            func lines(_ problems: [DeployCheck.Problem]) -> [String] {
+                problems.sorted { $0.kind < $1.kind }.map { problem in
+                    let others = problem.count - problem.examples.count
+                    let actors =
+                        problem.examples.joined(separator: ", ") + (others > 0 ? " and \(others) more" : "")
+                    return "\(actors): \(problem.reason)"
+                }
             }
+            let (problems, warnings) = (
+                lines(check.problems), lines(check.warnings ?? []).map { "warning: \($0)" }
+            )
             let ignored = check.ignoredDeclarations
             let summary =
                 check.hasPassed
-                ? "all compatible"
+                ? warnings.isEmpty ? "all compatible" : "compatible, with warnings"
                 : "\(check.incompatibleCount) incompatible"
                     + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
-            Console.print(ignored + problems + ["\(check.actorCount) checked: \(summary)"])
+            Console.print(warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
         }
         if !check.hasPassed { throw ExitCode(1) }
     }

@@ -96,6 +96,20 @@ struct ChildLinkTests {
         }
     }
 
+    @Test("W60: a restart compensates the previous run's child", arguments: ["0", "bob"])
+    func restartEndsPreviousChild(input: String) async throws {
+        let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> [String] in
+            try await startWaitingChild(node)
+            _ = try await node.manage("parent", "p", .restart(input: Payload("\"\(input)\"")))
+            _ = try await result(node)
+            return [try await result(node, "child", "c")] + node.effects.distinctNames
+        }
+        #expect(
+            seen
+                == (input == "0"
+                    ? ["run_cancelled", "wait", "undo"] : [#""mailed bob""#, "wait", "undo", "bob"]))
+    }
+
     @Test("W60: a parent does not cancel another actor that has its child's key")
     func actorWithReusedKeyIsNotCancelled() async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> String in

@@ -1,6 +1,7 @@
-import ApusBase
 import Foundation
 import Testing
+
+@testable import ApusBase
 
 private enum Status: String, Codable { case open, done }
 private enum Colour: String, Codable, CaseIterable { case red, green }
@@ -132,22 +133,28 @@ struct TypeProbeTests {
             TypeProbe.shape(of: Order.self)
                 == .object(
                     [
-                        .init(name: "id", shape: .formatted("uuid")), .init(name: "status", shape: .string),
-                        .init(name: "level", shape: .integer),
+                        .init(name: "id", shape: .formatted("uuid")),
+                        .init(name: "status", shape: .literals(["open", "done"])),
+                        .init(
+                            name: "level",
+                            shape: .numbers([
+                                .init(name: "low", value: .integer(1), text: "1"),
+                                .init(name: "high", value: .integer(2), text: "2"),
+                            ])),
                         .init(name: "colour", shape: .literals(["red", "green"])),
                         .init(name: "lines", shape: .array(line)), .init(name: "byName", shape: .map(line)),
-                        .init(name: "next", shape: .array(.unknown)),
+                        .init(name: "next", shape: .array(.reference(1))),
                     ], isWhole: true))
     }
 
-    @Test("A validated string is inferred, and a field without a sample leaves the object open")
+    @Test("A validated string is inferred, and so are the fields after an enum")
     func validatedStringIsInferred() {
         guard case .object(let fields, let isWhole) = TypeProbe.shape(of: Mail.self) else {
             Issue.record("a mail is an object")
             return
         }
         #expect(fields.first == .init(name: "to", shape: .string))
-        #expect(fields.map(\.name) == ["to", "payment"] && !isWhole)
+        #expect(fields.map(\.name) == ["to", "payment", "late"] && isWhole)
     }
 
     @Test("A type that encodes differently than it decodes is unknown")
@@ -165,14 +172,14 @@ struct TypeProbeTests {
         arguments: [
             (TypeProbe.shape(of: Int.self), TypeShape.integer), (TypeProbe.shape(of: Bool.self), .boolean),
             (TypeProbe.shape(of: Date.self), .formatted("date-time")),
-            (TypeProbe.shape(of: Data.self), .string),
+            (TypeProbe.shape(of: Data.self), .described(.string, "Base64")),
             (TypeProbe.shape(of: URL.self), .string),
             (TypeProbe.shape(of: Grade.self), .literals(["a", "b"])),
             (TypeProbe.shape(of: Empty.self), .object([], isWhole: true)),
             (TypeProbe.shape(of: [String]?.self), .optional(.array(.string))),
             (TypeProbe.shape(of: [Int: Bool].self), .map(.boolean)),
             // A dictionary whose keys are not `String` or `Int` is encoded as an array of keys and values.
-            (TypeProbe.shape(of: [Double: Bool].self), .array(.unknown)),
+            (TypeProbe.shape(of: [Double: Bool].self), .pairs(key: .number, value: .boolean)),
         ])
     func standardTypesHaveExpectedShapes(_ found: TypeShape, _ wanted: TypeShape) { #expect(found == wanted) }
 }

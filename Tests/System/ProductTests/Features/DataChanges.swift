@@ -11,7 +11,7 @@ struct DataChanges {
     private static let outcomes: [(path: String, status: String?)] = [
         ("dossier/declared", nil), ("dossier/unread", nil), ("dossier/schedule", "stalled"),
         ("dossier/queue", "stalled"), ("dossier/retyped", "parked"), ("memo/a", "kind_not_found"),
-        ("purse/a", nil),
+        ("purse/a", nil), ("dossier/replaced", nil),
     ]
 
     private var hasActors: Bool = false
@@ -29,7 +29,8 @@ struct DataChanges {
             let found = try await ReplayChecker.mismatch(
                 of: SavedRun(line: saved.body.description), for: kinds)
             try verify(
-                (found != nil) == (status != nil || path == "dossier/unread" || isRollback),
+                (found != nil)
+                    == (status != nil || ["dossier/unread", "dossier/replaced"].contains(path) || isRollback),
                 "the deploy check predicts every stall and rejection", "\(path): \(found ?? "compatible")")
         }
     }
@@ -74,6 +75,7 @@ struct DataChanges {
                     && state["title"]?.string == (wasEdited ? "kept, edited" : "kept")
                     && (state["draft"] == nil) == wasEdited && (state["added"] != nil) == wasEdited
                     && (state["notes"]?.array?.last?["author"] != nil) == (path == "dossier/unread")
+                    && (state["$apusSetAside"] != nil) == (path == "dossier/replaced")
             }
         }
         let edit = try await world.send(.POST, "/actors/purse/a/actions/edit")
@@ -110,7 +112,7 @@ struct Dossier: DurableActor {
         turn.schedule(after: Self.delay) { $0.escalate() }
         turn.send(1, to: \.mail, delay: Self.delay)
         switch turn.key.parts[0] {
-        case "unread": turn.state.notes[0].author = "ada"
+        case "unread", "replaced": turn.state.notes[0].author = "ada"
         case "schedule": turn.schedule(after: Self.delay) { $0.archive() }
         case "queue": turn.send(1, to: \.fax, delay: Self.delay)
         case "retyped": turn.state.code = "A"
@@ -144,6 +146,7 @@ struct ChangedDossier: DurableActor {
         let remind = Action<NoInput, NoOutput>(formerly: "escalate") { $0.state.deliveries += 1 }
         let edit = Action<NoInput, NoOutput> { turn in
             turn.state.subject += ", edited"
+            if turn.key.parts == ["replaced"] { turn.state.notes = [] }
             turn.state.notes.insert(Note(text: "second"), at: 0)
         }
     }

@@ -1,7 +1,7 @@
 /// A reason why an actor needs human attention even though its run has not failed.
 ///
-/// A chat stores each of its reasons as an item in `ItemSpace.attention`. `deadLetters` is not stored, but
-/// derived from the actor's queues.
+/// Each reason is an item in `ItemSpace.attention`, except `deadLetters`, which is derived from the actor's
+/// queues.
 package enum AttentionReason: String, CaseIterable, Sendable {
     /// The chat's most recent answer failed. Stopped answers are ignored.
     case failedAnswer
@@ -9,8 +9,11 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     case approval
     /// A dead-letter queue contains a message.
     case deadLetters
+    /// The state has unread values that were set aside. The item needs format version 5.
+    case setAsideValues
 
-    package static let storedReasons: [Self] = [.failedAnswer, .approval]
+    /// The reasons that a chat reports.
+    package static let chatReasons: [Self] = [.failedAnswer, .approval]
     /// The body of every attention item. It contains only a format version, because the item ID names the
     /// reason.
     package static let itemValue: [UInt8] = [1]

@@ -87,8 +87,11 @@ package struct AttributeSchema: Hashable, Sendable {
     /// A hash of the declarations. An actor's attributes are recomputed if they were stored with a different
     /// signature.
     package let signature: UInt64
+    /// The number of state migrations. It is part of the signature, because a migration can change any value.
+    private let migrationCount: Int
 
-    package init(_ attributes: [Attribute]) {
+    package init(_ attributes: [Attribute], migrationCount: Int = 0) {
+        self.migrationCount = migrationCount
         self.attributes = attributes.sorted { $0.name < $1.name }
         var writer = ByteWriter()
         for attribute in self.attributes {
@@ -97,6 +100,7 @@ package struct AttributeSchema: Hashable, Sendable {
             writer.bool(attribute.isList)
             writer.signed(Int64(attribute.version))
         }
+        if migrationCount > 0 { writer.varint(migrationCount) }
         signature = XXH64.hash(writer.bytes)
     }
 
@@ -104,7 +108,10 @@ package struct AttributeSchema: Hashable, Sendable {
     /// after the record was stored.
     package func isSource(of record: AttributeRecord) -> Bool {
         record.signature == signature
-            || record.signature == AttributeSchema(attributes.filter { record.contains($0.name) }).signature
+            || record.signature
+                == AttributeSchema(
+                    attributes.filter { record.contains($0.name) }, migrationCount: migrationCount
+                ).signature
     }
 
     /// The signature that is stored for an actor whose attribute code traps. Such an actor counts as not

@@ -26,13 +26,25 @@ package struct DeployCheck: Codable, Sendable {
     package private(set) var incompatibleCount: Int = 0
     package private(set) var problems: [Problem] = []
     package var ignoredDeclarations: [String] = []
+    /// Whether the program is an earlier release. A program built with release 0.4 omits this member and
+    /// `warnings`.
+    package var isRollback: Bool?
+    /// The findings that do not fail the check.
+    package private(set) var warnings: [Problem]?
 
     package init(cluster: String, kinds: [String]) { (self.cluster, self.kinds) = (cluster, kinds) }
 
     package var hasPassed: Bool { problems.isEmpty && ignoredDeclarations.isEmpty }
 
-    package mutating func add(_ reasons: [String], of actor: ActorAddress) {
-        if !reasons.isEmpty { incompatibleCount += 1 }
+    package mutating func add(problems found: [String], warnings noted: [String], of actor: ActorAddress) {
+        if !found.isEmpty { incompatibleCount += 1 }
+        var all = warnings ?? []
+        Self.add(found, of: actor, to: &problems)
+        Self.add(noted, of: actor, to: &all)
+        warnings = all
+    }
+
+    private static func add(_ reasons: [String], of actor: ActorAddress, to problems: inout [Problem]) {
         let kind = actor.kind.name
         for var reason in reasons {
             let known = problems.indices.filter { problems[$0].kind == kind }

@@ -6,6 +6,9 @@ struct JSONContainer {
     private(set) var names: [String]?
     var values: [[UInt8]]
 
+    /// Creates an empty object.
+    init() { (names, values) = ([], []) }
+
     /// Parses the top level of a JSON object or array. Returns nil for any other value.
     init?(_ json: [UInt8]) {
         switch json.first {
@@ -47,6 +50,13 @@ struct JSONContainer {
         }
         bytes.append(UInt8(ascii: names == nil ? "]" : "}"))
         return bytes
+    }
+
+    /// Sorts an array's elements in groups of `size`, after which only `json` is meaningful.
+    mutating func sort(groupsOf size: Int) {
+        values = stride(from: 0, to: values.count, by: size)
+            .map { Array(values[$0...].prefix(size).joined(separator: ",".utf8)) }
+            .sorted { $0.lexicographicallyPrecedes($1) }
     }
 
     /// Applies `change` to each object or array at `path`, and returns the edited JSON. A `*` in the path

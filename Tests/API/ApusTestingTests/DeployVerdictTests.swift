@@ -1,0 +1,271 @@
+import ApusActorCore
+import ApusBase
+import ApusClient
+import ApusProtocol
+import ApusRuntime
+import Foundation
+import Testing
+
+@testable import Apus
+@testable import ApusTesting
+
+/// A release's version of a stored type. `meaning` is what the code computes from a value.
+private protocol Quote: Codable, Sendable {
+    static var erased: [String] { get }
+    var meaning: String { get }
+}
+
+extension Quote {
+    static var erased: [String] { [] }
+}
+
+private enum Plan: String, Codable { case free, pro }
+
+private struct Original: Quote {
+    var cents = 1_000, discount: Int? = 300, plan = Plan.pro, note = "gift"
+    var meaning: String { "\(cents - (discount ?? 0)) \(plan)" }
+}
+
+private protocol Priced: Quote {
+    var cents: Int { get }
+    var discount: Int? { get }
+}
+
+extension Priced {
+    var meaning: String { "\(cents - (discount ?? 0)) pro" }
+}
+
+private struct AddedOptional: Priced { var cents: Int, discount: Int?, plan: Plan, note: String, tax: Int? }
+private struct AddedRequired: Priced { var cents: Int, discount: Int?, plan: Plan, note: String, tax: Int }
+private struct AddedDefault: Priced, Defaulted {
+    var cents = 0, discount: Int?, plan = Plan.free, note = "", tax = 0
+}
+private struct Dropped: Priced { var cents: Int, discount: Int?, plan: Plan }
+private struct Retyped: Priced { var cents: Int, discount: Int?, plan: Plan, note: Int }
+
+private struct Removed: Priced, DurableState {
+    static let erased = ["note"]
+    static let propertyChanges: [PropertyChange] = [.removed("note")]
+    var cents = 0, discount: Int?, plan = Plan.free, tax: Int?
+}
+
+private struct Renamed: Priced {
+    var cents: Int, rebate: Int?, plan: Plan, note: String
+    var discount: Int? { rebate }
+}
+
+private struct RenamedWithKeys: Priced {
+    enum CodingKeys: String, CodingKey { case cents, rebate = "discount", plan, note }
+    var cents: Int, rebate: Int?, plan: Plan, note: String
+    var discount: Int? { rebate }
+}
+
+private struct AddedCase: Priced {
+    enum Plan: String, Codable { case free, pro, team }
+    var cents: Int, discount: Int?, plan: Plan, note: String
+}
+
+private struct RemovedCase: Priced {
+    enum Plan: String, Codable { case free }
+    var cents: Int, discount: Int?, plan: Plan, note: String
+}
+
+private enum Place: String, CaseIterable {
+    case state, loopState, stepResult, takenMessage, queuedMessage, schedule, input, runResult
+}
+
+/// Stores a value in the place that its key names, and reads it after the message `go`.
+private struct Keeper<Value: Quote>: DurableActor {
+    typealias Input = Value
+    typealias PerConnectionState = Box
+    struct Box: DurableState {
+        static var propertyChanges: [PropertyChange] { Value.erased.map { .removed("value.\($0)") } }
+        var value: Value?
+        var seen: String?
+    }
+    typealias State = Box
+    struct Queues: Declarations { let values = Queue<Value>(), go = Queue<Bool>() }
+    struct Actions: Declarations { let note = Action<Value, NoOutput> { $0.state.seen = $1.meaning } }
+
+    /// Only the first release can produce the value, so a later one must read the stored one.
+    private static var original: Value? { Original() as? Value }
+
+    func onCreate(_ turn: inout Turn<Self>, input: Value?) {
+        guard let value = Self.original else { return }
+        switch Place(rawValue: turn.key.parts[0]) {
+        case .state: turn.state.value = value
+        case .takenMessage, .queuedMessage: turn.send(value, to: \.values)
+        case .schedule: turn.schedule(after: .hours(1)) { $0.note(value) }
+        case .loopState: turn.send(false, to: \.go)
+        default: break
+        }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Value? {
+        let place = Place(rawValue: workflow.key.parts[0])
+        var value: Value?
+        switch place {
+        case .runResult: return try await workflow.step("end") { true } ? Self.original : nil
+        case .stepResult: value = try await workflow.step("quote") { Self.original }
+        case .takenMessage: value = try await workflow.next("take", from: \.values).body
+        default: break
+        }
+        let first = Box(value: place == .loopState ? Self.original : nil)
+        let last: Box = try await workflow.loop("wait", state: first) { loop, box in
+            try await loop.next("go", from: \.go).body ? .done(box) : .again
+        }
+        if place == .queuedMessage { value = try await workflow.next("take", from: \.values).body }
+        let meaning = try (value ?? last.value ?? workflow.input)?.meaning
+        try await workflow.turn("see") { $0.state.seen = meaning ?? $0.state.value?.meaning ?? $0.state.seen }
+        return nil
+    }
+}
+
+private struct Keepers<Value: Quote>: Registry { let keeper = Keeper<Value>() }
+
+extension TestNode {
+    /// Returns the deploy check's findings for one actor.
+    fileprivate func check(_ path: String, with registry: some Registry) async throws -> [DeployFinding] {
+        let request = ActorRequest(
+            target: try #require(ActorAddress(path: path)), operation: .read(ReadSavedRun()))
+        guard case .document(let line) = try await restartableHost.instance.host.perform(request) else {
+            throw ActorError.internalError
+        }
+        let run = try SavedRun(line: line.text)
+        return try await ReplayChecker(RegistryReader.kinds(of: registry), cluster: run.clusterID).findings(
+            of: run)
+    }
+}
+
+@Suite("The deploy check's verdicts", .timeLimit(.minutes(3)))
+struct DeployVerdictTests {
+    private static let versions: [any Quote.Type] = [
+        Original.self, AddedOptional.self, AddedDefault.self, AddedRequired.self, Dropped.self, Removed.self,
+        Renamed.self, RenamedWithKeys.self, Retyped.self, AddedCase.self, RemovedCase.self,
+    ]
+
+    @Test("W83: a changed type passes exactly if its stored values keep their meaning", arguments: 0..<11)
+    func verdictsOfChangedTypesAreTrue(index: Int) async throws { try await deploy(Self.versions[index]) }
+
+    private func deploy<Value: Quote>(_: Value.Type) async throws {
+        let old = try await TestNode(Keepers<Original>(), timeout: .seconds(60))
+        for place in Place.allCases {
+            try await old.client.keeper(place.rawValue).create(place == .input ? Original() : nil)
+        }
+        try await old.advance(by: .minutes(1))
+        var findings: [Place: [DeployFinding]] = [:]
+        for place in Place.allCases {
+            findings[place] = try await old.check("keeper/\(place)", with: Keepers<Value>())
+        }
+        let new = try await old.deploy(switchingTo: Keepers<Value>())
+        for place in Place.allCases { _ = try? await new.client.keeper(place.rawValue).send(true, to: \.go) }
+        try await new.advance(by: .hours(1))
+        for (place, found) in findings {
+            let keeper = new.client.keeper(place.rawValue)
+            let seen =
+                place == .runResult
+                ? try? await keeper.awaitRun()?.meaning : try? await keeper.snapshot().state.seen
+            compare(found, seen, Value.self, isState: place == .state || place == .loopState, "\(place)")
+        }
+
+        let key = ConnectionKey(id: ConnectionID(rawValue: 1), number: 1, subject: "ada")
+        var record = ConnectionRecord(key, user: "ada", since: Timestamp(rawValue: 0))
+        record.state = try PayloadCoding.encode(Keeper<Original>.Box(value: Original()))
+        let found = DeployFinding.findings(inConnectionState: record.state, as: Keeper<Value>.Box.self)
+        compare(
+            found, ActorConnection<Keeper<Value>>(record).state.value?.meaning, Value.self, isState: true,
+            "connection")
+    }
+
+    private func compare(
+        _ found: [DeployFinding], _ seen: String?, _ type: Any.Type, isState: Bool, _ place: String
+    ) {
+        let (isUnchanged, comment): (Bool, Comment) = (
+            seen == Original().meaning, "\(type) in \(place): \(found)"
+        )
+        // A state must declare a removal, because it looks like a rename once the defaults are stored.
+        let needsDeclaration = isState && type == Dropped.self
+        #expect(found.allSatisfy { $0.severity == .warning } == (isUnchanged && !needsDeclaration), comment)
+        #expect(found.isEmpty == (isUnchanged && type != Dropped.self), comment)
+        // Dropping a property is how a rollback looks, and `--rollback` fails only for problems.
+        if isUnchanged { #expect(!found.contains { $0.severity == .problem }, comment) }
+    }
+
+    /// Runs operations such as `a`, `b<a` for a renamed step and `-a` for a removed one. `|` waits.
+    private static func workflow(_ operations: String) -> ClosureActor.Body {
+        { workflow in
+            var results: [String] = []
+            for word in operations.split(separator: " ") {
+                let names = word.split(separator: "<").map(String.init)
+                if word == "|" {
+                    _ = try await workflow.next("wait", from: \.go)
+                } else if word.hasPrefix("-") {
+                    try await workflow.removed(String(word.dropFirst()), was: .step)
+                } else {
+                    let former = names.dropFirst().first
+                    results.append(try await workflow.step(names[0], formerly: former) { former ?? names[0] })
+                }
+            }
+            guard !results.isEmpty else { return }
+            try await workflow.turn("note") { [results] in $0.state.notes = results }
+        }
+    }
+
+    @Test(
+        "W83: a changed workflow passes exactly if its run continues with the same results",
+        arguments: [
+            ("a b |", "a b |", "ab"), ("a b |", "a b | c", "abc"), ("a b |", "a c b |", "acb"),
+            ("a b |", "b a |", "ba"), ("a b |", "a |", "a"), ("a b |", "a -b |", "a"),
+            ("a b |", "a c |", "ac"),
+            ("a b |", "a c<b |", "ab"), ("a b |", "b<a a<b |", "ab"), ("a b |", "b<a c<b |", "ab"),
+            ("", "", ""),
+            ("", "| a", "a"),
+        ])
+    func verdictsOfChangedWorkflowsAreTrue(old: String, new: String, results: String) async throws {
+        let node = try await TestNode.running(Self.workflow(old))
+        try await node.advance(by: .minutes(1))
+        let next = ClosureRegistry<Bool>(Self.workflow(new))
+        let found = try await node.check("job/a", with: next)
+        try await node.deploy(switchingTo: next).client.job("a").send(true, to: \.go)
+        let end = try await node.settledSnapshot()
+        #expect(end.state.notes.isEmpty || end.state.notes.joined() == results)
+        let continues = end.run?.status == "completed" && end.state.notes.joined() == results
+        #expect(found.allSatisfy { $0.severity == .warning } == continues, "\(found)")
+    }
+
+    @Test(
+        "W84: a reused name stalls old and new runs before its step executes",
+        arguments: ["-a | a", "b<a | a", "b<a | b"])
+    func reusedNameIsRejected(new: String) async throws {
+        let node = try await TestNode.running(Self.workflow("a |"))
+        try await node.advance(by: .minutes(1))
+        let registry = ClosureRegistry<Bool>(Self.workflow(new))
+        #expect(try await node.check("job/a", with: registry).first?.reason.contains("do not reuse") == true)
+        let next = try await node.deploy(switchingTo: registry)
+        for key in ["a", "new"] {
+            try await next.client.job(key).send(true, to: \.go)
+            try await next.settle()
+            #expect(try await next.client.job(key).snapshot().run?.status == "stalled")
+        }
+    }
+
+    @Test("Contradictory declarations are reported at startup")
+    func contradictionsAreReported() throws {
+        struct Swapped: DurableState {
+            static let propertyChanges: [PropertyChange] = [
+                .renamed("a", formerly: "b"), .renamed("b", formerly: "a"),
+            ]
+        }
+        struct Merged: DurableState {
+            static let propertyChanges: [PropertyChange] = [
+                .renamed("a", formerly: "c"), .renamed("b", formerly: "c"),
+            ]
+        }
+        struct Holder<State: DurableState>: DurableActor {}
+        struct Single<State: DurableState>: Registry { let one = Holder<State>() }
+        struct Twice: Registry { let one = Holder<NoState>(), two = Holder<NoState>() }
+        #expect(throws: EvolutionError.self) { try RegistryReader.kinds(of: Single<Swapped>()) }
+        #expect(throws: EvolutionError.self) { try RegistryReader.kinds(of: Single<Merged>()) }
+        #expect(NearMisses.warnings(in: Twice(), kinds: []).first?.contains("one and two") == true)
+    }
+}
