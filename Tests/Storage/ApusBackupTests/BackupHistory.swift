@@ -49,7 +49,7 @@ final class MemoryBackupStore: BackupStore {
     }
 }
 
-/// Two cluster members that replicate three partitions and ship them, and a model of the records. The test
+/// Two cluster members that replicate four partitions and ship them, and a model of the records. The test
 /// runs every round and audit itself, and moves the clocks.
 final class BackupHistory {
     final class Clock: Sendable {
@@ -58,17 +58,17 @@ final class BackupHistory {
 
     static let second: UInt64 = 1_000_000
     static let start: UInt64 = 1_000_000_000 * second
-    static let partitions: Range<Int> = 0..<3
+    static let partitions: Range<Int> = 0..<4
 
     let directory: String = NSTemporaryDirectory() + "apus-history-\(UUID())"
     let folder: MemoryBackupStore = MemoryBackupStore()
     let clock: Clock = Clock()
     private(set) var nodes: [ContinuousBackup] = []
-    private(set) var owners: [Int] = [0, 1, 1]
+    private(set) var owners: [Int] = [0, 1, 1, 1]
     /// The times of each partition's records.
-    private(set) var model: [[UInt64]] = [[], [], []]
+    private(set) var model: [[UInt64]] = [[], [], [], []]
     private var stores: [PartitionStore] = []
-    private var ends: [LogEnd] = [.empty, .empty, .empty]
+    private var ends: [LogEnd] = [.empty, .empty, .empty, .empty]
     private var epoch: Epoch = Epoch(rawValue: 1)
 
     var now: UInt64 { clock.reading.withLock { $0.now } }

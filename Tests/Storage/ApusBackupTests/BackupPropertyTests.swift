@@ -71,7 +71,7 @@ struct BackupPropertyTests {
                 try await history.write(partition)
             }
             if failovers.contains(step) {
-                try await history.failOver(Int(random.next() % 2), returning: Int(random.next() % 3))
+                try await history.failOver(Int(random.next() % 2), returning: Int(random.next() % 4))
             }
             try await history.ship()
             guard step != jump else {
@@ -163,7 +163,7 @@ struct BackupPropertyTests {
             (".log", Fault.delete), (".log", .truncate), (".pages", .truncate), (".index", .delete),
         ] {
             history.advance(seconds: 5)
-            let partition = Int(random.next() % 3)
+            let partition = Int(random.next() % 4)
             try await history.write(partition)
             try await history.ship()
             let node = history.nodes[history.owners[partition]]
@@ -205,9 +205,10 @@ struct BackupPropertyTests {
         try await audit(history.nodes)
         #expect(history.nodes.map(problems) == [1, 1])
         #expect(
-            await failure { _ = try await history.restore(from: history.folder) }.contains("partitions 1, 2"))
+            await failure { _ = try await history.restore(from: history.folder) }.contains(
+                "partitions 1, 2, 3"))
         let found = try await history.restore(from: history.folder, accepting: true)
-        #expect(found.records == [history.model[0], [], []])
+        #expect(found.records == [history.model[0], [], [], []])
     }
 
     @Test("D66: a node and a restore both notice a copy of a data directory that writes to the same timeline")
