@@ -18,7 +18,8 @@ struct ClusterCommand: AsyncParsableCommand {
             """,
         subcommands: [
             Show.self, Init.self, Join.self, TokenCommand.self, Nodes.self, Partitions.self, Promote.self,
-            Move.self, Drain.self, Leave.self, Configure.self, Upgrade.self, Recover.self,
+            Move.self, Drain.self, Leave.self, Configure.self, Upgrade.self, Recover.self, Owner.self,
+            OKToStop.self,
         ])
 
     struct Show: AsyncParsableCommand {

@@ -1,0 +1,69 @@
+import ApusProtocol
+import ArgumentParser
+import NIOHTTP1
+
+extension ClusterCommand {
+    struct OKToStop: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "ok-to-stop", abstract: "Check that the cluster stays available without this node.",
+            discussion: """
+                Exits with 75 unless the other nodes have a majority of the voters, and enough in-sync \
+                replicas of this node's partitions. Nodes that are stopping do not count.
+                """)
+
+        @OptionGroup var common: CommonOptions
+
+        func run() async throws {
+            try await common.perform { connection in
+                let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
+                guard cluster.member else { return }
+                let all: NodesDocument = try connection.decode(from: await connection.get("/cluster/nodes"))
+                var others: Set<UInt64> = []
+                for node in all.nodes where node.state == "up" && node.node != cluster.node {
+                    if await !isStopping(node, connection) { others.insert(node.node) }
+                }
+                let partitions: PartitionsDocument = try connection.decode(
+                    from: await connection.get("/cluster/partitions"))
+                guard let reason = ClusterText.reasonNotToStop(cluster, partitions, others: others) else {
+                    return
+                }
+                Console.printError("apus: this node cannot stop yet: \(reason)")
+                throw ExitCode(75)
+            }
+        }
+
+        /// The partition map lists a stopping node as up, but its health check returns an error. A failed
+        /// connection proves nothing, because the address or its certificate may be meant for other clients.
+        private func isStopping(_ node: NodesDocument.Node, _ connection: NodeConnection) async -> Bool {
+            guard let location = NodeLocation(argument: node.clientAddress) else { return false }
+            let peer = NodeConnection(location, like: connection)
+            do { _ = try await peer.send(.GET, "/healthz", [], key: nil, within: .seconds(2)) } catch {
+                if case .refused = error { return true }
+            }
+            return false
+        }
+    }
+}
+
+extension ClusterText {
+    /// Returns the reason why the cluster needs the node that returned `cluster`, or nil.
+    /// `others` contains the other nodes that are running.
+    package static func reasonNotToStop(
+        _ cluster: ClusterDocument, _ partitions: PartitionsDocument, others: Set<UInt64>
+    ) -> String? {
+        guard cluster.isOutdated != true, let node = cluster.node, let voters = cluster.voters,
+            let factor = cluster.replicationFactor
+        else { return unknownState }
+        // Waiting is pointless if the settings allow no second voter or no spare replica.
+        if voters.contains(node), cluster.voterTarget != 1,
+            voters.count(where: others.contains) <= voters.count / 2
+        {
+            return "the other nodes do not have a majority of the voters"
+        }
+        let needed: Int = min(cluster.inSyncMin ?? 1, factor - 1)
+        let count: Int = partitions.partitions.count {
+            $0.inSync.contains(node) && $0.inSync.count(where: others.contains) < needed
+        }
+        return count == 0 ? nil : "too few other replicas are in sync for \(count) of its partitions"
+    }
+}
