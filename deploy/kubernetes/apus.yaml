@@ -25,39 +25,15 @@ spec:
       ports:
         - {port: 7420}
 ---
-# Counts the nodes and the guard, so a pod can be evicted only while all of them are ready.
+# Allows one eviction, and only while every other node is ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: apus
 spec:
-  minAvailable: 3
+  maxUnavailable: 1
   selector:
-    matchExpressions:
-      - {key: app, operator: In, values: [apus, apus-guard]}
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: apus-guard
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: apus-guard
-rules:
-  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [apus], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
-  - {apiGroups: [""], resources: [pods], resourceNames: ["apus-0","apus-1","apus-2"], verbs: [delete]}
-  - {apiGroups: [""], resources: [pods/eviction], resourceNames: ["apus-0","apus-1","apus-2"], verbs: [create]}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: apus-guard
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: apus-guard}
-subjects:
-  - {kind: ServiceAccount, name: apus-guard}
+    matchLabels: {app: apus}
 ---
 # Gives each node a name. Nodes must find each other before they can become ready.
 apiVersion: v1
@@ -73,6 +49,17 @@ spec:
     - {name: clients, port: 7420}
     - {name: mesh, port: 7430}
 ---
+# Resolves only while some pod is ready and not terminating. The nodes' preStop hook checks it.
+apiVersion: v1
+kind: Service
+metadata:
+  name: apus-ready
+spec:
+  clusterIP: None
+  selector: {app: apus}
+  ports:
+    - {name: clients, port: 7420}
+---
 # The address for clients. Any node serves any request.
 apiVersion: v1
 kind: Service
@@ -84,115 +71,6 @@ spec:
   ports:
     - {name: clients, port: 7420}
 ---
-# The guard is ready only while every partition has its replicas in sync. The nodes' own readiness cannot
-# express this, because an unready node receives no requests.
-apiVersion: apps/v1
-kind: Deployment
-metadata:
-  name: apus-guard
-  labels: {app: apus-guard}
-spec:
-  # A second guard would count as a spare node in the budget.
-  replicas: 1
-  strategy: {type: Recreate}
-  selector:
-    matchLabels: {app: apus-guard}
-  template:
-    metadata:
-      labels: {app: apus-guard, apus.client: "true"}
-    spec:
-      serviceAccountName: apus-guard
-      terminationGracePeriodSeconds: 1
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 7420
-        runAsGroup: 7420
-        fsGroup: 7420
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      volumes:
-        - {name: temporary, emptyDir: {}}
-      containers:
-        - name: check
-          command: [sleep, infinity]
-          image: "apus:local"
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: temporary, mountPath: /tmp}
-          env:
-            - name: POD_NAMESPACE
-              valueFrom:
-                fieldRef: {fieldPath: metadata.namespace}
-            - name: APUS_ACCESS_TOKEN
-              valueFrom:
-                secretKeyRef: {name: "apus-operator", key: token}
-            - {name: APUS_NODE, value: "http://apus.$(POD_NAMESPACE).svc:7420"}
-          readinessProbe:
-            exec:
-              command: [sh, -c, "apus cluster partitions --troubled | grep -x 'all [0-9]* partitions are ok'"]
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 1
-            successThreshold: 3
-        - name: rollout
-          image: "alpine/kubectl:1.34.1"
-          command:
-            - sh
-            - -c
-            - |
-              #!/bin/sh
-              # Replaces the outdated pods of the StatefulSet NAME, one at a time.
-              #
-              # usage: rollout NAME
-              set -u
-              name=$1
-              replace_one() {
-                  wanted=$(kubectl get statefulset "$name" -o jsonpath='{.spec.replicas} {.status.updateRevision}') || return
-                  replicas=${wanted% *} revision=${wanted#* }
-                  [ -n "$revision" ] || return
-                  columns='NAME:.metadata.name,UID:.metadata.uid,REVISION:.metadata.labels.controller-revision-hash'
-                  columns=$columns',STARTED:.status.containerStatuses[?(@.name=="node")].state.running.startedAt'
-                  columns=$columns',READY:.status.conditions[?(@.type=="Ready")].status,DELETED:.metadata.deletionTimestamp'
-                  pods=$(kubectl get pods -l "app=$name" --no-headers -o "custom-columns=$columns") || return
-                  missing=$((replicas - $(echo "$pods" | grep -c ' True  *<none>')))
-                  echo "$pods" | while read -r pod uid current started ready deleted; do
-                      if [ "$current" = "$revision" ] || [ "$deleted" != "<none>" ]; then continue; fi
-                      if [ "$started" = "<none>" ] || { [ "$ready" != True ] && [ "$missing" -le 1 ]; }; then
-                          # The budget forbids evicting a broken pod, but an undo must be able to replace it.
-                          kubectl delete pod "$pod" --wait=false
-                          break
-                      elif [ "$missing" -le 0 ]; then
-                          # The API server admits one eviction at a time, so a concurrent drain cannot stop a second node.
-                          printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s"},%s}' "$pod" \
-                              "\"deleteOptions\":{\"preconditions\":{\"uid\":\"$uid\"}}" |
-                              kubectl create --raw "/api/v1/namespaces/$POD_NAMESPACE/pods/$pod/eviction" -f - > /dev/null &&
-                              echo "evicted $pod"
-                          break
-                      fi
-                  done
-              }
-              while true; do
-                  replace_one
-                  sleep 5
-              done
-            - rollout
-            - apus
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: temporary, mountPath: /tmp}
-          env:
-            - {name: HOME, value: /tmp}
-            - name: POD_NAMESPACE
-              valueFrom:
-                fieldRef: {fieldPath: metadata.namespace}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -203,15 +81,16 @@ spec:
   replicas: 3
   # No node becomes ready without a majority, so the pods must start together.
   podManagementPolicy: Parallel
-  # The guard replaces outdated pods. A RollingUpdate would ignore the disruption budget.
-  updateStrategy: {type: OnDelete}
+  updateStrategy: {type: RollingUpdate}
+  # A drain that is waiting for the budget retries every five seconds, so it starts before the next update.
+  minReadySeconds: 10
   selector:
     matchLabels: {app: apus}
   template:
     metadata:
       labels: {app: apus}
     spec:
-      terminationGracePeriodSeconds: 180
+      terminationGracePeriodSeconds: 780
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -231,7 +110,6 @@ spec:
                 matchLabels: {app: apus}
       containers:
         - name: node
-          args: ["announced","serve"]
           image: "apus:local"
           securityContext:
             allowPrivilegeEscalation: false
@@ -273,14 +151,28 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A node becomes ready when its replicas are in sync, and stays ready while other nodes recover.
           readinessProbe:
             httpGet: {path: /readyz, port: clients, scheme: HTTP}
             periodSeconds: 2
             timeoutSeconds: 2
-          # The service sends new connections to a terminating pod for a few seconds.
           lifecycle:
             preStop:
-              exec: {command: [sleep, "5"]}
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    deadline=$(($(date +%s) + 600))
+                    # The service sends new connections to a terminating pod for a few seconds.
+                    sleep 5
+                    # A rolling update ignores the disruption budget, so wait until the cluster can spare this
+                    # node. If no pod serves clients, as during an uninstallation, waiting protects nothing.
+                    while [ "$(date +%s)" -lt "$deadline" ] && getent hosts apus-ready; do
+                        apus cluster ok-to-stop 2> /proc/1/fd/2
+                        [ $? = 75 ] || break
+                        sleep 3
+                    done
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -330,6 +222,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: temporary, mountPath: /tmp}
+          resources: {"limits":{"cpu":"1","memory":"256Mi"},"requests":{"cpu":"50m","memory":"64Mi"}}
           env:
             - name: POD_NAMESPACE
               valueFrom:
@@ -337,3 +230,5 @@ spec:
             - name: APUS_ACCESS_TOKEN
               valueFrom:
                 secretKeyRef: {name: "apus-operator", key: token}
+            # After a change of TLS or of the operator token, nodes respond only once they have been replaced.
+            - {name: APUS_INIT_WAIT_SECONDS, value: "600"}

@@ -4,6 +4,17 @@
 {{/* The text that follows a pod's name in its client address. */}}
 {{- define "apus.nodeSuffix" }}.{{ .Release.Name }}-nodes.$(POD_NAMESPACE).svc:7420{{ end }}
 
+{{/* A name for 127.0.0.1 that matches the certificate. After a restart, DNS can return a pod's old address. */}}
+{{- define "apus.localName" }}localhost.{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc{{ end }}
+
+{{/* A value as a quoted string. `quote` alone would write a large number in exponent notation. */}}
+{{- define "apus.string" }}{{ ternary . (toJson .) (kindIs "string" .) | toJson }}{{ end }}
+
+{{/* A list of values as a list of strings. */}}
+{{- define "apus.strings" -}}
+[{{ range $index, $value := . }}{{ if $index }}, {{ end }}{{ include "apus.string" $value }}{{ end }}]
+{{- end }}
+
 {{- define "apus.operatorToken" -}}
 valueFrom:
   secretKeyRef: {name: {{ .Values.operatorSecret | default (print .Release.Name "-operator") | quote }}, key: token}
@@ -42,19 +53,14 @@ volumes:
 {{- end }}
 
 {{/* The settings of every container. The text ends with `volumeMounts`. */}}
-{{- define "apus.restricted" -}}
+{{- define "apus.container" -}}
+image: {{ quote .Values.image }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 volumeMounts:
   - {name: temporary, mountPath: /tmp}
-{{- end }}
-
-{{/* A container with the application's image. The text ends with `volumeMounts`. */}}
-{{- define "apus.container" -}}
-image: {{ quote .Values.image }}
-{{ include "apus.restricted" . }}
   {{- if .Values.tls.secret }}
   - {name: tls, mountPath: /etc/apus/tls, readOnly: true}
   {{- end }}
@@ -92,7 +98,7 @@ env:
   - {name: APUS_LISTEN_TLS, value: "0.0.0.0:7420"}
   - {name: APUS_TLS_CERTIFICATE, value: /etc/apus/tls/tls.crt}
   - {name: APUS_TLS_KEY, value: /etc/apus/tls/tls.key}
-  - {name: APUS_NODE, value: {{ quote $address }}}
+  - {name: APUS_NODE, value: "https://{{ include "apus.localName" . }}:7420"}
   {{- else }}
   - {name: APUS_LISTEN, value: "0.0.0.0:7420"}
   {{- end }}
@@ -108,7 +114,6 @@ env:
   - {name: APUS_BACKUP_KEY_FILE, value: /etc/apus/backup/key}
   {{- end }}
   {{- range $name, $value := .Values.env }}
-  {{- /* `quote` alone would write a large number in exponent notation. */}}
-  - {name: {{ quote $name }}, value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}}
+  - {name: {{ quote $name }}, value: {{ include "apus.string" $value }}}
   {{- end }}
 {{- end }}

@@ -21,11 +21,14 @@ spec:
           args:
             - cluster-init
             {{- range .Values.initOptions }}
-            - {{ quote . }}
+            - {{ include "apus.string" . }}
             {{- end }}
             {{- range until (int .Values.replicas) }}
             - {{ include "apus.scheme" $ }}://{{ $app }}-{{ . }}{{ include "apus.nodeSuffix" $ }}
             {{- end }}
           {{- include "apus.container" . | nindent 10 }}
+          resources: {{ toJson (.Values.initResources | default dict) }}
           env:
             {{- include "apus.clientEnv" . | nindent 12 }}
+            # After a change of TLS or of the operator token, nodes respond only once they have been replaced.
+            - {name: APUS_INIT_WAIT_SECONDS, value: "600"}

@@ -13,6 +13,17 @@ spec:
     - {name: clients, port: 7420}
     - {name: mesh, port: 7430}
 ---
+# Resolves only while some pod is ready and not terminating. The nodes' preStop hook checks it.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $app }}-ready
+spec:
+  clusterIP: None
+  selector: {app: {{ $app }}}
+  ports:
+    - {name: clients, port: 7420}
+---
 # The address for clients. Any node serves any request.
 apiVersion: v1
 kind: Service

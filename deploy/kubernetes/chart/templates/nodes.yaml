@@ -1,8 +1,20 @@
 {{- $app := .Release.Name -}}
 {{- $scheme := include "apus.scheme" . | upper -}}
+{{- /* `helm upgrade --reuse-values` omits values that the installed version of the chart did not have. */ -}}
+{{- $stopDelay := .Values.stopDelaySeconds | default 600 | int -}}
 {{- if lt (int .Values.replicas) 3 }}
 {{- fail "replicas must be at least 3, so that the cluster keeps its majority while a node restarts" }}
 {{- end -}}
+# Allows one eviction, and only while every other node is ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $app }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: {{ $app }}}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -13,15 +25,16 @@ spec:
   replicas: {{ .Values.replicas }}
   # No node becomes ready without a majority, so the pods must start together.
   podManagementPolicy: Parallel
-  # The guard replaces outdated pods. A RollingUpdate would ignore the disruption budget.
-  updateStrategy: {type: OnDelete}
+  updateStrategy: {type: RollingUpdate}
+  # A drain that is waiting for the budget retries every five seconds, so it starts before the next update.
+  minReadySeconds: 10
   selector:
     matchLabels: {app: {{ $app }}}
   template:
     metadata:
       labels: {app: {{ $app }}}
     spec:
-      terminationGracePeriodSeconds: {{ .Values.gracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ add $stopDelay .Values.gracePeriodSeconds }}
       automountServiceAccountToken: false
       {{- with .Values.serviceAccount }}
       serviceAccountName: {{ quote . }}
@@ -30,12 +43,25 @@ spec:
         {{- with .Values.backup.keySecret }}
         - {name: backup-key, secret: {secretName: {{ quote . }}}}
         {{- end }}
+      {{- if .Values.tls.secret }}
+      hostAliases:
+        - {ip: 127.0.0.1, hostnames: [{{ include "apus.localName" . }}]}
+      {{- end }}
       affinity:
         podAntiAffinity:
+          {{- if .Values.oneMachine }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: {{ $app }}}
+          {{- else }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: {{ $app }}}
+          {{- end }}
       {{- if .Values.zones }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
@@ -61,12 +87,14 @@ spec:
               fi
               {{- end }}
             - prepare
-          args: {{ toStrings .Values.restore.options | toJson }}
+          args: {{ include "apus.strings" .Values.restore.options }}
           {{- include "apus.node" . | nindent 10 }}
       {{- end }}
       containers:
         - name: node
-          args: {{ toStrings .Values.args | toJson }}
+          {{- with .Values.args }}
+          args: {{ include "apus.strings" . }}
+          {{- end }}
           {{- include "apus.node" . | nindent 10 }}
           ports:
             - {name: clients, containerPort: 7420}
@@ -81,14 +109,28 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A node becomes ready when its replicas are in sync, and stays ready while other nodes recover.
           readinessProbe:
             httpGet: {path: /readyz, port: clients, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 2
-          # The service sends new connections to a terminating pod for a few seconds.
           lifecycle:
             preStop:
-              exec: {command: [sleep, "5"]}
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    deadline=$(($(date +%s) + {{ $stopDelay }}))
+                    # The service sends new connections to a terminating pod for a few seconds.
+                    sleep 5
+                    # A rolling update ignores the disruption budget, so wait until the cluster can spare this
+                    # node. If no pod serves clients, as during an uninstallation, waiting protects nothing.
+                    while [ "$(date +%s)" -lt "$deadline" ] && getent hosts {{ $app }}-ready; do
+                        apus cluster ok-to-stop 2> /proc/1/fd/2
+                        [ $? = 75 ] || break
+                        sleep 3
+                    done
   volumeClaimTemplates:
     - metadata:
         name: data
