@@ -1,60 +1,78 @@
-# The announced programs as a node, the operator's program, the verifying load and the outside world.
-# A program of yours is packed the same way: its own product in place of `announced`.
+# Builds three images:
+#
+#   runtime   the example node and the `apus` command (the default target)
+#   tools     adds the mock services, the verifying load and the node that the load needs
+#   chaos     adds a library that injects disk and clock faults
 #
 #   docker build -f deploy/Dockerfile -t apus .
 #
-# Both base images can be made without a registry: deploy/base-images.
+# To package your own program, start from the Dockerfile that `apus new` creates.
+# If no registry is reachable, create the two base images with deploy/base-images.
 
 FROM swift:6.3-bookworm AS build
 WORKDIR /apus
-COPY Scripts/install-missing Scripts/install-missing
+COPY Scripts/install-missing Scripts/build-quietly Scripts/build-release Scripts/
 RUN Scripts/install-missing libsqlite3-dev libuv1-dev libssl-dev zlib1g-dev
 COPY Package.swift ./
 COPY Sources Sources
+# SwiftPM requires the sources of every target, including the tests.
 COPY Tests Tests
-# The inspector has the modules of the JavaScript client.
+# The inspector embeds the JavaScript client.
 COPY clients/javascript/src clients/javascript/src
 COPY inspector inspector
 COPY Examples Examples
 COPY Template Template
 COPY Benchmarks/Sources Benchmarks/Sources
-# The cache keeps the compiled dependencies, so a rebuild compiles only changed modules. It needs BuildKit.
-RUN --mount=type=cache,target=/apus/.build,sharing=locked \
-    for product in announced apus apus-load apus-probe outside-world; do \
-        SWIFT_DETERMINISTIC_HASHING=1 swift build -c release --static-swift-stdlib --product "$product" || exit 1; \
-        install -D ".build/release/$product" "/out/$product" || exit 1; \
-    done
+# The cache keeps compiled modules between builds. It requires BuildKit.
+RUN --mount=type=cache,target=/apus/.build-dist,sharing=locked \
+    Scripts/build-release example-node apus \
+    && install -D -t /out .build-dist/release/example-node .build-dist/release/apus
 # The node keeps its debug information, from which llvm-symbolizer reads the file and line of a trap.
-RUN cd /out && strip apus apus-load apus-probe outside-world && install "$(command -v llvm-symbolizer)" .
+RUN objcopy --compress-debug-sections /out/example-node && strip /out/apus \
+    && install "$(command -v llvm-symbolizer)" /out/
+
+FROM build AS build-tools
+RUN --mount=type=cache,target=/apus/.build-dist,sharing=locked \
+    Scripts/build-release announced apus-load apus-probe outside-world \
+    && cd .build-dist/release && install -D -t /tools announced apus-load apus-probe outside-world
+RUN cd /tools && objcopy --compress-debug-sections announced && strip apus-load apus-probe outside-world
 COPY deploy/chaos/faults.c deploy/chaos/faults.c
-RUN cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o /out/libchaos.so deploy/chaos/faults.c
+RUN cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o /libchaos.so deploy/chaos/faults.c
 
 FROM debian:bookworm-slim AS runtime
 COPY Scripts/install-missing /usr/local/sbin/install-missing
+# The link `announced` keeps commands working that were written for earlier images.
 RUN install-missing ca-certificates libsqlite3-0 libssl3 libuv1 tzdata \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 7420 apus \
     && useradd --system --uid 7420 --gid apus --home-dir /var/lib/apus --shell /usr/sbin/nologin apus \
-    && install -d -o apus -g apus -m 0750 /var/lib/apus
-COPY --from=build /out/announced /out/apus /out/apus-load /out/apus-probe /out/outside-world /usr/local/bin/
-COPY --from=build /out/llvm-symbolizer /usr/local/bin/
+    && install -d -o apus -g apus -m 0750 /var/lib/apus \
+    && ln -s example-node /usr/local/bin/announced
+COPY --from=build /out/ /usr/local/bin/
 COPY deploy/cluster-init /usr/local/bin/cluster-init
 USER apus
 ENV APUS_DATA=/var/lib/apus APUS_LISTEN=0.0.0.0:7420
 VOLUME /var/lib/apus
 EXPOSE 7420 7430
-# Healthy is a node that serves: one that is alone, or a member of a cluster.
+# A node is healthy when it serves requests, as a single node or as a member of a cluster.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
     CMD ["apus", "status", "--node", "http://127.0.0.1:7420"]
 STOPSIGNAL SIGTERM
+CMD ["example-node", "serve"]
+
+FROM runtime AS tools
+USER root
+RUN rm /usr/local/bin/announced
+USER apus
+COPY --from=build-tools /tools/ /usr/local/bin/
 CMD ["announced", "serve"]
 
-# With a library under the C library that slow, kill or set wrong clocks on demand: for deploy/chaos only.
-FROM runtime AS chaos
+# deploy/chaos preloads libchaos.so, which delays disk writes, kills the node during a sync and shifts its clock.
+FROM tools AS chaos
 USER root
 RUN install-missing curl && rm -rf /var/lib/apt/lists/*
 USER apus
-COPY --from=build /out/libchaos.so /usr/local/lib/libchaos.so
+COPY --from=build-tools /libchaos.so /usr/local/lib/libchaos.so
 
-# What is built when no target is named.
+# Docker builds the last stage unless you name a target.
 FROM runtime

@@ -1,13 +1,13 @@
-# Three nodes of one cluster, each with a volume of its own, and the outside world that the announced programs
-# call. Any of localhost:7421, 7422 and 7423 serves any client. `make cluster-up`, `make cluster-down`.
+# A three-node cluster, and the mock services that the example actors call. Each node has its own volume, and
+# serves any request on localhost:7421, 7422 or 7423. Use `make cluster-up` and `make cluster-down`.
 #
-# Every request needs a token. `make cluster-up` makes the operator's in .cluster/, once.
+# Every request needs a token. `make cluster-up` creates the operator token in .cluster/.
 
 x-node: &node
   image: ${APUS_IMAGE:-apus:local}
   restart: unless-stopped
   stop_grace_period: 45s
-  # The operator's token, for the nodes and for `apus` in their containers.
+  # The operator token, for the nodes and for `apus` in their containers.
   env_file: ["${APUS_TOKENS:-../.cluster}/operator.env"]
 
 x-environment: &environment
@@ -52,7 +52,7 @@ services:
     ports: ["127.0.0.1:${APUS_PORTS:-742}3:7420"]
     volumes: ["node3:/var/lib/apus"]
 
-  # Founds the cluster and ends. It runs at each start, does nothing then, and never founds a second cluster.
+  # Bootstraps the cluster and exits. On later starts, it only joins nodes whose volumes are empty.
   init:
     container_name: ${APUS_NAME:-apus}-init
     image: ${APUS_IMAGE:-apus:local}
@@ -64,7 +64,11 @@ services:
 
   outside-world:
     container_name: ${APUS_NAME:-apus}-outside-world
-    image: ${APUS_IMAGE:-apus:local}
+    image: ${APUS_TOOLS_IMAGE:-apus:tools}
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      target: tools
     command: [outside-world, --listen, "0.0.0.0:7500"]
     restart: unless-stopped
     ports: ["127.0.0.1:${APUS_OUTSIDE_PORT:-7500}:7500"]

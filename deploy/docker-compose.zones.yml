@@ -1,13 +1,13 @@
-# Five nodes in three zones, as in three racks: the two copies of a partition are never in the same zone, so
-# a whole zone may fail. The first three nodes vote, so they are in three zones. The second of two nodes that
-# fail at once is declared down half a minute after the first. Otherwise as
-# docker-compose.yml. `make cluster-up LAYOUT=zones` starts it.
+# The cluster of docker-compose.yml with five nodes in three zones. Use `make cluster-up LAYOUT=zones`.
+#
+# The two replicas of a partition are in different zones, and so are the three voters, so the cluster survives
+# the loss of a zone. If two nodes fail together, the second is declared down 30 seconds after the first.
 
 x-node: &node
   image: ${APUS_IMAGE:-apus:local}
   restart: unless-stopped
   stop_grace_period: 45s
-  # The operator's token, for the nodes and for `apus` in their containers.
+  # The operator token, for the nodes and for `apus` in their containers.
   env_file: ["${APUS_TOKENS:-../.cluster}/operator.env"]
 
 x-environment: &environment
@@ -96,7 +96,11 @@ services:
 
   outside-world:
     container_name: ${APUS_NAME:-apus}-outside-world
-    image: ${APUS_IMAGE:-apus:local}
+    image: ${APUS_TOOLS_IMAGE:-apus:tools}
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      target: tools
     command: [outside-world, --listen, "0.0.0.0:7500"]
     restart: unless-stopped
     ports: ["127.0.0.1:${APUS_OUTSIDE_PORT:-7500}:7500"]
