@@ -1,6 +1,6 @@
-# Over docker-compose.yml for deploy/chaos: disks that can fill up, and a library that slows, kills and
-# shifts clocks. The trial makes what is below CHAOS_DIR. The ports
-# that are published (23421 to 23423) are others than a cluster's beside it.
+# Extends docker-compose.yml for deploy/chaos. Each node has a small disk that can fill up, and preloads the
+# library that injects disk and clock faults. The chaos scripts create the folders in CHAOS_DIR, and publish
+# ports 23421 to 23423 so that an ordinary cluster can run at the same time.
 
 x-chaos: &chaos
   image: apus:chaos

@@ -37,7 +37,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="apus", instance="a:7420"}', values: 0x60 }
-      # Each member says the same of the cluster.
+      # Every member reports the same cluster-wide values.
       - { series: 'apus_partitions_without_owner{job="apus", instance="b:7420"}', values: 7x60 }
       - { series: 'apus_partitions_without_owner{job="apus", instance="c:7420"}', values: 7x60 }
       - { series: 'apus_backlog_bytes{job="apus", instance="b:7420"}', values: 300000000x60 }
@@ -66,7 +66,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, severity: page }
             exp_annotations: { summary: "7 partitions have no owner; their actors are unavailable" }
-      # Not at once: a start has a backlog, too.
+      # The alert is delayed, because a node also has a backlog after it starts.
       - { eval_time: 3m, alertname: ApusBacklog }
       - eval_time: 10m
         alertname: ApusBacklog

@@ -1,5 +1,5 @@
-# Alert rules for Prometheus; `promtool test rules alerts.test.yml` shows when each of them fires. What to do then is in
-# docs/operating/monitoring.md, "Alerts". The job that scrapes /metrics of the nodes must be called apus.
+# Alert rules for Prometheus. The job that scrapes the nodes must be named apus.
+# docs/operating/monitoring.md explains how to respond to each alert, and alerts.test.yml shows when it fires.
 groups:
   - name: apus
     rules:

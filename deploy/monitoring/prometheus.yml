@@ -1,4 +1,4 @@
-# Watches the cluster of `make cluster-up`. Paths start at this file. The rules need the job's name.
+# Scrapes the cluster of `make cluster-up`. Paths are relative to this file. The rules require the job name apus.
 global: {scrape_interval: 15s, evaluation_interval: 15s}
 rule_files: [alerts.yml]
 scrape_configs:
