@@ -11,6 +11,8 @@ FILTER =
 NAME =
 APUS =
 BRANCH =
+CONTEXT =
+LOAD =
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusModels ApusProviders
 # The programs in Tests/Released must stay exactly as they were written for their releases.
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
@@ -34,6 +36,7 @@ DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata zlib1g-dev
 
 # Debian installs Compose as docker-compose.
 COMPOSE = $(shell docker compose version > /dev/null 2>&1 && echo docker compose || echo docker-compose)
+APUS_PROJECT ?= apus
 COMPOSE_FILE = deploy/docker-compose$(if $(filter zones,$(LAYOUT)),.zones).yml
 CHAOS_PROGRAMS = announced outside-world apus apus-load apus-probe
 chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
@@ -70,7 +73,7 @@ deps: ## Install missing C libraries
 
 help: ## List the goals
 	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5) } \
-		/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+		/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Develop
 .PHONY: build test test-fast lint format api-check api-update clean
@@ -93,8 +96,10 @@ endif
 test-fast: build ## Run only the pure test suites, in parallel
 	$(TEST) --parallel --filter '$(FAST_TESTS)' --skip '^ConsensusCoreTests\.SimulationTests'
 
-lint: ## Check the Swift and Python sources without changing files
-	@./Scripts/install-missing python3 python3-venv
+lint: ## Check the Swift, Python and shell sources without changing files
+	@./Scripts/install-missing python3 python3-venv shellcheck
+	shellcheck deploy/build-image deploy/wait-for-cluster Scripts/test-containers Scripts/test-deploy \
+		Tests/Deploy/local-cluster
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
@@ -114,7 +119,7 @@ clean: ## Remove all build output
 	rm -rf .build .build-test .build-dist .build-fuzz dist Benchmarks/.build* Benchmarks/bench-data
 
 ##@ Longer tests
-.PHONY: test-seeds test-product test-upgrade test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple
+.PHONY: test-seeds test-product test-upgrade test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple
 
 test-seeds: build ## Run many more simulated clusters and random workflows than `make test` does
 	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 \
@@ -130,9 +135,11 @@ test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEA
 		$(BUILD) --product $$product || exit 1; done
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
-test-deploy: deps ## Test the Helm chart on a Kubernetes API server, and the nginx configuration
-	@for product in announced apus; do $(BUILD) --product $$product || exit 1; done
-	./Scripts/test-deploy $(TEST_FOLDER)/debug
+test-containers: ## Test the images, the README's cluster and the template with Docker (needs root; PROGRAMS)
+	./Scripts/test-containers
+
+test-deploy: ## Operate the Helm chart on Kubernetes under load, and test nginx (PROGRAMS, CONTEXT, LOAD)
+	CONTEXT='$(CONTEXT)' LOAD='$(LOAD)' ./Scripts/test-deploy
 
 test-inspector: deps ## Perform an operator's tasks in the inspector, in Chromium
 	@for product in announced chat-node help-desk outside-world steered-shop; do \
@@ -211,26 +218,29 @@ guide: deps ## Build, test and run a new project and the tutorial outside this r
 	@./Scripts/try-guide
 
 ##@ Containers
-.PHONY: image image-chaos cluster-up cluster-backup cluster-down deploy-check
+.PHONY: image image-tools image-chaos cluster-up cluster-backup cluster-down deploy-check
 
 image: ## Build the container image apus:local (without a registry, run deploy/base-images first)
-	DOCKER_BUILDKIT=1 docker build -f deploy/Dockerfile -t apus:local .
+	deploy/build-image runtime
 
-image-chaos: image
-	DOCKER_BUILDKIT=1 docker build -f deploy/Dockerfile --target chaos -t apus:chaos .
+image-tools: image ## Build apus:tools, which adds the mock services and apus-load
+	deploy/build-image tools
 
-cluster-up: image ## Start a cluster in containers: three nodes, or LAYOUT=zones with five in three zones
+image-chaos: image-tools
+	deploy/build-image chaos
+
+cluster-up: image-tools ## Start a cluster in containers: three nodes, or LAYOUT=zones with five in three zones
 	@deploy/operator-token .cluster
-	$(COMPOSE) -p apus -f $(COMPOSE_FILE) up -d
+	$(COMPOSE) -p $(APUS_PROJECT) -f $(COMPOSE_FILE) up -d
 	@deploy/wait-for-cluster $(COMPOSE_FILE)
 
 cluster-backup: ## Back up the cluster now and every hour to the folder BACKUPS=backups
 	@mkdir -p "$(BACKUPS)"
 	APUS_BACKUPS="$$(cd "$(BACKUPS)" && pwd)" APUS_BACKUP_USER=$$(id -u):$$(id -g) \
-		$(COMPOSE) -p apus -f $(COMPOSE_FILE) -f deploy/docker-compose.backup.yml up -d backup
+		$(COMPOSE) -p $(APUS_PROJECT) -f $(COMPOSE_FILE) -f deploy/docker-compose.backup.yml up -d backup
 
 cluster-down: ## Stop the cluster and its backups (VOLUMES=delete also deletes the data)
-	$(COMPOSE) -p apus -f $(COMPOSE_FILE) down --remove-orphans $(if $(filter delete,$(VOLUMES)),-v)
+	$(COMPOSE) -p $(APUS_PROJECT) -f $(COMPOSE_FILE) down --remove-orphans $(if $(filter delete,$(VOLUMES)),-v)
 
 deploy-check: ## Validate the files in deploy/ with the installed tools
 	@deploy/check

@@ -36,6 +36,24 @@ jobs:
           Scripts/install-missing make pkg-config
       - run: make ${{ matrix.goal }}
 
+  containers:
+    name: make ${{ matrix.goal }}
+    # The runner has Docker and kind. Swift runs only inside the image build.
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        goal: [test-containers, test-deploy]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.goal == 'test-deploy'
+      # The chaos run mounts disks and changes firewall rules.
+      - run: sudo env "PATH=$PATH" make ${{ matrix.goal }}
+
   macos:
     name: macOS (not yet verified)
     runs-on: macos-26

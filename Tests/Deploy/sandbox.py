@@ -1,6 +1,7 @@
-"""Processes, certificates and rendered charts for the deployment tests. Everything listens on loopback."""
+"""Processes, certificates and the manual's commands for the deployment tests."""
 
 import os
+import re
 import socket
 import subprocess
 import tempfile
@@ -9,7 +10,8 @@ import unittest
 from collections.abc import Callable
 from pathlib import Path
 
-DEPLOY: Path = Path(__file__).resolve().parents[2] / "deploy"
+ROOT: Path = Path(__file__).resolve().parents[2]
+DEPLOY: Path = ROOT / "deploy"
 CHART: Path = DEPLOY / "kubernetes/chart"
 
 
@@ -19,27 +21,36 @@ def free_port() -> int:
         return int(listener.getsockname()[1])
 
 
+def commands(page: str, heading: str) -> list[str]:
+    """Returns the shell blocks in a section of the manual."""
+    section = re.split(r"^#+ (.*)\n", (ROOT / page).read_text(), flags=re.MULTILINE)
+    return re.findall(r"^```sh\n(.*?)^```", section[section.index(heading) + 1], re.MULTILINE | re.DOTALL)
+
+
 class Sandbox(unittest.TestCase):
-    """A test with a scratch folder, a self-signed certificate, and processes that end with it."""
+    """A test with a scratch folder, and processes that end with it."""
+
+    timeout_seconds: int = 900
 
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder)}
-        names = [f"IP:127.0.0.{n}" for n in range(1, 5)] + [f"DNS:{n}.example" for n in "abc"]
+
+    def create_certificate(self, names: list[str]) -> None:
         self.shell(
             "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -keyout tls.key -out tls.crt "
-            f"-addext subjectAltName={','.join(names)} && cp tls.crt ca.crt"
+            f"-addext subjectAltName='{','.join(names)}' && cp tls.crt ca.crt"
         )
 
     def attempt(self, command: str, text: str = "", **environment: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            ["sh", "-c", command],
+            ["bash", "-ec", command],
             input=text,
             cwd=self.folder,
             env=self.environment | environment,
             capture_output=True,
             text=True,
-            timeout=300,
+            timeout=self.timeout_seconds,
         )
 
     def shell(self, command: str, text: str = "", **environment: str) -> str:
@@ -61,8 +72,8 @@ class Sandbox(unittest.TestCase):
         return process
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + 120
+        deadline = time.monotonic() + 300
         while not condition():
             if time.monotonic() > deadline:
-                self.fail(f"timed out waiting for {what}\n{self.shell('tail -n 8 *.log')}")
-            time.sleep(0.5)
+                self.fail(f"timed out waiting for {what}\n{self.attempt('tail -n 8 *.log').stdout}")
+            time.sleep(1)
