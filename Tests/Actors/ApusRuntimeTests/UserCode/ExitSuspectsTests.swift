@@ -99,7 +99,7 @@ struct ExitSuspectsTests {
         history.add(ExitEvidence(cause: .lowMemory, time: 1, actors: actors), now: 1)
         var queue = SuspectQueue(history)
         let counts = [0, 2, 59, 60].map { seconds in
-            actors.keys.count { queue.admit($0, now: seconds * Self.second) { _ in true } }
+            actors.keys.count { queue.admit($0, now: seconds * Self.second) { trial in !trial.isEmpty } }
         }
         #expect(counts == [0, 17, 17, 200])
     }
