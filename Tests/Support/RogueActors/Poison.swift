@@ -32,7 +32,8 @@ public struct Poison: DurableActor {
                 withExtendedLifetime(blocks) { _ = raise(SIGKILL) }
             case .dispatchTrap:
                 DispatchQueue.global().async { fatalError("on another thread") }
-                sleep(60)
+                // Swift's crash reporter signals every thread, which ends a single sleep early.
+                for _ in 0..<60 { sleep(1) }
             case .suspend: break
             case .slow:
                 FileHandle.standardError.write(Data("slow code has started\n".utf8))

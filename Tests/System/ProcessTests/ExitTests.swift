@@ -136,6 +136,7 @@ extension ProcessTests {
                 let node = try await fixture.startNode()
                 await send(.POST, "poison/a/actions/later", .exit, port: try await fixture.port())
                 #expect(try await node.waitForExit() == .exited(3))
+                fixture.forgetNode()
                 try await fixture.startNode(environment: ["APUS_PAUSE": "*"])
                 let port = try await fixture.port()
                 for key in ["a", "new"] {
