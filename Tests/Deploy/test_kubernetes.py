@@ -16,11 +16,14 @@ VALUES: dict[str, Any] = {
     "env": {"AWS_ENDPOINT_URL": "http://s3.apus.svc:9000"},
 }
 S3_KEYS: dict[str, str] = {"AWS_ACCESS_KEY_ID": "test-user", "AWS_SECRET_ACCESS_KEY": "test-password"}
-# Each round verifies its own counters, and prints one line of JSON.
+# Each round verifies its own counters, and prints one line of JSON. While TLS is being enabled, the service
+# can lead either scheme to the wrong kind of node, so the load also knows two pods.
 LOAD: str = """
 until [ -e /tmp/stop ]; do
     apus-load --json --seconds 10 --in-flight 2 --actors 16 --transfers 0 --patience 120 \\
-        --node http://apus.apus.svc:7420 --node https://apus.apus.svc:7420 || echo "failed with status $?"
+        $(printf -- '--node http://%s.apus.svc:7420 --node https://%s.apus.svc:7420 ' \\
+            apus apus apus-1.apus-nodes apus-1.apus-nodes apus-2.apus-nodes apus-2.apus-nodes) \\
+        || echo "failed with status $?"
 done
 """
 
