@@ -15,7 +15,7 @@ struct InspectorSampleTests {
             var samples: [String] = []
             try run.check(inspected: { samples.append($0) })
             #expect(!samples.isEmpty)
-            let text = try JSONEncoder().encode(RandomWorkflows.Operation.text(run.program))
+            let text = try JSONEncoder().encode(WorkflowTrials.Operation.text(run.program))
             let program = String(decoding: text, as: UTF8.self)
             lines.append(
                 #"{"seed":\#(seed),"program":\#(program),"samples":[\#(samples.joined(separator: ","))]}"#)
