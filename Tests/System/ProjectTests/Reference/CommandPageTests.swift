@@ -47,7 +47,7 @@ struct CommandPageTests {
         let pages = try ReferencePage("cli").text() + ReferencePage("configuration").text()
         let sources = try ReferencePage.sources() + ReferencePage.sources(in: "Examples")
         let read = sources.flatMap { $0.split(separator: "\"") }.filter {
-            $0.hasPrefix("APUS_") && $0.allSatisfy { $0.isUppercase || $0 == "_" }
+            $0.hasPrefix("APUS_") && $0 != "APUS_" && $0.allSatisfy { $0.isUppercase || $0 == "_" }
         }
         let documented = Set(pages.matches(of: /APUS_[A-Z_]+/).map(\.output))
         #expect(read.contains("APUS_DATA"))
