@@ -74,7 +74,7 @@ extension NodeConfiguration {
             if access(dataDirectory + "/.", F_OK) == 0 || errno == EACCES {
                 nil
             } else if access(dataDirectory, F_OK) == 0 {
-                "a file has that name"
+                "a file with that name exists"
             } else {
                 access(parent + "/.", F_OK) == 0 ? nil : "the directory \(parent) does not exist"
             }

@@ -71,9 +71,9 @@ struct UpgradeTests {
 
         await cluster.members[3]?.abandon()
         try await cluster.start(3)
-        try await cluster.waitForMap("version 4") { $0.formatVersion == .v4 }
-        #expect(cluster.markedVersions == [.v4, .v4, .v4])
-        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v4 })
+        try await cluster.waitForMap("version 5") { $0.formatVersion == .v5 }
+        #expect(cluster.markedVersions == [.v5, .v5, .v5])
+        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v5 })
         await cluster.stop()
     }
 

@@ -125,7 +125,21 @@ extension FuzzTarget {
             }
         }()
 
-        private static let replayResult: (states: [ClusterState], updates: [MapUpdate]) = {
+        /// The start of a cluster that is bootstrapped for several nodes.
+        private static let bootstrapEntries: [ClusterEntry] = {
+            let constants = ClusterConstants(
+                cluster: cluster, ring: HashRing(partitionCount: 2, seed: (1, 2))!,
+                formats: FormatVersions(.v5))
+            let commands: [Command] = [
+                .initialize(constants, ClusterSettings(), store: firstInstance.store, profile),
+                .awaitNodes(count: 3, hasData: false),
+            ]
+            return commands.map { ClusterEntry(time: Timestamp(rawValue: 0), commands: [$0]) }
+        }()
+
+        private static func replay(
+            _ entries: [ClusterEntry]
+        ) -> (states: [ClusterState], updates: [MapUpdate]) {
             var states = [ClusterState()]
             var updates: [MapUpdate] = []
             for (index, entry) in entries.enumerated() {
@@ -134,8 +148,9 @@ extension FuzzTarget {
                 states.append(state)
             }
             return (states, updates)
-        }()
-        static var states: [ClusterState] { replayResult.states }
-        static var updates: [MapUpdate] { replayResult.updates }
+        }
+
+        static let states: [ClusterState] = replay(entries).states + replay(bootstrapEntries).states
+        static let updates: [MapUpdate] = replay(entries).updates + replay(bootstrapEntries).updates
     }
 }

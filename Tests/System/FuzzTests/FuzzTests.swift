@@ -50,6 +50,8 @@ struct FuzzTests {
         "ApusClusterCore/Placement/Revision": "ClusterState",
         "ApusClusterCore/Placement/ClusterMap+Coding": "ClusterState",
         "ApusClusterCore/Placement/ClusterConstants": "ClusterState",
+        "Apus/Blobs/Charset": "FormParts",
+        "ApusClusterCore/Placement/Bootstrap": "MapUpdate",
         "ApusClusterCore/Placement/MapDelta": "MapUpdate",
         "ApusClusterCore/Placement/Command+Coding": "ClusterEntry",
         "ApusClusterCore/Placement/NodeState": "ClusterState",

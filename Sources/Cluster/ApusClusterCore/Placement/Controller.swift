@@ -86,6 +86,8 @@ package struct Controller: Sendable {
     var recentlyDeclaredDown: [NodeID: (at: UInt64, until: UInt64)] = [:]
     private var nodesKeptUp: [NodeID] = []
     private var nextSlowNodeDecisionAt: UInt64 = 0
+    /// The number of live nodes in a new cluster, and the tick at which it last changed.
+    private var joined: (count: Int, at: UInt64) = (0, 0)
 
     /// Creates the controller that runs on the voter `me`.
     package init(me: ReplicaID, settings: Settings = Settings(), planner: Planner = Planner()) {
@@ -158,9 +160,10 @@ package struct Controller: Sendable {
     /// Places the partitions of a new cluster once its nodes have joined and its voters are chosen, so that
     /// the cluster survives the loss of a node from its first write (R22).
     private mutating func placePartitions(_ map: ClusterMap, _ group: Group, nodeCount: Int) -> Decision? {
-        let isComplete: Bool = map.nodes.count(where: \.isUp) >= nodeCount
-        guard now >= nextPlanAt,
-            isComplete || uptimes.values.allSatisfy({ now >= $0.changedAt + settings.bootstrapTicks }),
+        let liveCount: Int = map.nodes.count(where: \.isUp)
+        if liveCount != joined.count { joined = (liveCount, now) }
+        let isComplete: Bool = liveCount >= nodeCount
+        guard now >= nextPlanAt, isComplete || now >= joined.at + settings.bootstrapTicks,
             group.voters.count >= desiredVoterCount(map), map.voters.voters.count == group.voters.count
         else { return nil }
         nextPlanAt = now + settings.planTicks

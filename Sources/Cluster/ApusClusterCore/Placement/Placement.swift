@@ -148,6 +148,12 @@ struct Placement {
         isSettled[partition] = false
     }
 
+    /// Allows the rebalancing of a new cluster's empty partitions, whose targets can change without a transfer.
+    mutating func settleEmptyPartitions() {
+        guard case .awaitingNodes(_, hasData: false)? = map.bootstrap else { return }
+        isSettled = map.partitions.map { $0.epoch.rawValue == 0 }
+    }
+
     /// Makes one of the partition's targets its intended owner.
     mutating func makeOwner(_ node: Int, of partition: Int) {
         guard let role = targets[partition].firstIndex(of: node), role > 0 else { return }
