@@ -13,24 +13,28 @@ struct GeneratedTypeTests {
     @Test("W82: an unread value is with its owner, deleted with it, or set aside", arguments: [true, false])
     func unreadValuesNeverChangeOwners(isIdentified: Bool) throws {
         var (kept, setAside) = (0, 0)
-        for seed in 0..<(isIdentified ? 40 : 120) as Range<UInt64> {
+        // Few objects survive four edits, so the second half of the seeds makes only one.
+        let half: UInt64 = isIdentified ? 40 : 120
+        for seed in 0..<2 * half {
             var generator = Generator(seed: seed, isIdentified: isIdentified)
             let shape = generator.shape(depth: 1 + Int(seed % 3))
-            let counts = try editWithOlderRelease(shape, &generator, "seed \(seed), \(shape)")
+            let counts = try editWithOlderRelease(
+                shape, edits: seed < half ? 4 : 1, &generator, "seed \(seed), \(shape)")
             (kept, setAside) = (kept + counts.kept, setAside + counts.setAside)
         }
-        #expect(kept > 100 && (setAside == 0) == isIdentified)
+        #expect(kept > 100)
+        #expect((setAside == 0) == isIdentified, "\(setAside) values were set aside")
     }
 
     private func editWithOlderRelease<Value: Generated>(
-        _: Value.Type, _ generator: inout Generator, _ label: Comment
+        _: Value.Type, edits: Int, _ generator: inout Generator, _ label: Comment
     ) throws -> (kept: Int, setAside: Int) {
         var root = Root(value: Value(&generator))
         var stored = try Generator.$isNewRelease.withValue(true) { try PayloadCoding.encode(root) }
         let owners = Set(root.value.cards(in: root.value).map(\.owner))
         var (coding, counts) = (EvolvingValue<Root<Value>>(), (kept: 0, setAside: 0))
         generator.allowsTwins = false
-        for turn in 0..<5 {
+        for turn in 0...edits {
             // Wake the actor before some turns. The first turn changes nothing.
             if turn == 0 || generator.below(2) == 0 {
                 #expect(try coding.load(stored).value == root.value, label)

@@ -32,7 +32,7 @@ struct SchemaComparison {
         removals = coding.removals + (schema.states.last?.coding.removals ?? [])
         breakingChanges = Set(old.keys).union(new.entries.keys).sorted().compactMap(problem(at:))
         guard schema.states.count == 1 else { return }
-        for removal in removals where state.currentPaths.values.contains(where: removal.matches) {
+        for removal in coding.removals where state.currentPaths.values.contains(where: removal.matches) {
             breakingChanges.append(
                 """
                 "\(removal.path.joined(separator: "."))" is declared as removed, but State reads it, so only \
