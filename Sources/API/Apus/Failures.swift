@@ -18,6 +18,8 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     public var history: [String]
     /// The last error as JSON.
     let value: ErrorValue?
+    /// Reports to the deploy check that is replaying the run. It is nil in normal execution.
+    let reportFinding: (@Sendable (DeployFinding) -> Void)?
 
     /// Returns the last error if it has this `Codable` type and is at most 16 KiB of JSON.
     ///
@@ -33,14 +35,20 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
         guard let value,
             value.type.drop(while: { $0 != "." }) == String(reflecting: type).drop(while: { $0 != "." })
         else { return nil }
-        return try? PayloadCoding.decode(type, from: value.json)
+        let error = try? PayloadCoding.decode(type, from: value.json)
+        if let reportFinding {
+            let subject = "the recorded error of \"\(step)\""
+            if error == nil { reportFinding(DeployFinding("\(subject) cannot be decoded as \(type)")) }
+            DeployFinding.findings(in: value.json, as: type, subject: subject).forEach(reportFinding)
+        }
+        return error
     }
 
     package init(
         step: String, type: String, message: String, attempts: Int, timedOut: Bool, history: [String],
-        value: ErrorValue? = nil
+        value: ErrorValue? = nil, reportFinding: (@Sendable (DeployFinding) -> Void)? = nil
     ) {
-        self.value = value
+        (self.value, self.reportFinding) = (value, reportFinding)
         self.step = step
         self.type = type
         self.message = message

@@ -58,7 +58,7 @@ extension Workflow {
         switch try await race(name, [stopping, working], isStoppable: true) {
         case .finished(let value): return .finished(value)
         case .stopped(let stop): return .stopped(stop)
-        case .failed(let failure): throw failure.stepFailure
+        case .failed(let failure): throw failure.stepFailure(reportFinding: driver.reportFinding)
         case .rejected(let error): throw error
         }
     }
@@ -119,10 +119,11 @@ private struct StoredFailure: Codable {
         errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
     }
 
-    var stepFailure: StepFailure {
+    func stepFailure(reportFinding: (@Sendable (DeployFinding) -> Void)?) -> StepFailure {
         StepFailure(
             step: step, type: type, message: message, attempts: attempts, timedOut: timedOut,
             history: history,
-            value: errorJSON.map { ErrorValue(type: errorType ?? "", json: Array($0.utf8)) })
+            value: errorJSON.map { ErrorValue(type: errorType ?? "", json: Array($0.utf8)) },
+            reportFinding: reportFinding)
     }
 }

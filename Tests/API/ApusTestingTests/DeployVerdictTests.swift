@@ -123,6 +123,53 @@ private struct Keeper<Value: Quote>: DurableActor {
 
 private struct Keepers<Value: Quote>: Registry { let keeper = Keeper<Value>() }
 
+private struct Child: DurableActor {
+    func run(_ workflow: inout Workflow<Self>) async throws -> Int { 7 }
+}
+
+private struct Parent: DurableActor {
+    struct Queues: Declarations { let go = Queue<Bool>() }
+    var addedUUIDs = 0
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Int {
+        for _ in 0..<addedUUIDs { _ = workflow.uuid() }
+        let key = workflow.uuid()
+        try await workflow.start("start", \Family.child, key)
+        _ = try await workflow.next("go", from: \.go)
+        return try await workflow.awaitRun("result", \Family.child, key)
+    }
+}
+
+private struct Family: Registry {
+    var parent = Parent()
+    let child = Child()
+}
+
+/// An error that keeps its type name while the release decides which `Quote` it contains.
+private struct Declined: Error, Codable {
+    @TaskLocal static var release: any Quote.Type = Original.self
+    var quote: any Quote = Original()
+
+    init() {}
+    init(from decoder: any Decoder) throws { quote = try Self.release.init(from: decoder) }
+    func encode(to encoder: any Encoder) throws { try quote.encode(to: encoder) }
+
+    static func workflow(_ type: any Quote.Type, _ isStoppable: Bool) -> ClosureActor.Body {
+        { workflow in
+            do {
+                if isStoppable {
+                    try await workflow.run("charge", until: \.go) { _ -> Int in throw Declined() }
+                }
+                try await workflow.step("charge", retry: .never) { () -> Void in throw Declined() }
+            } catch let failure as StepFailure {
+                let seen = $release.withValue(type) { failure.error(as: Self.self)?.quote.meaning ?? "lost" }
+                _ = try await workflow.next("wait", from: \.go)
+                try await workflow.turn("note") { $0.state.notes = [seen] }
+            }
+        }
+    }
+}
+
 extension TestNode {
     /// Returns the deploy check's findings for one actor.
     fileprivate func check(_ path: String, with registry: some Registry) async throws -> [DeployFinding] {
@@ -247,6 +294,37 @@ struct DeployVerdictTests {
             try await next.settle()
             #expect(try await next.client.job(key).snapshot().run?.status == "stalled")
         }
+    }
+
+    @Test("W83: a change passes exactly if a started child keeps its key", arguments: [0, 1])
+    func changedChildKeyIsReported(added: Int) async throws {
+        let old = try await TestNode(Family(), timeout: .seconds(60))
+        try await old.client.parent("a").create()
+        try await old.advance(by: .minutes(1))
+        let next = Family(parent: Parent(addedUUIDs: added))
+        let found = try await old.check("parent/a", with: next)
+        let parent = try await old.deploy(switchingTo: next).client.parent("a")
+        try await parent.send(true, to: \.go)
+        #expect(await (try? parent.awaitRun()) == (added == 0 ? 7 : nil))
+        #expect(found.map(\.severity) == (added == 0 ? [] : [.problem]))
+    }
+
+    @Test("W83: a changed error type passes exactly if a caught error keeps its value", arguments: 0..<6)
+    func changedErrorIsReported(index: Int) async throws {
+        let types: [any Quote.Type] = [AddedOptional.self, Renamed.self, Retyped.self]
+        let (type, isStoppable): (any Quote.Type, Bool) = (types[index % 3], index >= 3)
+        try await deploy(errorWith: type, isStoppable: isStoppable)
+    }
+
+    private func deploy<Value: Quote>(errorWith _: Value.Type, isStoppable: Bool) async throws {
+        let node = try await TestNode.running(Declined.workflow(Original.self, isStoppable))
+        try await node.advance(by: .minutes(1))
+        let next = ClosureRegistry<Bool>(Declined.workflow(Value.self, isStoppable))
+        let found = try await node.check("job/a", with: next)
+        try await node.deploy(switchingTo: next).client.job("a").send(true, to: \.go)
+        let isUnchanged = try await node.settledSnapshot().state.notes == [Original().meaning]
+        #expect(isUnchanged == (Value.self == AddedOptional.self))
+        #expect(found.allSatisfy { $0.severity == .warning } == isUnchanged, "\(found)")
     }
 
     @Test("Contradictory declarations are reported at startup")

@@ -23,6 +23,11 @@ package struct SetAsideValues: Sendable {
         stored.starts(with: "{\"$apus".utf8) && stored.prefix(64).firstRange(of: "\"\(name)\":".utf8) != nil
     }
 
+    /// Whether a stored value is wrapped in `$apusValue`, which releases before 0.5 cannot decode.
+    package static func isWrapped(_ stored: [UInt8]) -> Bool {
+        exist(in: stored) && JSONContainer(stored)?[valueName] != nil
+    }
+
     /// Takes the values out of `stored`, and erases the objects whose unread members are all `removed`.
     init(takingFrom stored: inout [UInt8], removed: [PropertyChange] = []) {
         guard Self.exist(in: stored), var value = JSONContainer(stored) else { return }

@@ -150,16 +150,17 @@ struct Activation: ActorProcedure {
         if ExitReview(actor: actor).holdsCode() {
             return installParkedInstance(.heldAfterExit, state: stored.state)
         }
-        do { try requireFormatOfMigrations() } catch {
-            actor.deferUntilUpgrade(after: error)
-            return installParkedInstance(error, state: stored.state)
-        }
         do {
+            try requireFormatOfMigrations()
             actor.instance = try actor.runUserCode(.state) {
                 let instance = makeInstance()
                 try instance.restore(state: stored.state)
                 return instance
             }
+            try actor.admission.check(state: actor.instance.encodedState)
+        } catch let error as ActorError where error.awaitedVersion != nil {
+            actor.deferUntilUpgrade(after: error)
+            installParkedInstance(error, state: stored.state)
         } catch {
             let reason =
                 error is DecodingError

@@ -39,6 +39,17 @@ struct RunCalls {
         _ call: OpenOperation<[UInt8]?>
     ) throws {
         let (node, recorded) = try run.visit(name, .call, in: scope)
+        if let report = run.host.replayCheck?.report, case .call(let sent, _, _)? = recorded,
+            sent.target != "\(outgoing.target)"
+        {
+            // Later operations normally address a child by the same key, and would miss it.
+            let isStart = outgoing.action == OperationDefinition.getOrCreate.action
+            let reason = """
+                "\(name)" now addresses another actor than in the history; an added or removed `uuid()` or \
+                `random()` changes later values; guard the change with `version`
+                """
+            report(DeployFinding(reason, isStart ? .problem : .warning))
+        }
         let needsRun =
             outgoing.action == OperationDefinition.awaitRun.action
             || OutgoingCall.queue(requestedBy: outgoing.action) != nil

@@ -6,6 +6,37 @@ import ApusStorage
 import Testing
 import WorkflowTrials
 
+private struct LabeledBox: Defaulted { var size = 1, label = "glass" }
+private struct PlainBox: Defaulted { var size = 2 }
+
+/// An actor whose state and loop state are both stored as arrays.
+private struct Shelf<Box: Defaulted>: DurableActor {
+    struct State: DurableState {
+        var boxes: [Box] = []
+        init() {}
+        init(from decoder: any Decoder) throws {
+            boxes = try decoder.singleValueContainer().decode([Box].self)
+        }
+        func encode(to encoder: any Encoder) throws { try boxes.encode(to: encoder) }
+    }
+    struct Queues: Declarations { let go = Queue<Bool>() }
+    struct Actions: Declarations {
+        let replace = Action<NoInput, NoOutput> { $0.state.boxes = [Box()] }
+        let count = Query<Int> { $0.state.boxes.count }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.loop("boxes", state: [Box]()) { loop, boxes in
+            if !boxes.isEmpty { try await loop.turn("count") { $0.state.boxes += [Box()] } }
+            guard try await loop.next("go", from: \.go).body else { return .done }
+            boxes = [Box()]
+            return .again
+        }
+    }
+}
+
+private struct Shelves<Box: Defaulted>: Registry { let shelf = Shelf<Box>() }
+
 /// Tests that the host writes only storage formats that the cluster's format version allows.
 @Suite struct FormatGateTests {
     private static let upgradePendingCode = "cluster.upgrade_pending"
@@ -82,6 +113,39 @@ import WorkflowTrials
             if feature.hasSuffix("child") {
                 #expect(try await node.errorCode("ledger", "child", .describe) == nil)
             }
+        }
+    }
+
+    @Test("A collection state is wrapped with its set-aside values only from version 5")
+    func collectionStateIsWrappedOnlyFromVersion5() async throws {
+        try await inWarehouse(at: .v4) { node in
+            func wrappedCount() -> Int {
+                let store = node.store
+                return (0..<store.identity.ring.partitionCount).map { PartitionID($0) }.flatMap { partition in
+                    store.actors(in: partition, kind: nil, limit: .max, after: nil).map { actor in
+                        (actor.state ?? [])
+                            + store.items(of: actor.id, in: partition, space: .history).flatMap(\.body)
+                    }
+                }.count { String(decoding: $0, as: UTF8.self).contains("$apusValue") }
+            }
+            try node.deploy(Shelves<LabeledBox>())
+            _ = try await node.call("shelf", "state", "replace")
+            try await node.send("shelf", "loop", "go", "true")
+            try await node.waitFor("the loop stores its box") {
+                try await node.call("shelf", "loop", "count") == "1"
+            }
+            try node.deploy(Shelves<PlainBox>())
+            let replace = ActorRequest.Operation.action("replace", input: .null)
+            #expect(try await node.errorCode("shelf", "state", replace) == Self.upgradePendingCode)
+            try await node.send("shelf", "loop", "go", "true")
+            let stalled = try await node.pollUntilStatus("stalled", "shelf", "loop")
+            #expect(stalled.reason.contains("format version 5") && wrappedCount() == 0)
+
+            node.store.formatVersion = .v5
+            #expect(try await node.errorCode("shelf", "state", replace) == nil)
+            try await node.pollUntilStatus("waiting", "shelf", "loop")
+            #expect(try await node.call("shelf", "loop", "count") == "2")
+            try await node.waitFor("both states are wrapped") { wrappedCount() == 2 }
         }
     }
 
