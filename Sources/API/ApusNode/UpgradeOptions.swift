@@ -7,7 +7,8 @@ struct UpgradeOptions: ParsableArguments {
         help: ArgumentHelp(
             """
             Do not raise the format version above this version automatically, so that you can roll back: 1 \
-            for release 0.1, 2 for release 0.2, 3 for release 0.3. Environment: APUS_KEEP_FORMAT_VERSION.
+            for release 0.1, 2 for release 0.2, and so on. A new cluster always has the newest version. \
+            Environment: APUS_KEEP_FORMAT_VERSION.
             """, valueName: "version"))
     var keepFormatVersion: Int?
 

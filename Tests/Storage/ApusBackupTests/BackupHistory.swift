@@ -101,10 +101,11 @@ final class BackupHistory {
     }
 
     func start(
-        _ node: Int, in folder: MemoryBackupStore, origin: UInt8 = 0, retention: Duration = .seconds(3_600)
+        _ node: Int, in folder: MemoryBackupStore, origin: UInt8 = 0, retention: Duration = .seconds(3_600),
+        uploadInterval: Duration = .seconds(3_600)
     ) -> ContinuousBackup {
         var settings = ContinuousBackup.Settings(destination: folder)
-        (settings.uploadInterval, settings.baseInterval) = (.seconds(3_600), .seconds(70))
+        (settings.uploadInterval, settings.baseInterval) = (uploadInterval, .seconds(70))
         settings.retention = retention
         let backup = ContinuousBackup(
             settings, store: stores[node], directory: directory, origin: [origin],
@@ -171,11 +172,13 @@ final class BackupHistory {
     func ship(_ selected: [ContinuousBackup]? = nil) async throws {
         for node in selected ?? nodes {
             while true {
-                let isShipped = await node.flush(within: .milliseconds(50))
+                // A flush starts one round, which ends with a heartbeat.
+                let isShipped = await node.flush(within: .zero)
+                while node.awaitsHeartbeat { try await Task.sleep(for: .milliseconds(1)) }
                 let isDue = node.shipped?.1.values.contains {
                     $0.position > $0.base?.position ?? 0 && now >= ($0.base?.time ?? 0) + 70 * Self.second
                 }
-                if isShipped, isDue != true, !node.awaitsHeartbeat { break }
+                if isShipped, isDue != true { break }
                 try await Task.sleep(for: .milliseconds(1))
             }
         }

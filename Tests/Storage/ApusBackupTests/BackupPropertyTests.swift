@@ -159,6 +159,10 @@ struct BackupPropertyTests {
 
     /// The nodes repair any file that the newest data needs, and retention keeps that data restorable.
     private func checkRepair(_ history: BackupHistory, _ random: inout SplitMix64) async throws {
+        // Start from fresh base backups, so that every restore below needs a segment as well.
+        history.advance(seconds: 80)
+        for partition in BackupHistory.partitions { try await history.write(partition) }
+        try await history.ship()
         for (kind, fault) in [
             (".log", Fault.delete), (".log", .truncate), (".pages", .truncate), (".index", .delete),
         ] {
@@ -172,7 +176,7 @@ struct BackupPropertyTests {
             let parts = (entries[partition]?.base?.part?.files ?? []).map {
                 node.timeline.archive.directory + "/" + $0
             }
-            guard let name = (segments + parts).last(where: { $0.hasSuffix(kind) }) else { continue }
+            let name = try #require((segments + parts).last { $0.hasSuffix(kind) })
             #expect(fault.apply(to: name, in: history.folder))
             history.advance(seconds: 1)
             try await audit([node])
@@ -225,6 +229,59 @@ struct BackupPropertyTests {
         try await audit([copy])
         #expect(problems(copy) == 1)
         #expect(await failure { _ = try await history.restore(from: history.folder) }.contains("two copies"))
+    }
+
+    @Test("D66: a node reports an emptied folder, even if new base backups have already replaced its files")
+    func emptiedFolderIsNoticed() async throws {
+        let history = try await BackupHistory()
+        let node = history.start(0, in: MemoryBackupStore(), uploadInterval: .milliseconds(1))
+        defer { node.stop() }
+        for partition in BackupHistory.partitions { history.serve(partition, on: node) }
+        try await history.ship([node])
+        #expect(problems(node) == 0)
+        try await node.timeline.store.delete(node.timeline.markerFile)
+        while try await node.timeline.marker() == nil { try await Task.sleep(for: .milliseconds(2)) }
+        #expect(problems(node) == 1)
+    }
+
+    @Test("A verification reports a missing heartbeat, and missing files that only earlier times need")
+    func verificationReportsMissingFiles() async throws {
+        let history = try await BackupHistory()
+        for seconds: UInt64 in [10, 10, 400, 400] {
+            history.advance(seconds: seconds)
+            try await history.write(0)
+            try await history.ship()
+        }
+        func notes(_ store: MemoryBackupStore) async throws -> [String] {
+            try await BackupFolder(store: store).restorePoint(at: nil, of: nil).verify().report.notes
+        }
+        #expect(try await notes(history.folder) == [])
+        let oldest = history.folder.files.withLock { $0 }.sorted { $0.value.modifiedAt < $1.value.modifiedAt }
+        for (kind, place) in [(".log", "/log/"), (".index", "/parts/"), ("nodes/1.json", "/nodes/")] {
+            let store = history.folder.copy()
+            store.delete(try #require(oldest.first { $0.key.hasSuffix(kind) }).key)
+            #expect(try await notes(store).map { $0.contains(place) } == [true], "\(kind)")
+        }
+    }
+
+    @Test(
+        "A file or a missing folder is rejected as a backup folder", arguments: [#filePath, #filePath + "x"])
+    func otherPathIsRejected(path: String) async {
+        #expect(
+            await failure { _ = try await BackupFolder(path: path).backupNames() }.contains("no such folder"))
+    }
+
+    @Test("A time without seconds warns if it selects a backup from later in that period")
+    func laterBackupIsReported() async throws {
+        let history = try await BackupHistory()
+        let (manifest, store) = (try JSONEncoder().encode(history.nodes[0].manifest().0), MemoryBackupStore())
+        for time in ["14-29-10", "14-30-40"] { store.write(Array(manifest), to: "2020-01-31T\(time)Z.json") }
+        for (time, name, warnings) in [
+            ("14:30", "14-30-40", 1), ("14:30:00", "14-29-10", 0), ("15", "14-30-40", 0),
+        ] {
+            let point = try await BackupFolder(store: store).restorePoint(at: "2020-01-31 " + time, of: nil)
+            #expect(point.name == "2020-01-31T\(name)Z" && point.report.warnings.count == warnings)
+        }
     }
 
     @Test("D67: a node that starts with its clock a month ahead deletes nothing")

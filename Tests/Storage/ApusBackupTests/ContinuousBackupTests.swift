@@ -213,7 +213,8 @@ struct ContinuousBackupTests {
         try await node.folder.store.delete(log)
         try await node.flush()
         #expect(try await node.restoredTimes(at: 20) == [[10, 20], []])
-        try FileManager.default.removeItem(atPath: node.folder.path)
+        // Deleting the folder file by file would fail if the node wrote a heartbeat meanwhile.
+        try FileManager.default.moveItem(atPath: node.folder.path, toPath: node.directory + "/removed")
         try await node.wait { (try? await node.restoredTimes()) == [[10, 20, 30], []] }
     }
 

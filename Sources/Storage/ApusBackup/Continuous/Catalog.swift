@@ -177,6 +177,19 @@ package struct Catalog: Sendable {
         }
     }
 
+    /// Returns the paths of the missing base backup files, and of the folders whose segments are not numbered
+    /// consecutively. Downloads no file.
+    func missingFiles() async throws -> Set<String> {
+        let parts = try await timeline.store.list(timeline.archive.directory)
+        let absent = generations.flatMap(\.contents.files).filter { parts[$0] == nil }
+        let logs = try await generations.map(\.name).mapConcurrently(width: 16) { name in
+            let isWhole = try await timeline.segments(of: name).enumerated().allSatisfy { $0 == $1.sequence }
+            return isWhole ? [] : [timeline.logDirectory(name)]
+        }
+        return Set(
+            (absent.map { timeline.archive.directory + "/" + $0 } + logs.joined()).map(timeline.store.path))
+    }
+
     /// Whether the node of a generation writes heartbeats.
     func hasHeartbeats(_ name: Generation.Name) -> Bool {
         generations.last { $0.name == name }?.contents.hasHeartbeats == true

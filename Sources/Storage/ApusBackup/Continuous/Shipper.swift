@@ -90,8 +90,7 @@ struct Shipper {
             try await timeline.store.read(timeline.file(name), range: 0..<1) == nil
         {
             backup.didFindGap("its files were deleted")
-            backup.alert(
-                "files of the continuous backup were deleted", timeline.store.path(timeline.file(name)))
+            reportDeletion(of: timeline.file(name))
             (generation, entries) = (nil, [:])
         }
         if generation == nil {
@@ -99,10 +98,16 @@ struct Shipper {
             try await timeline.store.requireMatchingKey()
         }
         if try await timeline.marker() == nil {
+            // New base backups can replace the files of an emptied folder before any other check sees it.
+            if generation != nil { reportDeletion(of: timeline.markerFile) }
             let first = try await timeline.generations().first?.time
             try await timeline.write(Timeline.Marker(startedAt: first ?? backup.clock().now))
         }
         nextFolderCheck = .now + backup.settings.uploadInterval * 30
+    }
+
+    private func reportDeletion(of file: String) {
+        backup.alert("files of the continuous backup were deleted", timeline.store.path(file))
     }
 
     /// Stops shipping partitions that the node no longer serves, and starts shipping newly acquired

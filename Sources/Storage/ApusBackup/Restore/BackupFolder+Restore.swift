@@ -44,7 +44,13 @@ extension BackupFolder {
         let wall = text.flatMap(RestorePoint.parseTime)
         if let wall { try Self.requirePast(wall, catalogs) }
         guard !catalogs.isEmpty else {
-            return try await restorePoint(named: backupName(at: text, of: cluster))
+            var point = try await restorePoint(named: backupName(at: text, of: cluster))
+            if let wall, RestorePoint.parseTime(point.name) ?? 0 > wall {
+                point.report.warnings.append(
+                    "the backup is after \(Timeline.formattedTime(wall)); add seconds to --at to exclude it"
+                )
+            }
+            return point
         }
         if let text, wall == nil { throw Self.invalidTimeError(text) }
         let second = wall.map { String(Timeline.formattedTime($0).prefix(19)) }

@@ -48,6 +48,12 @@ struct CompletenessReview {
             }
         }
         report.damagedFiles += (damagedParts + damaged.map { timeline.file($0) }).map(timeline.store.path)
+        // Without its owner's heartbeat, nothing would show that a partition's last uploads are missing too.
+        let owners = Set(partitions.compactMap { catalog.chains[$0]?.last?.startPositions.keys.max() })
+        for name in owners.sorted() where catalog.heartbeats[name.node] == nil && catalog.hasHeartbeats(name)
+        {
+            report.damagedFiles.append(timeline.store.path(timeline.heartbeatFile(of: name.node)))
+        }
         if let start = startOfSecondWriter {
             report.shortfalls.append(
                 "since \(Timeline.formattedTime(start)), two copies of a data directory have uploaded"

@@ -48,8 +48,13 @@ package struct RestorePoint: Sendable {
     /// Verifies all data in the temporary directory, and returns the number of partitions that have any.
     package func verify() async throws -> (partitionCount: Int, report: RestoreReport) {
         _ = try manifest.accessTable()
-        guard continuousBackup == nil else {
-            let outcome = try await load(into: NSTemporaryDirectory())
+        if let catalog = continuousBackup?.catalog {
+            var outcome = try await load(into: NSTemporaryDirectory())
+            let missing = try await catalog.missingFiles().subtracting(outcome.report.damagedFiles)
+            if let first = missing.min() {
+                outcome.report.warnings.append(
+                    "files that other times may need are missing, such as \(first); verify those with --at")
+            }
             return (outcome.files.count, outcome.report)
         }
         _ = try await manifest.parts.mapConcurrently {

@@ -52,7 +52,10 @@ package struct LocalStore: BackupStore {
         guard directory.isEmpty || StoreFile.exists(path(directory)) else { return [:] }
         let names: [String]
         do { names = try FileManager.default.contentsOfDirectory(atPath: path(directory)) } catch {
-            throw .ended("cannot read \(location): \(error.localizedDescription)")
+            var isFolder: ObjCBool = false
+            _ = FileManager.default.fileExists(atPath: location, isDirectory: &isFolder)
+            if isFolder.boolValue { throw .ended("cannot read \(location): \(error.localizedDescription)") }
+            throw .ended("cannot read \(location): there is no such folder; expected the whole backup folder")
         }
         var files: [String: StoredFile] = [:]
         for name in names {
