@@ -160,26 +160,29 @@ struct Counter<Inner: Generated>: Generated {
     }
 }
 
-protocol GeneratedScalar: Generated { init(number: Int) }
+/// Uses a static method, because another initializer would change the meaning of `map(String.init)`.
+protocol GeneratedScalar: Generated { static func numbered(_ number: Int) -> Self }
 
 extension GeneratedScalar {
-    init(_ generator: inout Generator) { self.init(number: generator.number()) }
-    mutating func edit(_ generator: inout Generator) { self = Self(number: generator.unique()) }
+    init(_ generator: inout Generator) { self = .numbered(generator.number()) }
+    mutating func edit(_ generator: inout Generator) { self = Self.numbered(generator.unique()) }
     func cards(in other: Self) -> [(owner: Int, card: Int?)] { [] }
 }
 
-extension Int: GeneratedScalar { init(number: Int) { self = number } }
-extension String: GeneratedScalar { init(number: Int) { self = number == 0 ? "id" : "key \(number)" } }
+extension Int: GeneratedScalar { static func numbered(_ number: Int) -> Int { number } }
+extension String: GeneratedScalar {
+    static func numbered(_ number: Int) -> String { number == 0 ? "id" : "key \(number)" }
+}
 extension UUID: GeneratedScalar {
-    init(number: Int) {
-        self.init(uuid: (UInt8(number % 256), UInt8(number / 256), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
+    static func numbered(_ number: Int) -> UUID {
+        UUID(uuid: (UInt8(number % 256), UInt8(number / 256), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
     }
 }
 
 /// A key that contains a set, so that its encoding depends on hash order too.
 struct Region: GeneratedScalar {
     var zones: Set<Int>
-    init(number: Int) { zones = [number, -1, -2] }
+    static func numbered(_ number: Int) -> Region { Region(zones: [number, -1, -2]) }
 }
 
 extension Optional: Generated where Wrapped: Generated {
@@ -242,7 +245,7 @@ extension Dictionary: Generated where Key: GeneratedScalar, Value: Generated {
 
     mutating func edit(_ generator: inout Generator) {
         let (keys, new) = (
-            keys.sorted { self[$0].firstOwner < self[$1].firstOwner }, Key(number: generator.unique())
+            keys.sorted { self[$0].firstOwner < self[$1].firstOwner }, Key.numbered(generator.unique())
         )
         guard !keys.isEmpty else {
             self[new] = Value(&generator)
