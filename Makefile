@@ -129,9 +129,9 @@ clean: ## Remove all build output
 ##@ Longer tests
 .PHONY: test-seeds test-product test-upgrade test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple
 
-test-seeds: build ## Run many more simulated clusters and random workflows than `make test` does
-	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 \
-		./Scripts/run-tests $(TEST_FOLDER)/debug simulation random-workflows
+test-seeds: build ## Run many more simulated clusters, random workflows and failovers than `make test` does
+	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 APUS_ROUNDS=20 \
+		./Scripts/run-tests $(TEST_FOLDER)/debug process simulation random-workflows
 
 test-product: build ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \

@@ -6,7 +6,7 @@ extension ProcessTests {
     @Suite("Failover", .serialized)
     struct FailoverTests {
         private static let rounds =
-            ProcessInfo.processInfo.environment["APUS_ROUNDS"].flatMap { Int($0) } ?? 10
+            ProcessInfo.processInfo.environment["APUS_ROUNDS"].flatMap { Int($0) } ?? 5
 
         /// Checks W2, W3, W31, A12 and A13 across a change of owner, and the parts of R1 to R18 that killing
         /// a process can exercise.
