@@ -35,12 +35,11 @@ struct SummaryRequest: Equatable {
     /// The content of the covered messages that the request lacks.
     private(set) var omissions: [Omission]
 
-    /// Creates the request, or returns `nil` if no summary is needed or possible.
+    /// Creates the request, or returns `nil` if no summary is possible.
     ///
     /// The request stays within `thresholdTokens` itself, so a very long context takes several summaries. It
     /// always covers at least one message, which is truncated to fit only if `truncates` is true.
     init?(_ context: ModelContext, thresholdTokens: Int, truncates: Bool, instructions: String) {
-        guard context.tokenEstimate > thresholdTokens else { return nil }
         // Exclude the newest messages from the summary: always the last message, and earlier ones while their
         // total fits in a quarter of the threshold.
         var older = context.recentMessages.dropLast()

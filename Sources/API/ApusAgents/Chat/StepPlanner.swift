@@ -174,13 +174,14 @@ struct StepPlanner: Sendable {
             let (estimate, missed) = (context.tokenEstimate, min(reported, 1 << 32) - last.estimatedTokens)
             threshold = min(threshold, 1 << 30) * estimate / (estimate + missed)
         }
+        threshold = min(threshold, progress.contextTokensMax ?? .max)
         func request(_ exclusions: Exclusions) -> SummaryRequest? {
             SummaryRequest(
-                context.applying(exclusions),
-                thresholdTokens: min(threshold, progress.contextTokensMax ?? .max),
+                context.applying(exclusions), thresholdTokens: threshold,
                 truncates: progress.contextTokensMax != nil, instructions: compaction.instructions)
         }
-        guard let complete = request(Exclusions()) else { return [] }
+        // The whole conversation determines whether a summary is due, even if a reduced one would fit.
+        guard context.tokenEstimate > threshold, let complete = request(Exclusions()) else { return [] }
         let (messages, files) = (last?.exclusions.messages ?? [], last?.exclusions.files ?? [])
         var reductions = [Exclusions(messages: messages, files: files + context.imageKeys)]
         // Summarize without a document only if the conversation cannot continue otherwise.
