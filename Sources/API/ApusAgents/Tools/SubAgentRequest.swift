@@ -14,8 +14,6 @@ enum SubAgentRequest: Codable, Sendable, InternalMessage {
     /// Sent to the sub-agent to approve or deny one of its tool calls. `user` is the encoded
     /// `RequestContext`.
     case decide(approval: Approval, user: [UInt8]?)
-    /// Sent by a chat to itself at the deadline of an answer.
-    case expire(exchange: Int)
 
     struct Status: Codable, Sendable {
         /// The calls that await approval, or have received a decision.
@@ -23,6 +21,9 @@ enum SubAgentRequest: Codable, Sendable, InternalMessage {
         var usage: Usage = .init()
     }
 
+    /// The start of a `poll` ID that ends with the number of an exchange whose deadline has passed. Release
+    /// 0.4 ignores a `poll` of an unknown task, but reports the run as stalled if it cannot decode a request.
+    static let deadlinePrefix: String = "deadline-"
     static let actionName: String = "chat-sub-agent"
     /// The maximum number of retries of a request. The delay doubles each time, so they span about three
     /// days.
@@ -37,6 +38,9 @@ extension ActionContext where Definition: ChatAgent {
             throw ActorError(.forbidden, "only agents may call \(SubAgentRequest.actionName)")
         }
         switch request {
+        case .poll(let id, _, _) where id.hasPrefix(SubAgentRequest.deadlinePrefix):
+            guard let exchange = Int(id.dropFirst(SubAgentRequest.deadlinePrefix.count)) else { break }
+            try await turn { try $0.expireAnswer(exchange) }
         case .poll(let id, let stops, let failures):
             do { try await poll(id, stops: stops) } catch is ActorError {
                 try await retry(.poll(id: id, stops: stops, failures: failures + 1), after: failures)
@@ -53,7 +57,6 @@ extension ActionContext where Definition: ChatAgent {
             return try await turn { try $0.status(of: id, for: caller, stops: stops) }
         case .decide(let approval, let user):
             try await decide([approval], as: try user.map(RequestContext.decode))
-        case .expire(let exchange): try await turn { try $0.expireAnswer(exchange) }
         }
         return SubAgentRequest.Status()
     }
