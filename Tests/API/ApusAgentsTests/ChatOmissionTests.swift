@@ -1,6 +1,7 @@
 import ApusAgents
 import ApusClient
 import ApusTesting
+import ScriptedModelServer
 import Testing
 
 private let rejection = ModelError(.invalidRequest, "rejected", status: 400)
@@ -71,6 +72,24 @@ struct ChatOmissionTests {
         let exchange = try await TestNode(model: model) { $0.extraTools = [screenshot] }.ask("Go")
         #expect(exchange.answer.text == "Seen." && exchange.omissions == ["files 1-1"])
         #expect(model.requests.last?.files == exchange.toolUses.last?.files)
+    }
+
+    @Test("Deleted files and unsupported formats are listed, also in a summary", arguments: [false, true])
+    func unreadableFilesAreListed(summarizes: Bool) async throws {
+        let server = try await ScriptedModelServer.start { _ in ScriptedReply(text: "Fine.") }
+        let node = try await TestNode(model: AnthropicModel("m", baseURL: server.url)) {
+            $0.chatOptions.compaction = Compaction(thresholdTokens: 1_000)
+        }
+        let (kept, deleted) = (try await node.upload("text/plain"), try await node.upload("text/plain"))
+        let archive = try await node.chat.blobs.store([0x50, 0x4B, 0], contentType: "application/zip")
+        let first = try await node.ask(Prompt("Read", files: [kept, deleted, archive]))
+        #expect(first.answer.omissions?.map(\.blobIDs) == [[archive.id]])
+        try await node.chat.blobs.delete(deleted)
+        let next = try await node.ask(Prompt(String(repeating: "a", count: summarizes ? 5_000 : 1)))
+        #expect(next.omissions == ["files 1-1"] + (summarizes ? ["summarized 1-1"] : []))
+        #expect(next.answer.omissions?.first?.blobIDs?.sorted() == [archive.id, deleted.id].sorted())
+        await node.stop()
+        await server.stop()
     }
 
     @Test("A prompt whose file is rejected fails, and later requests keep its text")

@@ -22,9 +22,13 @@ final class ModelAttempt: Sendable {
         var request: ModelRequest?
         var cost = AttemptCost()
         var hasResponded = false
+        var unreadableFiles: [Blob] = []
     }
 
     private let state = Mutex(State())
+
+    /// The files that the sent request lacked, because they were deleted or have an unsupported format.
+    var unreadableFiles: [Blob] { state.withLock { $0.unreadableFiles } }
 
     /// Charges the request to the budget of `scope`. If the budget allows it, keeps the request for the step
     /// to send.
@@ -64,6 +68,7 @@ final class ModelAttempt: Sendable {
             step.delayHandover(upTo: options.handoverDelay)
             do {
                 try await request.loadFiles(in: step)
+                state.withLock { [request] in $0.unreadableFiles = request.unreadableFiles(for: model) }
                 let response = try await respond(model, to: request, step: step, observer: observer)
                 let bytes = response.message.contentBytes
                 state.withLock {

@@ -77,7 +77,8 @@ struct AnswerNotes: Codable, Sendable {
     }
 
     /// Records that the provider has responded to the pending request or summary.
-    mutating func accept(reportedTokens: Int? = nil) {
+    mutating func accept(reportedTokens: Int?, adding more: [Omission]?) {
+        pendingOmissions = (pendingOmissions ?? []) + (more ?? [])
         pending?.reportedTokens = reportedTokens
         (accepted, acceptedOmissions) = (pending ?? accepted, omissions)
         (pending, pendingOmissions) = (nil, nil)

@@ -180,10 +180,19 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     try progress.repair?.storeReasoningCutoff(in: turn.db)
                     // With server-side tools, the reported count is the sum of several internal requests.
                     let tokens = response.message.hasServerToolParts ? nil : response.usage.inputTokens
-                    try AnswerNotes.update(of: exchange, in: turn.db) { $0.accept(reportedTokens: tokens) }
+                    try noteAcceptance(of: attempt, reportedTokens: tokens, in: turn.db)
                 }
                 try store(reply, at: key, in: &turn)
             })
+    }
+
+    /// Records that the provider has responded, and lists the files that the request could not include.
+    private func noteAcceptance(of attempt: ModelAttempt, reportedTokens tokens: Int?, in db: Database) throws
+    {
+        let files = attempt.unreadableFiles
+        let context = files.isEmpty ? nil : try ModelContext(exchange: exchange, db: db)
+        let lost = context?.omittingEveryOccurrence(of: files).omissions.filter { $0.kind == .files }
+        try AnswerNotes.update(of: exchange, in: db) { $0.accept(reportedTokens: tokens, adding: lost) }
     }
 
     /// Tells clients why the answer waits, and when the next attempt starts.
@@ -251,13 +260,13 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 guard try Transcript(db: turn.db).deletedCount() == deletedCountAtPlan.withLock({ $0 }) else {
                     return
                 }
+                try noteAcceptance(of: attempt, reportedTokens: nil, in: turn.db)
                 try turn.db.execute(
                     """
                     INSERT OR REPLACE INTO agent_summaries \
                     VALUES (\(last.exchange), \(last.position), \(text))
                     """
                 )
-                try AnswerNotes.update(of: exchange, in: turn.db) { $0.accept() }
             })
         guard case .failure(let reason) = result else {
             (progress.retries, progress.summaryRejections) = (RetryState(), nil)

@@ -126,6 +126,10 @@ struct ModelContext {
         return (0..<4).map { group in files.filter { $0.group == group }.map(\.key) }
     }
 
+    func omittingEveryOccurrence(of files: [Blob]) -> Self {
+        applying(Exclusions(files: rankedFiles.filter { files.contains($0.blob) }.map(\.key)))
+    }
+
     var imageKeys: [String] { fileGroups.prefix(2).flatMap(\.self) }
 
     /// Returns the context with only the most valuable files that fit into one request.

@@ -26,13 +26,15 @@ enum FileContent {
             self = .image(type: type, base64: Data(bytes).base64EncodedString())
         } else if bytes.starts(with: "%PDF-".utf8) {
             self = .pdf(name: blob.name ?? "document.pdf", base64: Data(bytes).base64EncodedString())
-        } else if let text = Self.text(
-            in: bytes, isDeclared: blob.contentType.lowercased().hasPrefix("text/"))
-        {
+        } else if let text = Self.text(of: blob, bytes) {
             self = .text("[\(label) contains:]\n\(text)")
         } else {
             self = .text("[\(label) has a format that you cannot read.]")
         }
+    }
+
+    fileprivate static func supports(_ blob: Blob, _ bytes: [UInt8]) -> Bool {
+        imageType(of: bytes) != nil || bytes.starts(with: "%PDF-".utf8) || text(of: blob, bytes) != nil
     }
 
     private static func imageType(of bytes: [UInt8]) -> String? {
@@ -44,14 +46,14 @@ enum FileContent {
     }
 
     /// Decodes UTF-8, or UTF-16 with a byte order mark. Returns `nil` for binary content. If the file is
-    /// declared as text (`isDeclared`), invalid UTF-8 is replaced with U+FFFD.
-    private static func text(in bytes: [UInt8], isDeclared: Bool) -> String? {
+    /// declared as text, invalid UTF-8 is replaced with U+FFFD.
+    private static func text(of blob: Blob, _ bytes: [UInt8]) -> String? {
         if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) {
             return String(bytes: bytes, encoding: .utf16)
         }
         guard !bytes.contains(0) else { return nil }
         let content = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
-        return isDeclared
+        return blob.contentType.lowercased().hasPrefix("text/")
             ? String(decoding: content, as: UTF8.self) : String(validating: content, as: UTF8.self)
     }
 
@@ -102,6 +104,15 @@ enum FileContent {
 }
 
 extension ModelRequest {
+    /// Returns the files that `model` cannot receive: those without content and, for a built-in provider,
+    /// those of an unsupported format.
+    package func unreadableFiles(for model: any ChatModel) -> [Blob] {
+        let isBuiltIn = model is AnthropicModel || model is OpenAIModel || model is OpenAIResponsesModel
+        return messages.flatMap(\.files).filter { file in
+            fileContents[file.id].map { isBuiltIn && !FileContent.supports(file, $0) } ?? true
+        }
+    }
+
     /// Returns the content of a message or a tool result as a list of parts, or `nil` if it has no files.
     func content(_ text: String, files: [Blob]?, as part: (FileContent) -> RawJSON) -> RawJSON? {
         guard let files, !files.isEmpty else { return nil }
