@@ -22,6 +22,9 @@ struct ChatWaitTests {
         let times = try [exchange.createdAt ?? "", wait.until].map { try Date($0, strategy: .iso8601) }
         #expect(wait.code == .rateLimited && wait.message == "daily limit")
         #expect(times[1].timeIntervalSince(times[0]) == 3_600)
+        var filter = ActorFilter()
+        filter.step = "backoff"
+        #expect(try await node.client.support.count(filter) == 1)
         let prompt = try await ChatPage(node).messages()["messages"]?.elements?.first
         #expect(prompt?["metadata"]?["wait"]?["until"]?.string == wait.until)
 
@@ -34,6 +37,18 @@ struct ChatWaitTests {
         #expect(waits == ["daily limit", nil])
         let answer = try await node.exchange("m").answer
         #expect(answer.status == .completed && answer.wait == nil)
+        #expect(try await node.client.support.count(filter) == 0)
+    }
+
+    @Test("The input of the deadline's schedule is a request that release 0.4 can decode")
+    func deadlineIsCompatible() async throws {
+        enum ReleasedRequest: Decodable { case poll(id: String, stops: Bool, failures: Int) }
+        let model = ScriptedModel(.call("refund", ["value": 100]))
+        let node = try await TestNode(model: model) { $0.chatOptions.timeout = .minutes(10) }
+        try await node.ask("Go")
+        let description = try await HTTP.send(HTTPCall("GET", "\(node.url)/v2/actors/support/a"))
+        let input = try #require(RawJSON(bytes: description.body)?["schedules"]?.elements?.first?["input"])
+        _ = try JSONDecoder().decode(ReleasedRequest.self, from: Data(input.bytes))
     }
 
     @Test(

@@ -2,7 +2,7 @@ import { h } from "./dom.js"
 import { filterOf } from "./filter.js"
 import { ask, follow, followHealth } from "./node.js"
 import { attentionList, problemList } from "./problem-list.js"
-import { attentionReasons, byUrgency, problemsPath, problemTotalsPath, summarize } from "./problems.js"
+import { attentionChecks, byUrgency, problemsPath, problemTotalsPath, summarize } from "./problems.js"
 import { groupOf } from "./statuses.js"
 import { View } from "./view.js"
 import { count, several, short, staleAfterMs } from "./words.js"
@@ -34,8 +34,9 @@ export class HomePage extends View {
     // Search results must be visible without scrolling.
     const isSearching = String(filterOf(this.query)) !== ""
     const problems = isSearching ? undefined : this.polls.get(problemsPath)
-    const attention = Object.entries(attentionReasons).map(([reason, { intervalMs }]) => ({
-      reason, poll: this.polls.get(`actors/count?attention=${reason}&group=kind&limit=1000`, { intervalMs }),
+    const attention = attentionChecks.map(({ intervalMs, ...check }) => ({
+      check,
+      poll: this.polls.get(`actors/count?${filterOf(check.query)}&group=kind&limit=1000`, { intervalMs }),
     }))
     const [color, headline] = this.#headline(failing, attention, census.value?.count)
     return [
@@ -50,7 +51,7 @@ export class HomePage extends View {
 
   /**
    * @param {import("./poll.js").Poll} failing the count of runs with an error
-   * @param {{ reason: string, poll: import("./poll.js").Poll }[]} attention the count for each reason
+   * @param {{ check: any, poll: import("./poll.js").Poll }[]} attention the count of each check
    * @param {number | undefined} actors
    * @returns {[string, string]} a color and a sentence
    */
@@ -64,8 +65,8 @@ export class HomePage extends View {
     const age = elapsed > staleAfterMs ? `, as of ${short(elapsed)} ago` : ""
     const worst = groupOf(byUrgency(value?.groups ?? [])[0]?.values.status)
     const colors = facts.length > 0 ? [["failed", "stuck"].includes(worst) ? worst : "retrying"] : []
-    for (const { reason, poll } of attention.filter(({ poll }) => poll.value?.count > 0)) {
-      const { noun, condition, color } = attentionReasons[reason]
+    for (const { check, poll } of attention.filter(({ poll }) => poll.value?.count > 0)) {
+      const { noun, condition, color } = check
       facts.push(`${several(poll.value.count, noun)} ${condition}`)
       colors.push(color)
     }

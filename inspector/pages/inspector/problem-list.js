@@ -4,7 +4,7 @@ import { commands } from "./commands.js"
 import { h } from "./dom.js"
 import { filterOf, queryOfGroup } from "./filter.js"
 import { actorLink, badge } from "./parts.js"
-import { attentionReasons, byUrgency, needsRestart, problemsMax } from "./problems.js"
+import { byUrgency, needsRestart, problemsMax } from "./problems.js"
 import { link, requestPath, typedAddress } from "./route.js"
 import { may } from "./session.js"
 import { brief, count, several, since } from "./words.js"
@@ -69,14 +69,14 @@ function row({ values, count: runs, oldest, message, example }, offers) {
 }
 
 /**
- * The table of failed answers, dead letters and open approvals on the home page.
- * @param {{ reason: string, poll: import("./poll.js").Poll }[]} counts the actors for each reason, by kind
+ * The table of failed answers, dead letters, open approvals and retry waits on the home page.
+ * @param {{ check: any, poll: import("./poll.js").Poll }[]} counts the actors of each check, by kind
  */
 export function attentionList(counts) {
-  const rows = counts.flatMap(({ reason, poll }) => (poll.value?.groups ?? []).map(group => {
-    const [{ title, color, noun, advice }, { kind }] = [attentionReasons[reason], group.values]
-    const href = link({ query: { kind, attention: reason } })
-    return h("tr", { key: `${reason} ${kind}` },
+  const rows = counts.flatMap(({ check, poll }) => (poll.value?.groups ?? []).map(group => {
+    const [{ title, color, noun, advice, query }, { kind }] = [check, group.values]
+    const href = link({ query: { kind, ...query } })
+    return h("tr", { key: `${title} ${kind}` },
       h("td", h("span.badge", { class: color }, title)), h("td", h("b", kind)),
       h("td.runs", h("a", { href }, several(group.count, noun))), h("td.cause.quiet", advice))
   }))

@@ -43,6 +43,19 @@ export const attentionReasons = {
 }
 
 /**
+ * The searches of the home page's attention table. A model call that waits for its retry, as after a rate
+ * limit, is not a failing step: it sleeps at `backoff`.
+ */
+export const attentionChecks = [
+  ...Object.entries(attentionReasons).map(([attention, reason]) => ({ ...reason, query: { attention } })),
+  {
+    title: "Waiting to retry", color: "retrying", noun: "run", condition: "waiting to retry",
+    advice: "Open the run to see the error and the time of the retry.", intervalMs: 5_000,
+    query: { step: "backoff", group: "waiting" },
+  },
+]
+
+/**
  * Whether a failed run was rolled back, so that the node would refuse to recover it.
  * @param {readonly any[]} entries the run's history
  * @returns {boolean} false if a compensation failed, because a recovery retries that compensation

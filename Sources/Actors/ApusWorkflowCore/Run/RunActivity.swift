@@ -21,6 +21,10 @@ struct RunActivity {
             }
         }
 
+        func awaitsStop(_ history: WorkflowCore) -> Bool {
+            history.path(of: node).components.suffix(2) == [.name("stop"), .name("wait")]
+        }
+
         /// The step's most recent error, ignoring attempts that the node interrupted.
         var failure: FailureRecord? {
             step?.failures.last { $0.failure.type != FailureRecord.interrupted }?.failure
@@ -41,7 +45,9 @@ struct RunActivity {
         if let main = activeBranches.first {
             (status, startedAt) = (Self.status(of: main), Self.startTime(of: main))
             detail = Self.text(of: main, history)
-            let focus = activeBranches.first { $0.failure != nil } ?? main
+            // The current step of `run(until:)` is in its work, not in the wait for the stop message.
+            let work = activeBranches.count == 1 ? main : activeBranches.first { !$0.awaitsStop(history) }
+            let focus = activeBranches.first { $0.failure != nil } ?? work ?? main
             (diagnosis.step, diagnosis.error) = (history.path(of: focus.node).name, focus.failure?.abridged)
         }
         if activeBranches.count > 1 { listWaits(activeBranches, history) }
