@@ -25,7 +25,7 @@ package protocol HostStore: AnyObject, Sendable {
     /// Enqueues records in log order, without blocking. Records of an ended epoch are dropped.
     func append(_ records: [SealedRecord])
     /// Confirms that this node still owned the partition at the time of the call, so that a read is not stale
-    /// (`docs/internals/decisions/0010-clocks.md`).
+    /// (`docs/internals/decisions/0010-where-clocks-are-used.md`).
     /// - Parameter reply: called once, on any thread, possibly before this method returns.
     func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void)
     func appliedPosition(of partition: PartitionID) -> LogPosition

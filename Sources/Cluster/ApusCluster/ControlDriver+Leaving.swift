@@ -3,7 +3,7 @@ import ApusClusterCore
 import ApusMesh
 
 /// Graceful shutdown. The process hands over its partitions before it exits
-/// (`docs/internals/decisions/0016-owners-hand-over.md`).
+/// (`docs/internals/decisions/0016-planned-ownership-handover.md`).
 extension ControlDriver {
     /// Signals in subsequent heartbeats that this process is stopping and must hand over its partitions.
     ///

@@ -6,7 +6,7 @@ import ApusStorage
 import Logging
 
 /// Transfers partition snapshots to replicas that are too far behind to catch up from the journal
-/// (`decisions/0011-snapshots-are-files.md`).
+/// (`decisions/0011-snapshots-as-files.md`).
 ///
 /// It performs the I/O for `SnapshotSender` and `SnapshotReceiver` on the mesh event loop, and uses the bulk
 /// lane.

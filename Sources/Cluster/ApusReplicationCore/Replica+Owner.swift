@@ -166,7 +166,7 @@ extension Replica {
         }
     }
 
-    // MARK: Linearizable reads without clocks (`docs/internals/decisions/0010-clocks.md`)
+    // MARK: Linearizable reads without clocks (`docs/internals/decisions/0010-where-clocks-are-used.md`)
 
     mutating func confirmRead(_ id: UInt64, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner, owner.isServing else { return effects.append(.readLost(id)) }

@@ -14,7 +14,7 @@ package enum ReplicaMessage: Hashable, Sendable {
     /// The sender has adopted a higher epoch, so the receiver is no longer the owner.
     case rejected(epoch: Epoch, promised: Epoch)
     /// Asks a follower to confirm that it has not adopted a higher epoch
-    /// (`docs/internals/decisions/0010-clocks.md`).
+    /// (`docs/internals/decisions/0010-where-clocks-are-used.md`).
     case confirm(epoch: Epoch, round: UInt64)
     case confirmed(epoch: Epoch, round: UInt64)
 }

@@ -3,7 +3,7 @@ import NIOCore
 /// The client side of TLS, which `NIOSSLClientTLS` implements.
 ///
 /// `ApusTesting` needs the client but must not compile a TLS library. `NodeDialer` therefore finds the
-/// implementation at run time, if the program links it (internals/decisions/0034-optional-tls.md).
+/// implementation at run time, if the program links it (internals/decisions/0034-tls-with-swift-nio-ssl.md).
 package protocol ClientTLS: AnyObject, Sendable {
     /// Creates a client that trusts the certificate authorities in the PEM file `caFile`. If `caFile` is
     /// `nil`, uses the system's trust store.

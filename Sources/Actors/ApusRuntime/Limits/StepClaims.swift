@@ -5,7 +5,7 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// The claims of a partition's steps (`docs/internals/decisions/0030-flow-control.md`).
+/// The claims of a partition's steps (`docs/internals/decisions/0030-limits-as-partition-state.md`).
 ///
 /// A slot cannot leak, because a claim that holds a slot is always in one of these phases:
 /// - It waits for another limit.

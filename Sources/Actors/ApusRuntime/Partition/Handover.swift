@@ -11,7 +11,7 @@ package enum HandoverRequest: Sendable {
     case cancel
 }
 
-/// Hands over a partition gracefully (`docs/internals/decisions/0016-owners-hand-over.md`).
+/// Hands over a partition gracefully (`docs/internals/decisions/0016-planned-ownership-handover.md`).
 ///
 /// First, new steps are blocked while running steps finish and turns continue. Then new requests are queued
 /// and the actors hibernate, so that the next owner does not treat their runs as crashed (W13). Once those

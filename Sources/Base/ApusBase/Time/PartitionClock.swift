@@ -14,7 +14,7 @@ package struct ClockReading: Hashable, Sendable {
 ///
 /// It never goes backward, and the monotonic clock bounds how fast it advances. A wall clock jump therefore
 /// cannot fire timers or expire sessions early, but a slow wall clock delays timers
-/// (`docs/internals/decisions/0010-clocks.md`).
+/// (`docs/internals/decisions/0010-where-clocks-are-used.md`).
 package struct PartitionClock: Hashable, Sendable {
     /// The percentage by which the wall clock may outrun the monotonic clock.
     static let driftPercent: UInt64 = 1

@@ -3,7 +3,7 @@ import ApusBase
 /// A periodic, one-way liveness message that each process sends to every voter.
 ///
 /// Each voter keeps its own view of liveness, so a new leader has one immediately
-/// (`docs/internals/decisions/0015-who-is-down.md`).
+/// (`docs/internals/decisions/0015-declaring-nodes-down.md`).
 package struct Heartbeat: Hashable, Sendable {
     /// The maximum length of `unreachableNodes` and of `overdueNodes`.
     package static let nodesMax = ClusterMap.nodesMax

@@ -1,7 +1,7 @@
 import ApusBase
 
 /// Decides from the nodes' health scores which nodes are slow, and when they have recovered (D45 to D47;
-/// `docs/internals/decisions/0048-slow-nodes.md`).
+/// `docs/internals/decisions/0048-moving-away-from-slow-nodes.md`).
 ///
 /// Every voter runs a detector, so a new leader continues where a slow leader stopped. Only the leader acts
 /// on it, by changing `ClusterMap.slowNodes`.

@@ -89,7 +89,7 @@ package struct Registration: Hashable, Sendable {
     }
 }
 
-/// The reason why a node is declared down (`docs/internals/decisions/0015-who-is-down.md`).
+/// The reason why a node is declared down (`docs/internals/decisions/0015-declaring-nodes-down.md`).
 package enum DownEvidence: UInt8, CaseIterable, Sendable {
     /// The leader and enough peers cannot reach the node, and its heartbeats are overdue at a majority of the
     /// voters.

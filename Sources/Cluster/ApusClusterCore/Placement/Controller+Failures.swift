@@ -1,7 +1,7 @@
 import ApusBase
 
-/// Declares nodes down (`internals/decisions/0015-who-is-down.md`). A false positive causes a failover and a
-/// restart of that process, but cannot lose data (R1 to R4).
+/// Declares nodes down (`internals/decisions/0015-declaring-nodes-down.md`). A false positive causes a
+/// failover and a restart of that process, but cannot lose data (R1 to R4).
 extension Controller {
     package struct FailureSettings: Hashable, Sendable {
         /// If the leader and enough peers cannot reach a node, it is declared down after a majority of the

@@ -1,7 +1,7 @@
 import ApusBase
 
 /// Observations that suggest, but cannot prove, that a node has failed
-/// (`docs/internals/decisions/0015-who-is-down.md`).
+/// (`docs/internals/decisions/0015-declaring-nodes-down.md`).
 package struct Evidence: Hashable, Sendable {
     /// The suspected incarnation.
     package var incarnation: Incarnation

@@ -1,7 +1,7 @@
 import ApusBase
 
 /// The leader's request that an owner drain a partition and pass it to a successor
-/// (`docs/internals/decisions/0016-owners-hand-over.md`).
+/// (`docs/internals/decisions/0016-planned-ownership-handover.md`).
 ///
 /// The request is advisory. Ownership changes only through `command`, which is equally safe if the leader
 /// proposes it without the owner's cooperation (R1, R4).

@@ -9,7 +9,7 @@ import Logging
 import Synchronization
 
 /// Ships the committed records of a node's partitions to a backup folder, with periodic base backups. Commits
-/// never wait for it. See `docs/internals/decisions/0042-continuous-backup.md`.
+/// never wait for it. See `docs/internals/decisions/0042-continuous-backup-without-coordination.md`.
 package final class ContinuousBackup: Sendable {
     package struct Settings: Sendable {
         package var destination: any BackupStore

@@ -1,6 +1,6 @@
 /// One entry in a partition's log: a header and a body, which usually holds the changes of one actor turn.
 ///
-/// The layout is the same on disk and on the wire (`decisions/0003-own-records-and-hash-chain.md`). All
+/// The layout is the same on disk and on the wire (`decisions/0003-record-format-and-its-hash-chain.md`). All
 /// integers are little-endian:
 ///
 /// ```

@@ -2,7 +2,7 @@ import ApusBase
 import ApusReplicationCore
 
 /// Partition snapshots, for replicas that are too far behind to catch up from the journal
-/// (`docs/internals/decisions/0011-snapshots-are-files.md`).
+/// (`docs/internals/decisions/0011-snapshots-as-files.md`).
 extension PartitionStore {
     /// Takes a snapshot of a partition's applied state. It can be called from any thread and does not block
     /// on the disk.
