@@ -15,7 +15,7 @@ struct RandomWorkflowTests {
     func programsMatchModel() {
         let first = Self.environmentNumber("APUS_PROGRAMS_FROM") ?? 0
         var failures = 0
-        for seed in first..<first + (Self.environmentNumber("APUS_PROGRAMS") ?? 500) where failures < 3 {
+        for seed in first..<first + (Self.environmentNumber("APUS_PROGRAMS") ?? 1_000) where failures < 3 {
             let run = ProgramRun(seed: seed)
             do { try run.check() } catch {
                 failures += 1
