@@ -148,7 +148,7 @@ struct Placement {
         isSettled[partition] = false
     }
 
-    /// Allows the rebalancing of a new cluster's empty partitions, whose targets can change without a transfer.
+    /// Allows rebalancing a new cluster's empty partitions, whose targets can change without a transfer.
     mutating func settleEmptyPartitions() {
         guard case .awaitingNodes(_, hasData: false)? = map.bootstrap else { return }
         isSettled = map.partitions.map { $0.epoch.rawValue == 0 }
