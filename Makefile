@@ -61,13 +61,15 @@ run: deps ## Run the demo: kill a busy node and verify that no data is lost
 	@$(BUILD) --product demo
 	@$(TEST_FOLDER)/debug/demo
 
+# Unlike Bash, zsh and dash do not expand the tilde in NAME=~/shop.
 new: deps ## Create the project NAME=shop beside this clone (options: APUS=URL, BRANCH)
 	@case "$$NAME" in \
 		"") echo "Name the project, for example: make new NAME=shop" >&2; exit 1 ;; \
+		"~" | "~/"*) folder=$$HOME$${NAME#?} ;; \
 		*/*) folder=$$NAME ;; \
 		*) folder=../$$NAME ;; \
 	esac; \
-	case "$${APUS%%/*}" in *:*) BRANCH=$${BRANCH:-main} ;; esac; \
+	case "$${APUS%%/*}" in "~") APUS=$$HOME$${APUS#?} ;; *:*) BRANCH=$${BRANCH:-main} ;; esac; \
 	./Scripts/new-project "$$folder" "$$APUS" "$$BRANCH"
 
 deps: ## Install missing C libraries
@@ -91,7 +93,7 @@ build: deps ## Build all libraries, programs and tests
 test: deps ## Check the style, build, and run all tests (FILTER=PATTERN runs only matching Swift tests)
 ifdef FILTER
 	@$(MAKE) --no-print-directory build
-	$(TEST) --no-parallel --filter '$(value FILTER)'
+	$(TEST) --no-parallel --filter '$(subst ','\'',$(value FILTER))'
 else
 	@echo "On two cores, a first run takes about 25 minutes: half to build and half to test."
 	@./Scripts/install-missing binutils curl nginx-light python3 python3-venv
