@@ -83,8 +83,20 @@ class ContainerTests(Sandbox):
             )
         compose = f"cd {project} && {self.compose}"
         self.addCleanup(self.attempt, f"{compose} down -v --rmi local")
+        start = "up -d --build"
+        if not PROGRAMS and self.attempt("docker buildx version").returncode:
+            # Without Buildx, Compose cannot supply the checkout. An image of the checkout replaces it.
+            images = f"apus:checkout {project.name}-node {project.name}_node"
+            self.addCleanup(self.attempt, f"docker rmi {images}")
+            self.shell(
+                f"export DOCKER_BUILDKIT=1; docker build -t apus:checkout -f - '{ROOT}'"
+                f" && sed -i 's/--from=apus /--from=apus:checkout /' {project}/Dockerfile"
+                f" && docker build -t {project.name}-node -t {project.name}_node {project}",
+                "FROM scratch\nCOPY . /\n",
+            )
+            start = "up -d --no-build"
         for count in (5, 10):
-            self.shell(f"{compose} down && {self.compose} up -d --build")
+            self.shell(f"{compose} down && {self.compose} {start}")
             container = self.shell(f"{compose} ps -q node").strip()
             self.await_node(container)
             reply = self.shell("curl -s localhost:7420/actors/counter/a/actions/increment -d 5")
