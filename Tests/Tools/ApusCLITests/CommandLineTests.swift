@@ -121,8 +121,9 @@ struct CommandLineTests {
             _ = try OperatorCommand.parseStrictly(arguments)
             Issue.record("\(arguments) was understood")
         } catch {
-            #expect(OperatorCommand.exitCode(for: error) == .validationFailure)
-            #expect(OperatorCommand.exitCode(for: error).rawValue == 64)
+            // Each call builds the usage text, which is slow in a debug build.
+            let code = OperatorCommand.exitCode(for: error)
+            #expect(code == .validationFailure && code.rawValue == 64)
         }
     }
 
