@@ -14,8 +14,9 @@ RUN --mount=type=cache,target=/app/.build,sharing=locked \
     done \
     && install -D .build/release/App /out/app && install -s .build/release/apus /out/ \
     && install $(ls /apus/deploy/cluster-init .build/checkouts/*/deploy/cluster-init 2> /dev/null) /out/
-# The node keeps its debug information, from which llvm-symbolizer reads the file and line of a trap.
-RUN objcopy --compress-debug-sections /out/app && install "$(command -v llvm-symbolizer)" /out/
+# The node keeps the debug information from which llvm-symbolizer reads the file and line of a trap.
+RUN objcopy --compress-debug-sections -R .debug_names -R '.debug_loc*' /out/app \
+    && install "$(command -v llvm-symbolizer)" /out/
 
 FROM debian:bookworm-slim
 ARG PACKAGES="ca-certificates libsqlite3-0 libssl3 libuv1 tzdata"
