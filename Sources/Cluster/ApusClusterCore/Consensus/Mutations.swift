@@ -18,10 +18,6 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     package static let noCheckQuorum = Mutations(rawValue: 1 << 6)
     /// Voters process vote requests even though they have an active leader.
     package static let votesDespiteLeader = Mutations(rawValue: 1 << 7)
-    /// A leader serves reads without confirming its leadership.
-    package static let readsWithoutRound = Mutations(rawValue: 1 << 8)
-    /// A leader serves reads before it has committed an entry in its term.
-    package static let readsBeforeOwnTerm = Mutations(rawValue: 1 << 9)
     /// A leader changes the membership before it has committed an entry in its term.
     package static let changesBeforeOwnTerm = Mutations(rawValue: 1 << 10)
     /// A membership change starts while another is uncommitted.

@@ -31,7 +31,7 @@ struct Progress: Sendable {
     /// The number of ticks since the follower last responded. The large initial value makes a follower that
     /// has never responded count as inactive.
     var silentTicks = Int.max >> 1
-    /// The latest leadership confirmation round that the follower has acknowledged. See `ReadQueue`.
+    /// The latest `Leadership.round` that the follower has acknowledged.
     var round: UInt64 = 0
     /// The last commit index sent to the follower.
     var commitSent: Raft.Index = 0

@@ -5,9 +5,6 @@ extension Raft {
         case message(Message)
         /// Appends commands to the log. Commands in one event are replicated as a batch.
         case propose([Proposal])
-        /// Requests a linearizable read. The token appears in `Output.reads` once all entries committed
-        /// before the request are applied.
-        case read(token: UInt64)
         case change(token: UInt64, Change)
         /// Transfers leadership to another voter without waiting for an election timeout.
         case transfer(token: UInt64, to: Member)
@@ -34,6 +31,7 @@ extension Raft {
         case notLeader(leader: Member?)
         case commandTooLong
         case tooMuchUncommitted
+        /// Never sent. The case reserves its tag in the wire format.
         case tooManyReads
         case leadershipInTransfer
         /// The leader has not yet committed an entry of its own term.

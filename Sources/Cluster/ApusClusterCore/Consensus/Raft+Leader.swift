@@ -2,7 +2,8 @@
 struct Leadership: Sendable {
     /// All other members, in ascending order.
     var followers: [Progress] = []
-    var reads = ReadQueue()
+    /// The number of the latest heartbeat round, which tests whether the followers are reachable now.
+    var round: UInt64 = 0
     var transfer: Handover?
     var change: PendingVoterChange?
     var heartbeatElapsed = 0
@@ -42,10 +43,9 @@ extension Raft {
         appendAsLeader(.noop)
     }
 
-    /// Rejects the pending reads and the pending voter change, and clears the leader state.
+    /// Rejects the pending voter change, and clears the leader state.
     mutating func resign(to newLeader: Member?) {
-        let tokens = leadership.reads.allTokens + (leadership.change.map { [$0.token] } ?? [])
-        for token in tokens { reject(token, .notLeader(leader: newLeader)) }
+        if let change = leadership.change { reject(change.token, .notLeader(leader: newLeader)) }
         leadership = Leadership()
     }
 
@@ -109,11 +109,10 @@ extension Raft {
         }
     }
 
-    /// Advances the commit index, processes pending reads and voter changes, and sends entries to the
-    /// followers. The leader calls this method after every event.
+    /// Advances the commit index, processes the pending voter change, and sends entries to the followers.
+    /// The leader calls this method after every event.
     mutating func advanceLeader() {
         advanceCommit()
-        advanceReads()
         advanceChange()
         replicate()
     }

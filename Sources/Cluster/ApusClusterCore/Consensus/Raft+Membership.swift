@@ -15,10 +15,10 @@ extension Raft {
         case .success(let next) where next.voters == configuration.voters || skipsQuorumCheck:
             appendConfiguration(token, next)
         case .success:
-            leadership.reads.round += 1
+            leadership.round += 1
             leadership.isHeartbeatDue = true
             leadership.change = Leadership.PendingVoterChange(
-                token: token, change: change, round: leadership.reads.round)
+                token: token, change: change, round: leadership.round)
         }
     }
 

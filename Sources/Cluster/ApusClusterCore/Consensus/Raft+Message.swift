@@ -38,8 +38,7 @@ extension Raft {
         package var previous: Position
         package var entries: [Entry]
         package var commit: Index
-        /// The number of the leader's latest leadership confirmation round (see `ReadQueue`). The response
-        /// echoes it.
+        /// The leader's latest `Leadership.round`. The response echoes it.
         package var round: UInt64
 
         package init(previous: Position, entries: [Entry], commit: Index, round: UInt64) {

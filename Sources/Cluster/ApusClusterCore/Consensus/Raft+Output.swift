@@ -11,8 +11,6 @@ extension Raft {
         package var snapshotToRestore: Snapshot?
         /// Entries to apply in order. They are committed, and durable on this replica.
         package var committedEntries: [Entry] = []
-        /// The tokens of the reads that can be served after `committedEntries` is applied.
-        package var reads: [UInt64] = []
         /// The log positions assigned to accepted proposals and membership changes. A request succeeds only
         /// if an entry with the same index and term is later committed.
         package var acceptances: [Acceptance] = []
@@ -32,7 +30,7 @@ extension Raft {
         package var position: Position
     }
 
-    /// A proposal, read, change or transfer that was rejected or abandoned.
+    /// A proposal, change or transfer that was rejected or abandoned.
     package struct RejectedRequest: Hashable, Sendable {
         package var token: UInt64
         package var reason: Rejection

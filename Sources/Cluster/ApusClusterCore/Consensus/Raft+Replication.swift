@@ -60,7 +60,7 @@ extension Raft {
         let follower = leadership.followers[followerIndex]
         let previous = Position(term: log.term(at: follower.next - 1) ?? 0, index: follower.next - 1)
         let append = Append(
-            previous: previous, entries: entries, commit: commitIndex, round: leadership.reads.round)
+            previous: previous, entries: entries, commit: commitIndex, round: leadership.round)
         leadership.followers[followerIndex].commitSent = min(
             commitIndex, previous.index + Index(entries.count))
         send(.append(append), to: follower.member, afterSync: false)
@@ -98,6 +98,6 @@ extension Raft {
         SnapshotChunk(
             position: transfer.snapshot.position, configuration: transfer.snapshot.configuration,
             stateBytes: transfer.snapshot.state.count, offset: transfer.offset, bytes: bytes,
-            round: leadership.reads.round)
+            round: leadership.round)
     }
 }

@@ -23,8 +23,6 @@ extension Raft {
         /// The number of compacted entries to retain, so that slightly lagging followers need no snapshot.
         package var retainedEntries = 1024
 
-        /// The maximum number of pending reads. Further reads are rejected.
-        package var readsMax = 4096
         /// The maximum number of messages that wait for a disk write. Further messages are dropped.
         package var heldMessagesMax = 4096
 

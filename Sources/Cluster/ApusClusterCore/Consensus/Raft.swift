@@ -3,8 +3,8 @@ import ApusBase
 /// One replica of the control plane's log, implemented as a state machine without I/O.
 ///
 /// The protocol is Raft (Ongaro and Ousterhout, 2014; Ongaro's thesis, 2014), with pre-vote, check-quorum,
-/// learners, single-member configuration changes, leadership transfer, ReadIndex reads and snapshots. The log
-/// contains the commands that change the `ClusterMap`. Actor records never pass through it; see `Replica`.
+/// learners, single-member configuration changes, leadership transfer and snapshots. The log contains
+/// the commands that change the `ClusterMap`. Actor records never pass through it; see `Replica`.
 /// `ControlServer` owns this value, and `ControlDriver` performs its I/O on the mesh event loop.
 ///
 /// ## Invariants
@@ -26,7 +26,7 @@ import ApusBase
 ///    handled in between.
 /// 2. Send `messages` immediately. They may be lost, duplicated or reordered. This type holds back any
 ///    message that depends on an unfinished write.
-/// 3. Pass `snapshotToRestore`, `committedEntries` and `reads` to the state machine, in that order.
+/// 3. Pass `snapshotToRestore` and `committedEntries` to the state machine, in that order.
 /// 4. Stop the process if `fault` is set or a write fails (R14). Other replicas may already have the entries
 ///    of a failed write, and a leader that continued could replace them within the same term.
 ///
@@ -109,7 +109,6 @@ package struct Raft: Sendable {
         case .tick: tick()
         case .message(let message): receive(message)
         case .propose(let proposals): propose(proposals)
-        case .read(let token): read(token)
         case .change(let token, let change): self.beginChange(token, change)
         case .transfer(let token, let target): transfer(token, to: target)
         case .compact(let index, let state): compact(through: index, state: state)
@@ -134,7 +133,7 @@ package struct Raft: Sendable {
         return output
     }
 
-    /// Adds a pending snapshot, newly committed entries and ready reads to the output. Entries and snapshots
+    /// Adds a pending snapshot and newly committed entries to the output. Entries and snapshots
     /// must first be durable locally, so that the state machine is never ahead of the log on disk.
     private mutating func emitCommitted() {
         if let restore = pendingRestore, persistence.durableIndex >= restore.position.index {
@@ -153,7 +152,6 @@ package struct Raft: Sendable {
             isCompactionRequested = true
             output.isCompactionDue = true
         }
-        output.reads += leadership.reads.takeReady(applied: appliedIndex)
     }
 
     /// Queues a message. If `afterSync` is true, the message is held until all writes so far are durable,

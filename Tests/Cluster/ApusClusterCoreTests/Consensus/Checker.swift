@@ -20,9 +20,6 @@ struct Checker {
     /// The configuration established by each applied membership change, by index.
     private var configurations: [Raft.Index: Raft.Configuration] = [:]
     private(set) var lastApplied: Raft.Index = 0
-    /// The last applied index at the time of each read request, by token. The read must reflect at least this
-    /// index.
-    private var readLowerBounds: [UInt64: Raft.Index] = [:]
 
     mutating func clearViolations() { violations = [] }
 
@@ -158,15 +155,5 @@ struct Checker {
             if end < match { report("durability: \(name) accepts \(match), on disk is \(end)") }
         default: return
         }
-    }
-
-    // MARK: Reads
-
-    mutating func recordRead(_ token: UInt64) { readLowerBounds[token] = lastApplied }
-
-    mutating func checkRead(_ token: UInt64, by node: Node) {
-        guard let lowerBound = readLowerBounds[token], node.machine.index < lowerBound else { return }
-        report(
-            "linearizable reads: \(node.member.name) shows \(node.machine.index), applied was \(lowerBound)")
     }
 }

@@ -188,11 +188,6 @@ struct Cluster {
                 entry, giving: self[number].machine, at: self[number], after: before)
             addTrace("\(name) applies \(entry.text)")
         }
-        for token in output.reads {
-            checker.checkRead(token, by: self[number])
-            let (asked, index) = (takeName(token), self[number].machine.index)
-            addTrace("\(name) reads \(asked) at \(index)")
-        }
     }
 
     /// Returns a new request token, and records its name if tracing is enabled.
@@ -209,12 +204,6 @@ struct Cluster {
     mutating func propose(_ commands: [String], at number: Int) {
         let proposals = commands.map { Raft.Proposal(token: makeToken($0), command: Array($0.utf8)) }
         handle(.propose(proposals), at: number)
-    }
-
-    mutating func read(_ name: String, at number: Int) {
-        let token = makeToken(name)
-        checker.recordRead(token)
-        handle(.read(token: token), at: number)
     }
 
     mutating func compact(_ number: Int) {

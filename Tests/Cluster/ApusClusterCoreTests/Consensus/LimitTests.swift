@@ -38,15 +38,6 @@ struct LimitTests {
         #expect(output.rejections.map(\.reason) == [.commandTooLong, .tooMuchUncommitted])
     }
 
-    @Test("Reads above the limit are rejected")
-    func readsAboveLimitAreRejected() throws {
-        var raft = try leader { $0.readsMax = 2 }
-        for token in 1...2 as ClosedRange<UInt64> {
-            #expect(raft.handle(.read(token: token)).rejections.isEmpty)
-        }
-        #expect(raft.handle(.read(token: 3)).rejections.map(\.reason) == [.tooManyReads])
-    }
-
     @Test("Message size and in-flight messages are bounded")
     func messageSizeAndInFlightMessagesAreBounded() throws {
         var raft = try leader {

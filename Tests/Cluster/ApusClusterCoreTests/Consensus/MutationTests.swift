@@ -25,8 +25,6 @@ struct MutationTests {
         Mutant("a leader counts what it has not written", .countsUnsyncedEntries, "leader completeness"),
         Mutant("a voter votes twice", .votesTwice, "votes"),
         Mutant("votes go to shorter logs", .votesForShorterLogs, "leader completeness"),
-        Mutant("reads are answered without a round", .readsWithoutRound, "linearizable reads"),
-        Mutant("reads are answered before the own term", .readsBeforeOwnTerm, "linearizable reads"),
         Mutant("a wiped voter is taken for the old one", .ignoresStores, "leader completeness"),
         Mutant("late appends cut the log", .truncatesMatching, ""),
         Mutant("followers commit what is not proven", .commitsUnmatched, "state-machine safety"),

@@ -64,7 +64,6 @@ struct Script {
         case "restart": for number in rest.compactMap(Int.init) { restart(number) }
         case "wipe": cluster.wipe(number)
         case "propose": cluster.propose(Array(rest.dropFirst()), at: number)
-        case "read": cluster.read(rest[1], at: number)
         case "add", "promote", "remove": changeMembership(words[0], number, rest[1])
         case "transfer":
             let token = cluster.makeToken("transfer to \(rest[1])")
@@ -166,8 +165,6 @@ struct Script {
         case "pre-vote": .noPreVote
         case "stickiness": .votesDespiteLeader
         case "check-quorum": .noCheckQuorum
-        case "read-round": .readsWithoutRound
-        case "read-term": .readsBeforeOwnTerm
         case "store-identity": .ignoresStores
         case "own-durability": .countsUnsyncedEntries
         case "held-answers": .respondsBeforeWrite

@@ -15,12 +15,11 @@ struct Simulation {
 
     /// Event counts, used to check that the runs exercised the protocol.
     struct Tally: CustomStringConvertible {
-        var elections = 0, appliedEntries = 0, reads = 0, crashes = 0, wipes = 0, changes = 0, restores = 0
+        var elections = 0, appliedEntries = 0, crashes = 0, wipes = 0, changes = 0, restores = 0
 
         mutating func add(_ other: Tally) {
             elections += other.elections
             appliedEntries += other.appliedEntries
-            reads += other.reads
             crashes += other.crashes
             wipes += other.wipes
             changes += other.changes
@@ -28,13 +27,13 @@ struct Simulation {
         }
 
         var description: String {
-            "\(elections) elections, \(appliedEntries) entries applied, \(reads) reads, \(crashes) crashes, "
+            "\(elections) elections, \(appliedEntries) entries applied, \(crashes) crashes, "
                 + "\(wipes) wipes, \(changes) changes of members, \(restores) snapshots installed"
         }
     }
 
     private enum Action: CaseIterable {
-        case tick, skewClock, deliver, write, propose, read, crash, start, cut, heal, wipe, change, transfer,
+        case tick, skewClock, deliver, write, propose, crash, start, cut, heal, wipe, change, transfer,
             compact
         case pause
     }
@@ -77,7 +76,7 @@ struct Simulation {
         func draw(_ weights: [Int]) -> Int { weights.randomElement(using: &random) ?? 0 }
         let weights: [(Action, Int)] = [
             (.tick, draw([50, 200])), (.skewClock, draw([2, 10, 30])), (.deliver, 500), (.write, 300),
-            (.propose, 60), (.read, 30),
+            (.propose, 60),
             (.crash, draw([0, 3, 12])), (.start, 12), (.cut, draw([0, 3, 10])), (.heal, 6),
             (.wipe, draw([0, 0, 2])), (.change, draw([0, 15])), (.transfer, draw([0, 4])),
             (.compact, draw([0, 10])), (.pause, draw([0, 6])),
@@ -100,11 +99,6 @@ struct Simulation {
         case .write: if isAwake { write(number) }
         case .propose:
             if let leader = randomLeader() { cluster.propose(["c\(cluster.nextToken)"], at: leader) }
-        case .read:
-            if let leader = randomLeader() {
-                cluster.read("read", at: leader)
-                tally.reads += 1
-            }
         case .crash: if cluster[number].raft != nil { crash(number) }
         case .start:
             if cluster[number].raft == nil {

@@ -31,7 +31,7 @@ struct SimulationTests {
             return
         }
         // Check that the runs exercised the protocol.
-        #expect(tally.elections > 100 && tally.appliedEntries > 1000 && tally.reads > 100, "\(tally)")
+        #expect(tally.elections > 100 && tally.appliedEntries > 1000, "\(tally)")
         #expect(tally.wipes > 0 && tally.changes > 0 && tally.restores > 0, "\(tally)")
     }
 
