@@ -51,10 +51,7 @@ package enum ReplyRecord {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Result<ActorReply, ActorError> {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "reply", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "reply", newest: version)
         let reply: Result<ActorReply, ActorError>
         switch try reader.byte() {
         case 0: reply = .success(.output(Payload(try reader.blob())))

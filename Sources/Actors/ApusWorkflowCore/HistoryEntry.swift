@@ -206,10 +206,7 @@ package struct HistoryEntry: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> HistoryEntry {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard 1...Self.version ~= version else {
-            throw .version(what: "history entry", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        let version = try reader.checkVersion(of: "history entry", newest: Self.version)
         let sequence = try reader.varint().validatedCounter("an entry's sequence")
         let path = try HistoryPath.read(&reader)
         let recordedAt = try reader.varint()

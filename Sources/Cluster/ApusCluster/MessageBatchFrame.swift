@@ -23,10 +23,7 @@ package struct MessageBatchFrame: Hashable, Sendable {
 
     package static func decode(_ payload: [UInt8]) throws(WireError) -> MessageBatchFrame {
         var reader = ByteReader(payload)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "messages between nodes", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "messages between nodes", newest: version)
         let id = try reader.varint()
         return MessageBatchFrame(id: id, Array(payload[reader.offset...]))
     }

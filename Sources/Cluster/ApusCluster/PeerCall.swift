@@ -231,10 +231,7 @@ extension ByteReader {
     fileprivate mutating func readMessageHeader(
         _ what: String, newest: UInt8
     ) throws(WireError) -> (version: UInt8, id: UInt64) {
-        let found = try byte()
-        guard 1...newest ~= found else {
-            throw .version(what: what, found: UInt64(found), newest: UInt64(newest))
-        }
+        let found = try checkVersion(of: what, newest: newest)
         return (found, try varint())
     }
 }

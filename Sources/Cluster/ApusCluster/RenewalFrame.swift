@@ -12,8 +12,7 @@ package enum RenewalFrame {
 
     package static func decode(_ bytes: [UInt8], count: Int) throws(WireError) -> [[UInt8]] {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == 1 else { throw .version(what: "renewal", found: UInt64(version), newest: 1) }
+        try reader.checkVersion(of: "renewal", newest: 1)
         var parts: [[UInt8]] = []
         for _ in 0..<count { parts.append(try reader.blob()) }
         try reader.finish()

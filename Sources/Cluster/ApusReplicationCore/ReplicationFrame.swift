@@ -41,10 +41,7 @@ package struct ReplicationFrame: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ReplicationFrame {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "replication frame", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "replication frame", newest: Self.version)
         let count = try reader.count("replication groups", limit: groupsMax)
         var groups: [Group] = []
         groups.reserveCapacity(min(count, 256))

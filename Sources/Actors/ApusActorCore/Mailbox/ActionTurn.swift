@@ -61,10 +61,7 @@ package struct ActionTurn: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActionTurn {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "action turn", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "action turn", newest: Self.version)
         let time = try reader.varint()
         let value = try reader.blob()
         try reader.finish()

@@ -297,10 +297,7 @@ package struct DeduplicationCore: Sendable {
     /// Loads a stored item.
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
         var reader = ByteReader(value)
-        let version = try reader.byte()
-        guard 1...Self.version ~= version else {
-            throw .version(what: "deduplication entry", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        let version = try reader.checkVersion(of: "deduplication entry", newest: Self.version)
         let time = try reader.varint()
         if id.first == 0 {
             guard id.count == 17 else {

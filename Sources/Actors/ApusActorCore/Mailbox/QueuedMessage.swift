@@ -119,10 +119,7 @@ package struct QueuedMessage: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> QueuedMessage {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard 1...Self.version ~= version else {
-            throw .version(what: "queued message", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        let version = try reader.checkVersion(of: "queued message", newest: Self.version)
         let number = try reader.varint().validatedCounter("a message's number")
         let queue = try reader.string()
         let body = try reader.blob()

@@ -41,10 +41,7 @@ package struct RetainedEvents: Sendable {
         let rest = Array(id[idReader.offset...])
         let number = try TurnOperation.itemNumber(rest).validatedCounter("an event's number")
         var reader = ByteReader(value)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "retained event", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "retained event", newest: Self.version)
         let payload = try reader.blob()
         try reader.finish()
         events[name, default: []].append((number, payload))

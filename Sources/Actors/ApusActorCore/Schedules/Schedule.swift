@@ -77,10 +77,7 @@ package struct Schedule: Hashable, Sendable {
 
     static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "schedule", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "schedule", newest: Self.version)
         let (name, action, input) = (try reader.string(), try reader.string(), try reader.blob())
         let rule = try ScheduleRule.read(&reader)
         let (missed, overlap) = (try reader.byte(), try reader.byte())
@@ -175,10 +172,7 @@ package struct Firing: Hashable, Sendable {
 
     static func decode(_ bytes: [UInt8]) throws(WireError) -> Firing {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard 1...Self.version ~= version else {
-            throw .version(what: "schedule firing", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        let version = try reader.checkVersion(of: "schedule firing", newest: Self.version)
         let number = try reader.varint().validatedCounter("a firing's number")
         var firing = Firing(
             number: number, schedule: try reader.string(), action: try reader.string(),

@@ -43,10 +43,7 @@ extension StreamEntry {
 
     package static func decode(_ bytes: [UInt8], index: UInt64) throws(WireError) -> StreamEntry {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "a stream event", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "a stream event", newest: version)
         let kind = try readKind(from: &reader)
         let offset = StreamOffset(
             index: try index.validatedCounter("an offset"), checksum: try reader.fixed())

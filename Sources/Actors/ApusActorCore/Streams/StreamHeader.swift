@@ -113,10 +113,7 @@ package struct StreamHeader: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> StreamHeader {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "a stream header", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "a stream header", newest: version)
         let settings = StreamSettings(
             name: try reader.string(), bytesMax: try reader.int(), retentionMicros: try reader.varint())
         let (number, code) = (try reader.varint().validatedCounter("a stream's number"), try reader.byte())

@@ -23,10 +23,7 @@ package enum SplitRecord {
 
         package static func decode(_ bytes: [UInt8]) throws(WireError) -> Part {
             var reader = ByteReader(bytes)
-            let found = try reader.byte()
-            guard found == version else {
-                throw .version(what: "staged record part", found: UInt64(found), newest: UInt64(version))
-            }
+            try reader.checkVersion(of: "staged record part", newest: version)
             let isLast = try reader.bool()
             return Part(isLast: isLast, body: Array(bytes[reader.offset...]))
         }

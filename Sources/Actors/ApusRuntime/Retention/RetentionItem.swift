@@ -24,10 +24,7 @@ package enum RetentionItem {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> UInt64 {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "retention item", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "retention item", newest: version)
         let time = try reader.varint()
         try reader.finish()
         return time

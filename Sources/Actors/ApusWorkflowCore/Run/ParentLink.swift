@@ -73,10 +73,7 @@ package struct ChildCall: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ChildCall {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "child call", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "child call", newest: Self.version)
         let parent = try ParentLink(from: &reader)
         let request: Request
         switch try reader.byte() {

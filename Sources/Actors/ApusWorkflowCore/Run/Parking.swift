@@ -38,10 +38,7 @@ package struct Parking: Hashable, Sendable {
     }
 
     static func read(_ reader: inout ByteReader) throws(WireError) -> Parking {
-        let raw = try reader.byte()
-        guard let cause = Cause(rawValue: raw) else {
-            throw .unknown(what: "parking cause", value: UInt64(raw))
-        }
+        let cause: Cause = try reader.tag("parking cause")
         return Parking(cause: cause, reason: try reader.string(), since: try reader.varint())
     }
 }

@@ -108,10 +108,7 @@ package struct RunLineage: Hashable, Sendable {
         lineage.firstSequence = try reader.varint().validatedCounter("an entry's sequence")
         lineage.rewinds = try readRewinds(&reader)
         lineage.previous = try reader.optional { reader throws(WireError) in
-            let raw = try reader.byte()
-            guard let status = StoredRunStatus(rawValue: raw) else {
-                throw .unknown(what: "run status", value: UInt64(raw))
-            }
+            let status: StoredRunStatus = try reader.tag("run status")
             return PreviousRun(
                 status: status, startedAt: try reader.varint(), endedAt: try reader.varint(),
                 failure: try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) },

@@ -144,14 +144,8 @@ package struct RunRecord: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> RunRecord {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard (1...Self.version).contains(version) else {
-            throw .version(what: "run record", found: UInt64(version), newest: UInt64(Self.version))
-        }
-        let raw = try reader.byte()
-        guard let status = StoredRunStatus(rawValue: raw) else {
-            throw .unknown(what: "run status", value: UInt64(raw))
-        }
+        let version = try reader.checkVersion(of: "run record", newest: Self.version)
+        let status: StoredRunStatus = try reader.tag("run status")
         let since = try reader.varint()
         let detail = try reader.string()
         let failure = try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) }

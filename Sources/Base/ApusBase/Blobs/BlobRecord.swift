@@ -87,16 +87,12 @@ package struct BlobRecord: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> BlobRecord {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == 1 else { throw .version(what: "blob record", found: UInt64(version), newest: 1) }
+        try reader.checkVersion(of: "blob record", newest: 1)
         var record = BlobRecord(
             id: try reader.string(), name: try reader.bool() ? try reader.string() : nil,
             contentType: try reader.string())
         record.size = try reader.count("the bytes of a blob", limit: Blob.bytesMax)
-        let number = try reader.byte()
-        guard let stage = Stage(rawValue: number) else {
-            throw .unknown(what: "blob stage", value: UInt64(number))
-        }
+        let stage: Stage = try reader.tag("blob stage")
         record.stage = stage
         record.holder = try reader.bool() ? try reader.string() : nil
         record.expiresAt = try reader.bool() ? try reader.varint() : nil

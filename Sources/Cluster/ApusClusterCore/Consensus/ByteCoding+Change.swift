@@ -32,10 +32,7 @@ extension ByteReader {
     }
 
     package mutating func rejection() throws(WireError) -> Raft.Rejection {
-        let raw = try byte()
-        guard let tag = RejectionTag(rawValue: raw) else {
-            throw .unknown(what: "refusal", value: UInt64(raw))
-        }
+        let tag: RejectionTag = try tag("refusal")
         switch tag {
         case .notLeader:
             return .notLeader(leader: try optional { reader throws(WireError) in try reader.member() })

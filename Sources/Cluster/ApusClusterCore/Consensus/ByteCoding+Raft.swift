@@ -34,13 +34,6 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    mutating func checkVersion(_ what: String, newest: UInt8) throws(WireError) {
-        let version = try byte()
-        guard version == newest else {
-            throw .version(what: what, found: UInt64(version), newest: UInt64(newest))
-        }
-    }
-
     /// Reads a term or an index.
     mutating func number(_ what: String) throws(WireError) -> UInt64 {
         let value = try varint()

@@ -73,7 +73,7 @@ private func makeVerifiedReader(
     let end = bytes.count - 4
     var tail = try ByteReader(bytes, in: end..<bytes.count)
     var reader = try ByteReader(bytes, in: 0..<end)
-    try reader.checkVersion(what, newest: newest)
+    try reader.checkVersion(of: what, newest: newest)
     guard try tail.fixed() == CRC32C.checksum(Array(bytes[..<end])) else { throw .checksum(what: what) }
     return reader
 }

@@ -39,11 +39,8 @@ extension Raft.Message {
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
         var reader = ByteReader(bytes)
-        try reader.checkVersion("raft message", newest: version)
-        let rawKind = try reader.byte()
-        guard let kind = Kind(rawValue: rawKind) else {
-            throw .unknown(what: "raft message", value: UInt64(rawKind))
-        }
+        try reader.checkVersion(of: "raft message", newest: version)
+        let kind: Kind = try reader.tag("raft message")
         let from = try reader.member()
         let to = try reader.member()
         let term = try reader.number("term")

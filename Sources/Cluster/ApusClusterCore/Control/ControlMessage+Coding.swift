@@ -29,7 +29,8 @@ extension ControlRequest {
     /// Decodes exactly one request. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ControlRequest {
         var reader = ByteReader(bytes)
-        let id = try reader.readMessageHeader("control request", newest: formatVersion)
+        try reader.checkVersion(of: "control request", newest: formatVersion)
+        let id = try reader.varint()
         let body: Body
         switch try reader.byte() {
         case 1: body = .commands(try reader.commands())
@@ -75,7 +76,8 @@ extension ControlReply {
     /// Decodes exactly one reply. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ControlReply {
         var reader = ByteReader(bytes)
-        let id = try reader.readMessageHeader("control reply", newest: formatVersion)
+        try reader.checkVersion(of: "control reply", newest: formatVersion)
+        let id = try reader.varint()
         let body: Body
         switch try reader.byte() {
         case 1:
@@ -97,16 +99,5 @@ extension ControlReply {
         }
         try reader.finish()
         return ControlReply(id: id, body: body)
-    }
-}
-
-extension ByteReader {
-    /// Checks the version and returns the message ID.
-    fileprivate mutating func readMessageHeader(_ what: String, newest: UInt8) throws(WireError) -> UInt64 {
-        let found = try byte()
-        guard found == newest else {
-            throw .version(what: what, found: UInt64(found), newest: UInt64(newest))
-        }
-        return try varint()
     }
 }

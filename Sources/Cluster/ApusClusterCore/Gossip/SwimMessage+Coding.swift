@@ -33,14 +33,8 @@ extension SwimMessage {
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> SwimMessage {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "gossip message", found: UInt64(found), newest: UInt64(version))
-        }
-        let rawKind = try reader.byte()
-        guard let kind = Kind(rawValue: rawKind) else {
-            throw .unknown(what: "gossip message", value: UInt64(rawKind))
-        }
+        try reader.checkVersion(of: "gossip message", newest: version)
+        let kind: Kind = try reader.tag("gossip message")
         let sender = Presence(
             node: try reader.node(), incarnation: try reader.incarnation(),
             swimIncarnation: try reader.varint().validatedCounter("a SWIM incarnation"),
@@ -125,10 +119,7 @@ extension ByteReader {
     }
 
     fileprivate mutating func gossipUpdate() throws(WireError) -> GossipUpdate {
-        let rawState = try byte()
-        guard let state = MemberState(rawValue: rawState) else {
-            throw .unknown(what: "member state", value: UInt64(rawState))
-        }
+        let state: MemberState = try tag("member state")
         let node = try node()
         let incarnation = try incarnation()
         let swimIncarnation = try varint().validatedCounter("a SWIM incarnation")

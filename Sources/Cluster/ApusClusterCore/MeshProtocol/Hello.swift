@@ -116,10 +116,7 @@ struct Hello: Hashable, Sendable {
         let incarnation = Incarnation(rawValue: try reader.fixed())
         let store = StoreID(high: try reader.fixed(), low: try reader.fixed())
         let constants = MapConstants(partitionCount: try reader.fixed(), seedDigest: try reader.fixed())
-        let number = try reader.byte()
-        guard let lane = MeshLane(rawValue: number) else {
-            throw .unknown(what: "lane", value: UInt64(number))
-        }
+        let lane: MeshLane = try reader.tag("lane")
         let process: UInt64 = reader.remaining >= 8 ? try reader.fixed() : 0
         guard node.rawValue != 0 else { throw .invalid("node 0 does not exist") }
         identity = NodeIdentity(

@@ -29,11 +29,7 @@ extension WireValue where Self: RawRepresentable, RawValue == UInt32 {
 
 extension WireValue where Self: RawRepresentable, RawValue == UInt8 {
     init(from reader: inout ByteReader) throws(WireError) {
-        let raw = try reader.byte()
-        guard let value = Self(rawValue: raw) else {
-            throw .unknown(what: "\(Self.self)", value: UInt64(raw))
-        }
-        self = value
+        self = try reader.tag("\(Self.self)")
     }
 
     func encode(into writer: inout ByteWriter) { writer.byte(rawValue) }
@@ -74,13 +70,5 @@ extension ByteReader {
         values.reserveCapacity(min(count, remaining))
         for _ in 0..<count { values.append(try Value(from: &self)) }
         return values
-    }
-
-    /// Reads and checks the leading version byte of a record.
-    mutating func checkVersion(of what: String, newest: UInt8) throws(WireError) {
-        let found = try byte()
-        guard found == newest else {
-            throw .version(what: what, found: UInt64(found), newest: UInt64(newest))
-        }
     }
 }

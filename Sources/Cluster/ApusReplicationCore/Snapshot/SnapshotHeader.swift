@@ -84,10 +84,7 @@ package struct SnapshotHeader: Hashable, Sendable {
     }
 
     static func read(_ reader: inout ByteReader) throws(WireError) -> SnapshotHeader {
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "snapshot header", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "snapshot header", newest: Self.version)
         let id: UInt64 = try reader.fixed()
         let partition = try reader.partition()
         let epoch = try reader.epoch()

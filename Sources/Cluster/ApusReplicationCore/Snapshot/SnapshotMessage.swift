@@ -52,7 +52,7 @@ package enum SnapshotMessage: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> SnapshotMessage {
         var reader = ByteReader(bytes)
-        try reader.checkVersion("snapshot message", newest: version)
+        try reader.checkVersion(of: "snapshot message", newest: version)
         let message: SnapshotMessage
         switch try reader.byte() {
         case 1: message = .offer(try SnapshotHeader.read(&reader))
@@ -135,7 +135,7 @@ package struct SnapshotReply: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> SnapshotReply {
         var reader = ByteReader(bytes)
-        try reader.checkVersion("snapshot response", newest: version)
+        try reader.checkVersion(of: "snapshot response", newest: version)
         let kind = try reader.byte()
         let partition = try reader.partition()
         let id: UInt64 = try reader.fixed()
@@ -144,24 +144,10 @@ package struct SnapshotReply: Hashable, Sendable {
         case 1: body = .accepted(next: try reader.count("a chunk's index", limit: Int(UInt32.max)))
         case 2: body = .received(next: try reader.count("a chunk's index", limit: Int(UInt32.max)))
         case 3: body = .installed
-        case 4:
-            let raw = try reader.byte()
-            guard let reason = Rejection(rawValue: raw) else {
-                throw .unknown(what: "snapshot rejection", value: UInt64(raw))
-            }
-            body = .refused(reason)
+        case 4: body = .refused(try reader.tag("snapshot rejection"))
         default: throw .unknown(what: "snapshot response", value: UInt64(kind))
         }
         try reader.finish()
         return SnapshotReply(partition, id: id, body)
-    }
-}
-
-extension ByteReader {
-    fileprivate mutating func checkVersion(_ what: String, newest: UInt8) throws(WireError) {
-        let version = try byte()
-        guard version == newest else {
-            throw .version(what: what, found: UInt64(version), newest: UInt64(newest))
-        }
     }
 }

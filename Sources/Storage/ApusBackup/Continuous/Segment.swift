@@ -44,10 +44,7 @@ package struct Segment: Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Segment {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "backup segment", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "backup segment", newest: version)
         var segment = Segment(completeAt: try reader.varint())
         for _ in 0..<(try reader.count("partitions", limit: bytes.count)) {
             let partition = Int(clamping: try reader.varint())

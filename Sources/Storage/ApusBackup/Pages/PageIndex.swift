@@ -66,10 +66,7 @@ package struct PageIndex: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> PageIndex {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "page index", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "page index", newest: version)
         var index = PageIndex()
         for _ in 0..<(try reader.count("packs", limit: bytes.count)) {
             let size = try reader.varint()

@@ -26,10 +26,7 @@ package struct InboxCore: Sendable {
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
         let (flow, source) = try MessageFlow.readID(id)
         var reader = ByteReader(value)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "inbox watermark", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "inbox watermark", newest: Self.version)
         let number = try reader.varint().validatedCounter("a message's number")
         try reader.finish()
         lastApplied[Stream(source: source, flow: flow)] = number

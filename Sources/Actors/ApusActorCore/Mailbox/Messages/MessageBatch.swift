@@ -62,10 +62,7 @@ package struct MessageBatch: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> MessageBatch {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "batch of messages", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "batch of messages", newest: Self.version)
         let source = PartitionID(rawValue: try reader.fixed())
         let destination = PartitionID(rawValue: try reader.fixed())
         let flow = try MessageFlow.read(&reader)
@@ -92,10 +89,7 @@ package struct MessageBatch: Hashable, Sendable {
 
 extension MessageFlow {
     static func read(_ reader: inout ByteReader) throws(WireError) -> MessageFlow {
-        let raw = try reader.byte()
-        guard let flow = MessageFlow(rawValue: raw) else {
-            throw .unknown(what: "direction of messages", value: UInt64(raw))
-        }
+        let flow: MessageFlow = try reader.tag("direction of messages")
         return flow
     }
 }
@@ -125,10 +119,7 @@ package enum BatchResult: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> BatchResult {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "result of a batch", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "result of a batch", newest: Self.version)
         let result: BatchResult
         switch try reader.byte() {
         case 1:

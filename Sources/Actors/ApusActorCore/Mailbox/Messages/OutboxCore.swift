@@ -88,11 +88,7 @@ package struct OutboxCore: Sendable {
         var state = streams.removeValue(forKey: stream) ?? State()
         if number == 0 {
             var reader = ByteReader(value)
-            let version = try reader.byte()
-            guard version == Self.version else {
-                throw .version(
-                    what: "outbox watermark", found: UInt64(version), newest: UInt64(Self.version))
-            }
+            try reader.checkVersion(of: "outbox watermark", newest: Self.version)
             state.lastAcknowledged = try reader.varint().validatedCounter("a message's number")
             try reader.finish()
             guard state.entries.isEmpty else { throw .invalid("a stream's watermark follows its messages") }

@@ -45,10 +45,7 @@ package struct UndeliveredMessage: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> UndeliveredMessage {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == Self.version else {
-            throw .version(what: "undelivered message", found: UInt64(version), newest: UInt64(Self.version))
-        }
+        try reader.checkVersion(of: "undelivered message", newest: Self.version)
         let time = try reader.varint()
         let target = try reader.address()
         let queue = try reader.string()

@@ -42,10 +42,7 @@ extension DatabaseChange {
 
     /// Decodes the output of `encode(into:)`.
     package init(from reader: inout ByteReader) throws(WireError) {
-        let version = try reader.byte()
-        guard version == 1 else {
-            throw .version(what: "database change", found: UInt64(version), newest: 1)
-        }
+        try reader.checkVersion(of: "database change", newest: 1)
         pagesBefore = UInt32(try reader.count("a database", limit: Self.pagesMax))
         pagesAfter = UInt32(try reader.count("a database", limit: Self.pagesMax))
         let count = try reader.count("a commit's page count", limit: Int(pagesAfter))

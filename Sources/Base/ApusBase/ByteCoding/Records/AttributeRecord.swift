@@ -44,10 +44,7 @@ package struct AttributeRecord: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> AttributeRecord {
         var reader = ByteReader(bytes)
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "search attributes", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "search attributes", newest: version)
         var record = AttributeRecord(signature: try reader.fixed(), attributes: [])
         for _ in 0..<(try reader.count("search attributes", limit: AttributeSchema.countMax)) {
             var attribute = Attribute(name: try reader.string(), isList: try reader.bool(), values: [])

@@ -43,10 +43,7 @@ package struct ValueEdit: Hashable, Sendable {
     /// - Throws: A `WireError` if the edit is corrupt or was created for a different old value.
     package func applied(to old: [UInt8]) throws(WireError) -> [UInt8] {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == 1 else {
-            throw .version(what: "value edit", found: UInt64(version), newest: 1)
-        }
+        try reader.checkVersion(of: "value edit", newest: 1)
         let hash = try reader.fixed(UInt64.self)
         let count = try reader.count("a value", limit: Self.valueBytesMax)
         var new: [UInt8] = []

@@ -98,13 +98,3 @@ package struct AdmissionDetails: Hashable, Sendable {
             constants: ClusterConstants(cluster: cluster, ring: ring, formats: formats), peers: peers)
     }
 }
-
-extension ByteReader {
-    /// Reads and checks the leading version byte of a record.
-    mutating func checkVersion(of what: String, newest: UInt8) throws(WireError) {
-        let found = try byte()
-        guard found == newest else {
-            throw .version(what: what, found: UInt64(found), newest: UInt64(newest))
-        }
-    }
-}

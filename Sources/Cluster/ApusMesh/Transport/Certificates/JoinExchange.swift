@@ -52,8 +52,7 @@ package struct JoinRequest: Hashable, Sendable {
 
     package init(decoding bytes: [UInt8]) throws(WireError) {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == 1 else { throw .version(what: "a join request", found: UInt64(version), newest: 1) }
+        try reader.checkVersion(of: "a join request", newest: 1)
         tokenID = try reader.blob()
         nonce = try reader.blob()
         request = CertificateRequest(der: try reader.blob())
@@ -121,8 +120,7 @@ package struct JoinResponse: Hashable, Sendable {
 
     package init(decoding bytes: [UInt8]) throws(WireError) {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == 1 else { throw .version(what: "a join response", found: UInt64(version), newest: 1) }
+        try reader.checkVersion(of: "a join response", newest: 1)
         certificate = try reader.blob()
         authority = try reader.blob()
         details = try reader.blob()

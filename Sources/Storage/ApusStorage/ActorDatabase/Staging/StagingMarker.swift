@@ -40,10 +40,7 @@ package struct StagingMarker: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> StagingMarker {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard version == 1 else {
-            throw .version(what: "staged database change", found: UInt64(version), newest: 1)
-        }
+        try reader.checkVersion(of: "staged database change", newest: 1)
         return StagingMarker(
             isCommitted: try reader.bool(),
             pagesBefore: UInt32(try reader.count("a database", limit: pagesMax)),

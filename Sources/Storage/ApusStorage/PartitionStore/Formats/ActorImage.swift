@@ -104,10 +104,7 @@ package struct ActorImage: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActorImage {
         var (reader, image) = (ByteReader(bytes), ActorImage())
-        let found = try reader.byte()
-        guard found == version else {
-            throw .version(what: "actor image", found: UInt64(found), newest: UInt64(version))
-        }
+        try reader.checkVersion(of: "actor image", newest: version)
         image.isLast = try reader.bool()
         image.head = try reader.optional { reader throws(WireError) in
             Head(

@@ -59,10 +59,7 @@ package struct BatchHeader: Hashable, Sendable {
     /// Decodes a row's header and verifies the row's checksum.
     package static func decode(_ row: [UInt8]) throws(WireError) -> BatchHeader {
         var reader = ByteReader(row)
-        let version = try reader.byte()
-        guard 1...newestVersion ~= version else {
-            throw .version(what: "journal row", found: UInt64(version), newest: UInt64(newestVersion))
-        }
+        let version = try reader.checkVersion(of: "journal row", newest: newestVersion)
         guard try reader.byte() == 0, try reader.fixed(UInt16.self) == 0 else {
             throw .invalid("a journal row has unknown flags")
         }
