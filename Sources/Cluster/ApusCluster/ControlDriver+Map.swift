@@ -83,7 +83,7 @@ extension ControlDriver {
             // The outcome can be ignored: the controller repeats a decision until the map reflects it.
             case .propose(let commands): propose(commands) { _ in }
             case .ask(let owner, let handovers): requestHandovers(owner, handovers)
-            case .changeVoters(let change): changeVoters(Raft.Change(change)) { _ in }
+            case .changeVoters(let change): changeVoters(change) { _ in }
             case .handOver(let voter): transferLeadership(to: voter)
             case .spare(let nodes):
                 let names = nodes.map { "\($0.rawValue)" }.joined(separator: ", ")

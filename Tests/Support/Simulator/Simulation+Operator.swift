@@ -31,7 +31,7 @@ extension Simulation {
                 let token = process.nextToken
                 process.nextToken += 1
                 performEffects(
-                    process.client.handle(.changeVoters(token: token, Raft.Change(change))), at: index)
+                    process.client.handle(.changeVoters(token: token, change)), at: index)
             case .spare: break
             case .handOver(let voter):
                 performOutput(process.server.handle(.handOver(to: voter), time: time), at: index)

@@ -63,6 +63,8 @@ struct FuzzTests {
         "ApusMesh/ConsensusStore/Seal": "ConsensusSeal",
         "ApusClusterCore/Control/ControlMessage+Coding": "ControlReply",
         "ApusClusterCore/Placement/Outcome+Coding": "ControlReply",
+        "ApusClusterCore/Consensus/Raft+RejectionCoding": "ControlReply",
+        "ApusClusterCore/Control/Heartbeat": "ControlRequest",
         "ApusBase/ByteCoding/Records/TurnOperation": "TurnBody",
         "ApusBase/ByteCoding/Records/ActorAddress+Coding": "TurnBody",
         "ApusWorkflowCore/BranchRecord": "HistoryEntry",

@@ -1,22 +1,14 @@
 import ApusBase
 
 extension ByteWriter {
-    mutating func member(_ member: Raft.Member) {
-        varint(member.node.rawValue)
-        fixed(member.store.high)
-        fixed(member.store.low)
-    }
-
     mutating func position(_ position: Raft.Position) {
         varint(position.term)
         varint(position.index)
     }
 
     mutating func configuration(_ configuration: Raft.Configuration) {
-        varint(configuration.voters.count)
-        for member in configuration.voters { self.member(member) }
-        varint(configuration.learners.count)
-        for member in configuration.learners { self.member(member) }
+        values(configuration.voters)
+        values(configuration.learners)
     }
 
     mutating func entry(_ entry: Raft.Entry) {
@@ -43,29 +35,17 @@ extension ByteReader {
         return value
     }
 
-    mutating func member() throws(WireError) -> Raft.Member {
-        Raft.Member(
-            node: NodeID(rawValue: try varint()), store: StoreID(high: try fixed(), low: try fixed()))
-    }
-
     mutating func position() throws(WireError) -> Raft.Position {
         Raft.Position(term: try number("term"), index: try number("index"))
     }
 
     mutating func configuration() throws(WireError) -> Raft.Configuration {
-        let voters = try members("voters")
-        let learners = try members("learners")
+        let voters: [Raft.Member] = try values("voters", limit: Raft.Configuration.membersMax)
+        let learners: [Raft.Member] = try values("learners", limit: Raft.Configuration.membersMax)
         guard let configuration = Raft.Configuration(voters: voters, learners: learners) else {
             throw .invalid("a raft configuration names a node twice or has too many members")
         }
         return configuration
-    }
-
-    private mutating func members(_ what: String) throws(WireError) -> [Raft.Member] {
-        let count = try count(what, limit: Raft.Configuration.membersMax)
-        var members: [Raft.Member] = []
-        for _ in 0..<count { members.append(try member()) }
-        return members
     }
 
     mutating func entry() throws(WireError) -> Raft.Entry {

@@ -8,15 +8,13 @@ extension Raft.HardState {
     package func encoded() -> [UInt8] {
         encodeWithChecksum(Self.version) { writer in
             writer.varint(term)
-            writer.optional(vote) { $0.member($1) }
+            writer.optionalValue(vote)
         }
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
-        var reader = try makeVerifiedReader(bytes, "raft hard state", newest: version)
-        let state = Self(
-            term: try reader.number("term"),
-            vote: try reader.optional { reader throws(WireError) in try reader.member() })
+        var reader = try ByteReader(checksummed: bytes, "raft hard state", newest: version)
+        let state = Self(term: try reader.number("term"), vote: try reader.optionalValue())
         try reader.finish()
         return state
     }
@@ -30,7 +28,7 @@ extension Raft.Entry {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
-        var reader = try makeVerifiedReader(bytes, "raft entry", newest: version)
+        var reader = try ByteReader(checksummed: bytes, "raft entry", newest: version)
         let entry = try reader.entry()
         try reader.finish()
         return entry
@@ -49,7 +47,7 @@ extension Raft.Snapshot {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
-        var reader = try makeVerifiedReader(bytes, "raft snapshot", newest: version)
+        var reader = try ByteReader(checksummed: bytes, "raft snapshot", newest: version)
         let snapshot = Self(
             position: try reader.position(), configuration: try reader.configuration(),
             state: try reader.blob())
@@ -64,16 +62,4 @@ private func encodeWithChecksum(_ version: UInt8, _ write: (inout ByteWriter) ->
     write(&writer)
     writer.fixed(CRC32C.checksum(writer.bytes))
     return writer.bytes
-}
-
-private func makeVerifiedReader(
-    _ bytes: [UInt8], _ what: String, newest: UInt8
-) throws(WireError) -> ByteReader {
-    guard bytes.count > 4 else { throw .truncated }
-    let end = bytes.count - 4
-    var tail = try ByteReader(bytes, in: end..<bytes.count)
-    var reader = try ByteReader(bytes, in: 0..<end)
-    try reader.checkVersion(of: what, newest: newest)
-    guard try tail.fixed() == CRC32C.checksum(Array(bytes[..<end])) else { throw .checksum(what: what) }
-    return reader
 }

@@ -12,16 +12,16 @@ extension ControlRequest {
         switch body {
         case .commands(let commands):
             writer.byte(1)
-            writer.commands(commands)
+            writer.values(commands)
         case .map(let version):
             writer.byte(2)
             writer.varint(version.rawValue)
         case .voters(let change):
             writer.byte(3)
-            writer.change(change)
+            change.encode(into: &writer)
         case .heartbeat(let heartbeat):
             writer.byte(4)
-            writer.heartbeat(heartbeat)
+            heartbeat.encode(into: &writer)
         }
         return writer.bytes
     }
@@ -33,10 +33,10 @@ extension ControlRequest {
         let id = try reader.varint()
         let body: Body
         switch try reader.byte() {
-        case 1: body = .commands(try reader.commands())
+        case 1: body = .commands(try reader.values("commands", limit: ClusterEntry.commandsMax))
         case 2: body = .map(after: MapVersion(rawValue: try reader.varint()))
-        case 3: body = .voters(try reader.change())
-        case 4: body = .heartbeat(try reader.heartbeat())
+        case 3: body = .voters(try VoterChange(from: &reader))
+        case 4: body = .heartbeat(try Heartbeat(from: &reader))
         case let kind: throw .unknown(what: "control request", value: UInt64(kind))
         }
         try reader.finish()
@@ -56,7 +56,7 @@ extension ControlReply {
         switch body {
         case .outcomes(let outcomes, let version):
             writer.byte(1)
-            writer.outcomes(outcomes)
+            writer.values(outcomes)
             writer.varint(version.rawValue)
         case .map(let updates):
             writer.byte(2)
@@ -65,10 +65,10 @@ extension ControlReply {
         case .votersChanged: writer.byte(3)
         case .notLeader(let leader):
             writer.byte(4)
-            writer.optional(leader) { $0.varint($1.rawValue) }
+            writer.optionalValue(leader)
         case .unavailable(let refusal):
             writer.byte(5)
-            writer.optional(refusal) { $0.rejection($1) }
+            writer.optionalValue(refusal)
         }
         return writer.bytes
     }
@@ -81,7 +81,8 @@ extension ControlReply {
         let body: Body
         switch try reader.byte() {
         case 1:
-            body = .outcomes(try reader.outcomes(), version: MapVersion(rawValue: try reader.varint()))
+            let outcomes: [Outcome] = try reader.values("outcomes", limit: ClusterEntry.commandsMax)
+            body = .outcomes(outcomes, version: try MapVersion(from: &reader))
         case 2:
             var updates: [MapUpdate] = []
             for _ in 0..<(try reader.count("map updates", limit: updatesMax)) {
@@ -89,12 +90,8 @@ extension ControlReply {
             }
             body = .map(updates)
         case 3: body = .votersChanged
-        case 4:
-            body = .notLeader(
-                try reader.optional { reader throws(WireError) in NodeID(rawValue: try reader.varint()) })
-        case 5:
-            body = .unavailable(
-                try reader.optional { reader throws(WireError) in try reader.rejection() })
+        case 4: body = .notLeader(try reader.optionalValue())
+        case 5: body = .unavailable(try reader.optionalValue())
         case let kind: throw .unknown(what: "control reply", value: UInt64(kind))
         }
         try reader.finish()

@@ -68,6 +68,11 @@ package struct ControlServer: Sendable {
 
     package var isLeader: Bool { raft.role == .leader }
 
+    /// The current Raft voters and learners, in the form that `Controller` takes as input.
+    package var group: Controller.Group {
+        Controller.Group(voters: raft.configuration.voters, learners: raft.configuration.learners)
+    }
+
     /// The nodes whose heartbeats are overdue. Empty on a non-voter, which receives no heartbeats.
     package var overdueNodes: [Heartbeat.OverdueNode] { isVoter ? sessions.overdueNodes : [] }
 

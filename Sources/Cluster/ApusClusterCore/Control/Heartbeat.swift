@@ -68,56 +68,39 @@ package struct Heartbeat: Hashable, Sendable {
     }
 }
 
-extension ByteWriter {
-    mutating func heartbeat(_ heartbeat: Heartbeat) {
-        varint(heartbeat.instance.node.rawValue)
-        varint(UInt64(heartbeat.instance.incarnation.rawValue))
-        fixed(heartbeat.instance.store.high)
-        fixed(heartbeat.instance.store.low)
-        byte(heartbeat.condition.health)
-        byte((heartbeat.condition.isLeaving ? 1 : 0) | (heartbeat.condition.isDelayingHandover ? 2 : 0))
-        varint(heartbeat.unreachableNodes.count)
-        for complaint in heartbeat.unreachableNodes {
-            varint(complaint.node.rawValue)
-            varint(UInt64(complaint.incarnation.rawValue))
-        }
-        varint(heartbeat.overdueNodes.count)
-        for silence in heartbeat.overdueNodes {
-            varint(silence.node.rawValue)
-            varint(UInt64(silence.incarnation.rawValue))
-            varint(silence.ticks)
-        }
-    }
-}
-
-extension ByteReader {
-    mutating func heartbeat() throws(WireError) -> Heartbeat {
-        let (node, incarnation) = try nodeAndIncarnation()
-        let store = StoreID(high: try fixed(), low: try fixed())
-        var heartbeat = Heartbeat(
-            instance: NodeIncarnation(node: node, incarnation: incarnation, store: store))
-        let health = try byte()
-        guard health <= Heartbeat.Condition.healthMax else {
-            throw .unknown(what: "health", value: UInt64(health))
-        }
-        let flags = try byte()
+extension Heartbeat: WireValue {
+    package init(from reader: inout ByteReader) throws(WireError) {
+        instance = try NodeIncarnation(from: &reader)
+        let health = try reader.byte()
+        guard health <= Condition.healthMax else { throw .unknown(what: "health", value: UInt64(health)) }
+        let flags = try reader.byte()
         guard flags <= 3 else { throw .unknown(what: "heartbeat flags", value: UInt64(flags)) }
-        heartbeat.condition = Heartbeat.Condition(
-            health: health, isLeaving: flags & 1 != 0, isDelayingHandover: flags & 2 != 0)
-        for _ in 0..<(try count("complaints", limit: Heartbeat.nodesMax)) {
-            let (node, incarnation) = try nodeAndIncarnation()
-            heartbeat.unreachableNodes.append(.init(node: node, incarnation: incarnation))
+        condition = Condition(health: health, isLeaving: flags & 1 != 0, isDelayingHandover: flags & 2 != 0)
+        (unreachableNodes, overdueNodes) = ([], [])
+        for _ in 0..<(try reader.count("complaints", limit: Self.nodesMax)) {
+            let (node, incarnation) = (try NodeID(from: &reader), try Incarnation(from: &reader))
+            unreachableNodes.append(.init(node: node, incarnation: incarnation))
         }
-        for _ in 0..<(try count("silences", limit: Heartbeat.nodesMax)) {
-            let (node, incarnation) = try nodeAndIncarnation()
-            heartbeat.overdueNodes.append(.init(node: node, incarnation: incarnation, ticks: try varint()))
+        for _ in 0..<(try reader.count("silences", limit: Self.nodesMax)) {
+            let (node, incarnation) = (try NodeID(from: &reader), try Incarnation(from: &reader))
+            overdueNodes.append(.init(node: node, incarnation: incarnation, ticks: try reader.varint()))
         }
-        return heartbeat
     }
 
-    private mutating func nodeAndIncarnation() throws(WireError) -> (NodeID, Incarnation) {
-        let node = NodeID(rawValue: try varint())
-        guard let incarnation = UInt32(exactly: try varint()) else { throw .integerOverflow }
-        return (node, Incarnation(rawValue: incarnation))
+    package func encode(into writer: inout ByteWriter) {
+        instance.encode(into: &writer)
+        writer.byte(condition.health)
+        writer.byte((condition.isLeaving ? 1 : 0) | (condition.isDelayingHandover ? 2 : 0))
+        writer.varint(unreachableNodes.count)
+        for complaint in unreachableNodes {
+            complaint.node.encode(into: &writer)
+            complaint.incarnation.encode(into: &writer)
+        }
+        writer.varint(overdueNodes.count)
+        for silence in overdueNodes {
+            silence.node.encode(into: &writer)
+            silence.incarnation.encode(into: &writer)
+            writer.varint(silence.ticks)
+        }
     }
 }

@@ -36,14 +36,14 @@ extension SwimMessage {
         try reader.checkVersion(of: "gossip message", newest: version)
         let kind: Kind = try reader.tag("gossip message")
         let sender = Presence(
-            node: try reader.node(), incarnation: try reader.incarnation(),
+            node: try NodeID(from: &reader), incarnation: try Incarnation(from: &reader),
             swimIncarnation: try reader.varint().validatedCounter("a SWIM incarnation"),
             meta: try reader.meta())
         let body: Body =
             switch kind {
             case .ping: .ping(try reader.varint())
             case .ack: .ack(try reader.varint())
-            case .pingRequest: .pingRequest(try reader.varint(), target: try reader.node())
+            case .pingRequest: .pingRequest(try reader.varint(), target: try NodeID(from: &reader))
             case .nack: .nack(try reader.varint())
             case .gossip: .gossip
             case .pull: .pull
@@ -96,14 +96,6 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    fileprivate mutating func node() throws(WireError) -> NodeID { NodeID(rawValue: try varint()) }
-
-    fileprivate mutating func incarnation() throws(WireError) -> Incarnation {
-        let raw = try varint()
-        guard let short = UInt32(exactly: raw) else { throw .integerOverflow }
-        return Incarnation(rawValue: short)
-    }
-
     fileprivate mutating func meta() throws(WireError) -> NodeMeta {
         let revision = try varint().validatedCounter("a revision")
         let mapVersion = try varint()
@@ -120,14 +112,14 @@ extension ByteReader {
 
     fileprivate mutating func gossipUpdate() throws(WireError) -> GossipUpdate {
         let state: MemberState = try tag("member state")
-        let node = try node()
-        let incarnation = try incarnation()
+        let node = try NodeID(from: &self)
+        let incarnation = try Incarnation(from: &self)
         let swimIncarnation = try varint().validatedCounter("a SWIM incarnation")
         let content: GossipUpdate.Content =
             switch state {
             case .alive: .alive(try meta())
-            case .suspect: .suspect(by: try self.node())
-            case .unreachable: .unreachable(by: try self.node())
+            case .suspect: .suspect(by: try NodeID(from: &self))
+            case .unreachable: .unreachable(by: try NodeID(from: &self))
             case .left: .left
             }
         return GossipUpdate(

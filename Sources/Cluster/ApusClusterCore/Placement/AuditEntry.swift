@@ -24,13 +24,13 @@ package struct AuditEntry: Hashable, Sendable {
 }
 
 extension AuditEntry: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         index = try reader.varint()
         time = try Timestamp(from: &reader)
         event = try Event(from: &reader)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         writer.varint(index)
         time.encode(into: &writer)
         event.encode(into: &writer)
@@ -38,7 +38,7 @@ extension AuditEntry: WireValue {
 }
 
 extension AuditEntry.Event: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         switch try reader.byte() {
         case 1: self = .initialized
         case 2: self = .registered(try NodeIncarnation(from: &reader))
@@ -57,7 +57,7 @@ extension AuditEntry.Event: WireValue {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         switch self {
         case .initialized: writer.byte(1)
         case .registered(let instance):

@@ -59,7 +59,7 @@ extension Transition {
 }
 
 extension Bootstrap: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         let tag: UInt8 = try reader.byte()
         let count: Int = Int(clamping: try reader.varint())
         guard count <= ClusterMap.nodesMax else { throw .invalid("a bootstrap for \(count) nodes") }
@@ -70,7 +70,7 @@ extension Bootstrap: WireValue {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         switch self {
         case .awaitingNodes(let count, let hasData):
             writer.byte(1)

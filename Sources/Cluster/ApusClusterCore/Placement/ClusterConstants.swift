@@ -81,7 +81,7 @@ package struct VoterList: Hashable, Sendable {
 }
 
 extension ClusterConstants: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         let cluster = try ClusterID(from: &reader)
         let count = try reader.count("partitions", limit: 65_536)
         let seed = (try reader.fixed(UInt64.self), try reader.fixed(UInt64.self))
@@ -91,7 +91,7 @@ extension ClusterConstants: WireValue {
         self.init(cluster: cluster, ring: ring, formats: try FormatVersions(from: &reader))
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         cluster.encode(into: &writer)
         writer.varint(ring.partitionCount)
         writer.fixed(ring.seed.0)
@@ -101,36 +101,36 @@ extension ClusterConstants: WireValue {
 }
 
 extension FormatVersions: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         self.init(journal: try reader.byte(), map: try reader.byte())
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         writer.byte(journal)
         writer.byte(map)
     }
 }
 
 extension ClusterSettings: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         self.init(
             replicationFactor: Int(try reader.byte()), inSyncMin: Int(try reader.byte()),
             voterTarget: Int(try reader.byte()))
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         for number in [replicationFactor, inSyncMin, voterTarget] { writer.byte(UInt8(clamping: number)) }
     }
 }
 
 extension VoterList: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         revision = try Revision(from: &reader)
         voters = try reader.values("voters", limit: Self.votersMax)
         learners = try reader.values("voting learners", limit: Self.learnersMax)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         revision.encode(into: &writer)
         writer.values(voters)
         writer.values(learners)

@@ -2,7 +2,7 @@ import ApusBase
 import ApusProtocol
 
 extension ClusterMap: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         version = try MapVersion(from: &reader)
         constants = try ClusterConstants(from: &reader)
         settings = try ClusterSettings(from: &reader)
@@ -13,13 +13,13 @@ extension ClusterMap: WireValue {
         if constants.formats.supportsAccessTokens { access = try AccessTable(from: &reader) }
         if formatVersion >= .v4 { highestRemovedNode = try NodeID(from: &reader) }
         if formatVersion >= .v5 {
-            bootstrap = try reader.optional { reader throws(WireError) in try Bootstrap(from: &reader) }
+            bootstrap = try reader.optionalValue()
             slowNodes = try reader.values("slow nodes", limit: Self.nodesMax)
         }
         if let breach = firstViolation() { throw .invalid(breach) }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         version.encode(into: &writer)
         constants.encode(into: &writer)
         settings.encode(into: &writer)
@@ -30,7 +30,7 @@ extension ClusterMap: WireValue {
         if constants.formats.supportsAccessTokens { access.encode(into: &writer) }
         if formatVersion >= .v4 { highestRemovedNode.encode(into: &writer) }
         if formatVersion >= .v5 {
-            writer.optional(bootstrap) { $1.encode(into: &$0) }
+            writer.optionalValue(bootstrap)
             writer.values(slowNodes)
         }
     }

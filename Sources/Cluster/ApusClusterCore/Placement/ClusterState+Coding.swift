@@ -10,7 +10,7 @@ extension ClusterState {
         writer.varint(appliedIndex)
         writer.varint(lastNodeID)
         writer.values(auditLog)
-        writer.optional(map) { $1.encode(into: &$0) }
+        writer.optionalValue(map)
         return writer.bytes
     }
 
@@ -22,7 +22,7 @@ extension ClusterState {
         state.appliedIndex = try reader.varint()
         state.lastNodeID = try reader.varint()
         state.auditLog = try reader.values("audit", limit: AuditEntry.retainedMax)
-        state.map = try reader.optional { reader throws(WireError) in try ClusterMap(from: &reader) }
+        state.map = try reader.optionalValue()
         try reader.finish()
         guard state.appliedIndex >= state.map?.version.rawValue ?? 0,
             max(state.appliedIndex, state.lastNodeID) <= ClusterMap.counterMax,

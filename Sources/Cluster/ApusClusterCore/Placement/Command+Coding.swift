@@ -32,7 +32,7 @@ extension Command: WireValue {
         case raiseFormatVersion, awaitNodes, placePartitions, markSlow
     }
 
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         switch try CommandTag(from: &reader) {
         case .initialize:
             self = .initialize(
@@ -87,7 +87,7 @@ extension Command: WireValue {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         func write(_ tag: CommandTag, _ values: any WireValue...) {
             tag.encode(into: &writer)
             for value in values { value.encode(into: &writer) }
@@ -146,18 +146,18 @@ extension FormatVersion: WireValue {}
 extension AccessGrant: WireValue {}
 
 extension Registration: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         cluster = try ClusterID(from: &reader)
-        node = try reader.optional { reader throws(WireError) in try NodeID(from: &reader) }
+        node = try reader.optionalValue()
         store = try StoreID(from: &reader)
         lastIncarnation = try Incarnation(from: &reader)
         profile = try NodeProfile(from: &reader)
         formats = try FormatVersions(from: &reader)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         cluster.encode(into: &writer)
-        writer.optional(node) { $1.encode(into: &$0) }
+        writer.optionalValue(node)
         store.encode(into: &writer)
         lastIncarnation.encode(into: &writer)
         profile.encode(into: &writer)
@@ -166,7 +166,7 @@ extension Registration: WireValue {
 }
 
 extension InSyncChange: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         switch try reader.byte() {
         case 1: self = .drop(try ReplicaID(from: &reader))
         case 2: self = .add(try NodeIncarnation(from: &reader))
@@ -174,7 +174,7 @@ extension InSyncChange: WireValue {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         switch self {
         case .drop(let replica):
             writer.byte(1)
@@ -187,20 +187,20 @@ extension InSyncChange: WireValue {
 }
 
 extension TargetAssignment: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         self.init(
             partition: try PartitionID(from: &reader),
             nodes: try reader.values("targets", limit: ClusterSettings.replicationFactorMax))
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         partition.encode(into: &writer)
         writer.values(nodes)
     }
 }
 
 extension VoterChange: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         let tag = try reader.byte()
         let replica = try ReplicaID(from: &reader)
         switch tag {
@@ -211,7 +211,7 @@ extension VoterChange: WireValue {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         let (tag, replica): (UInt8, ReplicaID) =
             switch self {
             case .addLearner(let replica): (1, replica)

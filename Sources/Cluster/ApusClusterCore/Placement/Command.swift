@@ -114,8 +114,4 @@ package struct TargetAssignment: Hashable, Sendable {
 }
 
 /// A single change of the Raft membership. A new member starts as a learner.
-package enum VoterChange: Hashable, Sendable {
-    case addLearner(ReplicaID)
-    case promote(ReplicaID)
-    case remove(ReplicaID)
-}
+package typealias VoterChange = Raft.Change

@@ -29,14 +29,14 @@ package struct Handover: Hashable, Sendable {
 extension Handover: WireValue {
     package static let formatVersion: UInt8 = 1
 
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         partition = try PartitionID(from: &reader)
         epoch = try Epoch(from: &reader)
         revision = try Revision(from: &reader)
         successor = try NodeIncarnation(from: &reader)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         partition.encode(into: &writer)
         epoch.encode(into: &writer)
         revision.encode(into: &writer)

@@ -76,7 +76,7 @@ extension MapUpdate {
 }
 
 extension MapChange: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         switch try reader.byte() {
         case 1: self = .settings(try ClusterSettings(from: &reader), try Revision(from: &reader))
         case 2: self = .voters(try VoterList(from: &reader))
@@ -86,15 +86,13 @@ extension MapChange: WireValue {
         case 6: self = .access(try AccessGrant(from: &reader))
         case 7: self = .accessRevoked(digest: try reader.blob())
         case 8: self = .formatVersion(try FormatVersion(from: &reader))
-        case 9:
-            self = .bootstrap(
-                try reader.optional { reader throws(WireError) in try Bootstrap(from: &reader) })
+        case 9: self = .bootstrap(try reader.optionalValue())
         case 10: self = .slowNodes(try reader.values("slow nodes", limit: ClusterMap.nodesMax))
         case let tag: throw .unknown(what: "map change", value: UInt64(tag))
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         switch self {
         case .settings(let settings, let revision):
             writer.byte(1)
@@ -124,7 +122,7 @@ extension MapChange: WireValue {
             version.encode(into: &writer)
         case .bootstrap(let stage):
             writer.byte(9)
-            writer.optional(stage) { $1.encode(into: &$0) }
+            writer.optionalValue(stage)
         case .slowNodes(let nodes):
             writer.byte(10)
             writer.values(nodes)

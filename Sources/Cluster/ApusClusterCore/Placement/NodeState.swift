@@ -77,18 +77,18 @@ package struct NodeProfile: Hashable, Sendable {
 extension NodeState.Liveness: WireValue {}
 
 extension NodeState.StoreRecord: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         self.init(store: try StoreID(from: &reader), persistedIncarnation: try Incarnation(from: &reader))
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         store.encode(into: &writer)
         persistedIncarnation.encode(into: &writer)
     }
 }
 
 extension NodeProfile: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         self.init(
             meshAddress: try reader.string(), clientAddress: try reader.string(), zone: try reader.string(),
             weight: try reader.count("weight", limit: Self.weightMax))
@@ -97,7 +97,7 @@ extension NodeProfile: WireValue {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         writer.string(meshAddress)
         writer.string(clientAddress)
         writer.string(zone)
@@ -106,7 +106,7 @@ extension NodeProfile: WireValue {
 }
 
 extension NodeState: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         id = try NodeID(from: &reader)
         profile = try NodeProfile(from: &reader)
         disk = try StoreRecord(from: &reader)
@@ -117,7 +117,7 @@ extension NodeState: WireValue {
         changedAt = try Timestamp(from: &reader)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         id.encode(into: &writer)
         profile.encode(into: &writer)
         disk.encode(into: &writer)

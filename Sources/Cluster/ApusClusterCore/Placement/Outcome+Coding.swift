@@ -1,7 +1,7 @@
 import ApusBase
 
 extension Outcome: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         switch try reader.byte() {
         case 1: self = .accepted
         case 2: self = .registered(try NodeIncarnation(from: &reader))
@@ -10,7 +10,7 @@ extension Outcome: WireValue {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         switch self {
         case .accepted: writer.byte(1)
         case .registered(let instance):
@@ -24,98 +24,65 @@ extension Outcome: WireValue {
 }
 
 extension CommandRejection: WireValue {
-    /// The first byte of an encoded rejection. Never reuse a value.
-    private enum Tag: UInt8, WireValue {
-        case notInitialized = 1
-        case alreadyInitialized, otherCluster, oldProgram, invalid, full
-        case unknownNode, unknownPartition, notUp, staleIncarnation, staleEpoch, staleRevision, staleVersion
-        case rolledBack, unknownStore, storeOfAnotherNode
-        case noOwner, notInSync, notLearner, alreadyReplica, isOwner, isInSync, notOffline
-        case dataLossNotAccepted, holdsReplicas, isVoter, lastVoter, notVoter
-    }
+    private static let casesWithoutValue: [Self] = [
+        .notInitialized, .alreadyInitialized, .oldProgram, .invalid, .full, .unknownNode, .unknownPartition,
+        .notUp, .unknownStore, .noOwner, .notInSync, .notLearner, .alreadyReplica, .isOwner, .isInSync,
+        .notOffline, .dataLossNotAccepted, .holdsReplicas, .isVoter, .lastVoter, .notVoter,
+    ]
 
-    init(from reader: inout ByteReader) throws(WireError) {
-        switch try Tag(from: &reader) {
-        case .notInitialized: self = .notInitialized
-        case .alreadyInitialized: self = .alreadyInitialized
-        case .otherCluster: self = .otherCluster(try ClusterID(from: &reader))
-        case .oldProgram: self = .oldProgram
-        case .invalid: self = .invalid
-        case .full: self = .full
-        case .unknownNode: self = .unknownNode
-        case .unknownPartition: self = .unknownPartition
-        case .notUp: self = .notUp
-        case .staleIncarnation: self = .staleIncarnation(try NodeIncarnation(from: &reader))
-        case .staleEpoch: self = .staleEpoch(try Epoch(from: &reader))
-        case .staleRevision: self = .staleRevision(try Revision(from: &reader))
-        case .staleVersion: self = .staleVersion(try MapVersion(from: &reader))
-        case .rolledBack: self = .rolledBack(held: try Incarnation(from: &reader))
-        case .unknownStore: self = .unknownStore
-        case .storeOfAnotherNode: self = .storeOfAnotherNode(try NodeID(from: &reader))
-        case .noOwner: self = .noOwner
-        case .notInSync: self = .notInSync
-        case .notLearner: self = .notLearner
-        case .alreadyReplica: self = .alreadyReplica
-        case .isOwner: self = .isOwner
-        case .isInSync: self = .isInSync
-        case .notOffline: self = .notOffline
-        case .dataLossNotAccepted: self = .dataLossNotAccepted
-        case .holdsReplicas: self = .holdsReplicas
-        case .isVoter: self = .isVoter
-        case .lastVoter: self = .lastVoter
-        case .notVoter: self = .notVoter
+    /// The first byte of an encoded rejection, and the value that follows it. Never reuse a tag.
+    private var encoding: (tag: UInt8, value: (any WireValue)?) {
+        switch self {
+        case .notInitialized: (1, nil)
+        case .alreadyInitialized: (2, nil)
+        case .otherCluster(let cluster): (3, cluster)
+        case .oldProgram: (4, nil)
+        case .invalid: (5, nil)
+        case .full: (6, nil)
+        case .unknownNode: (7, nil)
+        case .unknownPartition: (8, nil)
+        case .notUp: (9, nil)
+        case .staleIncarnation(let instance): (10, instance)
+        case .staleEpoch(let epoch): (11, epoch)
+        case .staleRevision(let revision): (12, revision)
+        case .staleVersion(let version): (13, version)
+        case .rolledBack(let held): (14, held)
+        case .unknownStore: (15, nil)
+        case .storeOfAnotherNode(let node): (16, node)
+        case .noOwner: (17, nil)
+        case .notInSync: (18, nil)
+        case .notLearner: (19, nil)
+        case .alreadyReplica: (20, nil)
+        case .isOwner: (21, nil)
+        case .isInSync: (22, nil)
+        case .notOffline: (23, nil)
+        case .dataLossNotAccepted: (24, nil)
+        case .holdsReplicas: (25, nil)
+        case .isVoter: (26, nil)
+        case .lastVoter: (27, nil)
+        case .notVoter: (28, nil)
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
-        let (tag, value): (Tag, (any WireValue)?) =
-            switch self {
-            case .notInitialized: (.notInitialized, nil)
-            case .alreadyInitialized: (.alreadyInitialized, nil)
-            case .otherCluster(let cluster): (.otherCluster, cluster)
-            case .oldProgram: (.oldProgram, nil)
-            case .invalid: (.invalid, nil)
-            case .full: (.full, nil)
-            case .unknownNode: (.unknownNode, nil)
-            case .unknownPartition: (.unknownPartition, nil)
-            case .notUp: (.notUp, nil)
-            case .staleIncarnation(let instance): (.staleIncarnation, instance)
-            case .staleEpoch(let epoch): (.staleEpoch, epoch)
-            case .staleRevision(let revision): (.staleRevision, revision)
-            case .staleVersion(let version): (.staleVersion, version)
-            case .rolledBack(let held): (.rolledBack, held)
-            case .unknownStore: (.unknownStore, nil)
-            case .storeOfAnotherNode(let node): (.storeOfAnotherNode, node)
-            case .noOwner: (.noOwner, nil)
-            case .notInSync: (.notInSync, nil)
-            case .notLearner: (.notLearner, nil)
-            case .alreadyReplica: (.alreadyReplica, nil)
-            case .isOwner: (.isOwner, nil)
-            case .isInSync: (.isInSync, nil)
-            case .notOffline: (.notOffline, nil)
-            case .dataLossNotAccepted: (.dataLossNotAccepted, nil)
-            case .holdsReplicas: (.holdsReplicas, nil)
-            case .isVoter: (.isVoter, nil)
-            case .lastVoter: (.lastVoter, nil)
-            case .notVoter: (.notVoter, nil)
+    package init(from reader: inout ByteReader) throws(WireError) {
+        switch try reader.byte() {
+        case 3: self = .otherCluster(try ClusterID(from: &reader))
+        case 10: self = .staleIncarnation(try NodeIncarnation(from: &reader))
+        case 11: self = .staleEpoch(try Epoch(from: &reader))
+        case 12: self = .staleRevision(try Revision(from: &reader))
+        case 13: self = .staleVersion(try MapVersion(from: &reader))
+        case 14: self = .rolledBack(held: try Incarnation(from: &reader))
+        case 16: self = .storeOfAnotherNode(try NodeID(from: &reader))
+        case let tag:
+            guard let rejection = Self.casesWithoutValue.first(where: { $0.encoding.tag == tag }) else {
+                throw .unknown(what: "command rejection", value: UInt64(tag))
             }
-        tag.encode(into: &writer)
-        value?.encode(into: &writer)
-    }
-}
-
-/// Encodes lists of commands and outcomes. The enclosing message carries the version.
-extension ByteWriter {
-    package mutating func commands(_ commands: [Command]) { values(commands) }
-    package mutating func outcomes(_ outcomes: [Outcome]) { values(outcomes) }
-}
-
-extension ByteReader {
-    package mutating func commands() throws(WireError) -> [Command] {
-        try values("commands", limit: ClusterEntry.commandsMax)
+            self = rejection
+        }
     }
 
-    package mutating func outcomes() throws(WireError) -> [Outcome] {
-        try values("outcomes", limit: ClusterEntry.commandsMax)
+    package func encode(into writer: inout ByteWriter) {
+        writer.byte(encoding.tag)
+        encoding.value?.encode(into: &writer)
     }
 }

@@ -33,10 +33,10 @@ package struct PartitionState: Hashable, Sendable {
 }
 
 extension PartitionState: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         epoch = try Epoch(from: &reader)
         revision = try Revision(from: &reader)
-        owner = try reader.optional { reader throws(WireError) in try NodeIncarnation(from: &reader) }
+        owner = try reader.optionalValue()
         inSync = try reader.values("in-sync set", limit: Self.replicasMax)
         learners = try reader.values("learners", limit: Self.replicasMax)
         targets = try reader.values("targets", limit: ClusterSettings.replicationFactorMax)
@@ -45,10 +45,10 @@ extension PartitionState: WireValue {
         dataLossGeneration = short
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         epoch.encode(into: &writer)
         revision.encode(into: &writer)
-        writer.optional(owner) { $1.encode(into: &$0) }
+        writer.optionalValue(owner)
         writer.values(inSync)
         writer.values(learners)
         writer.values(targets)

@@ -19,24 +19,24 @@ extension Revision: WireValue {}
 extension MapVersion: WireValue {}
 
 extension ReplicaID: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         self.init(node: try NodeID(from: &reader), store: try StoreID(from: &reader))
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         node.encode(into: &writer)
         store.encode(into: &writer)
     }
 }
 
 extension NodeIncarnation: WireValue {
-    init(from reader: inout ByteReader) throws(WireError) {
+    package init(from reader: inout ByteReader) throws(WireError) {
         self.init(
             node: try NodeID(from: &reader), incarnation: try Incarnation(from: &reader),
             store: try StoreID(from: &reader))
     }
 
-    func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         node.encode(into: &writer)
         incarnation.encode(into: &writer)
         store.encode(into: &writer)

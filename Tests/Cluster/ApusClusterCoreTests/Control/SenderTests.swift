@@ -39,7 +39,7 @@ struct SenderTests {
         entry = try #require(voterGroup.servers[leader].state.map?[id])
         try #require(entry.owner == instance)
         expectAcceptedOnlyFromSubject(.changeInSync(id, entry.epoch, entry.revision, .drop(instance.replica)))
-        #expect(ask(.voters(Raft.Change(.remove(instance.replica))), from: other) == .unavailable(nil))
+        #expect(ask(.voters(.remove(instance.replica)), from: other) == .unavailable(nil))
         #expect(
             ask(.commands([.nodeDown(instance.node, instance.incarnation, .silent)]), from: other)
                 == .unavailable(nil))

@@ -18,14 +18,9 @@ package struct JoinDetails: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter()
         writer.byte(Self.version)
-        writer.fixed(store.high)
-        writer.fixed(store.low)
-        writer.string(profile.meshAddress)
-        writer.string(profile.clientAddress)
-        writer.string(profile.zone)
-        writer.varint(profile.weight)
-        writer.byte(formats.journal)
-        writer.byte(formats.map)
+        store.encode(into: &writer)
+        profile.encode(into: &writer)
+        formats.encode(into: &writer)
         return writer.bytes
     }
 
@@ -33,16 +28,9 @@ package struct JoinDetails: Hashable, Sendable {
         var reader = ByteReader(bytes)
         try reader.checkVersion(of: "the details of a join request", newest: version)
         let details = JoinDetails(
-            store: StoreID(high: try reader.fixed(), low: try reader.fixed()),
-            profile: NodeProfile(
-                meshAddress: try reader.string(), clientAddress: try reader.string(),
-                zone: try reader.string(),
-                weight: try reader.count("the weight", limit: NodeProfile.weightMax)),
-            formats: FormatVersions(journal: try reader.byte(), map: try reader.byte()))
+            store: try StoreID(from: &reader), profile: try NodeProfile(from: &reader),
+            formats: try FormatVersions(from: &reader))
         try reader.finish()
-        guard details.profile.isValid else {
-            throw .invalid("an address or the zone exceeds the limit of \(NodeProfile.textBytesMax) bytes")
-        }
         return details
     }
 }
@@ -62,13 +50,7 @@ package struct AdmissionDetails: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter()
         writer.byte(Self.version)
-        writer.fixed(constants.cluster.high)
-        writer.fixed(constants.cluster.low)
-        writer.varint(constants.ring.partitionCount)
-        writer.fixed(constants.ring.seed.0)
-        writer.fixed(constants.ring.seed.1)
-        writer.byte(constants.formats.journal)
-        writer.byte(constants.formats.map)
+        constants.encode(into: &writer)
         writer.varint(peers.count)
         for peer in peers {
             writer.varint(peer.node.rawValue)
@@ -80,11 +62,7 @@ package struct AdmissionDetails: Hashable, Sendable {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> AdmissionDetails {
         var reader = ByteReader(bytes)
         try reader.checkVersion(of: "the details of a join response", newest: version)
-        let cluster = ClusterID(high: try reader.fixed(), low: try reader.fixed())
-        let partitions = try reader.count("partitions", limit: 65_536)
-        guard let ring = HashRing(partitionCount: partitions, seed: (try reader.fixed(), try reader.fixed()))
-        else { throw .invalid("the partition count \(partitions) is not a power of two") }
-        let formats = FormatVersions(journal: try reader.byte(), map: try reader.byte())
+        let constants = try ClusterConstants(from: &reader)
         var peers: [Peer] = []
         for _ in 0..<(try reader.count("peers", limit: PeersFile.peersMax)) {
             let node = NodeID(rawValue: try reader.varint())
@@ -94,7 +72,6 @@ package struct AdmissionDetails: Hashable, Sendable {
             peers.append(Peer(node: node, address: address))
         }
         try reader.finish()
-        return AdmissionDetails(
-            constants: ClusterConstants(cluster: cluster, ring: ring, formats: formats), peers: peers)
+        return AdmissionDetails(constants: constants, peers: peers)
     }
 }
