@@ -25,6 +25,8 @@ struct Placement {
     private(set) var isSettled: [Bool]
     /// Whether each partition is offline, which excludes it from planning.
     let isOffline: [Bool]
+    /// Whether this is the first placement of a cluster that has waited for its nodes.
+    private let isFirstPlacement: Bool
     /// The number of replicas assigned to each node.
     private(set) var load: [Int]
     private(set) var ownedCounts: [Int]
@@ -58,14 +60,19 @@ struct Placement {
         sharedPartitionCounts = Array(repeating: [:], count: nodes.count)
         (targets, isSettled) = ([], [])
         isOffline = map.partitions.map(map.isOffline)
+        let hasData: Bool? = if case .awaitingNodes(_, let hasData)? = map.bootstrap { hasData } else { nil }
+        isFirstPlacement = hasData != nil
         for (number, partition) in map.partitions.enumerated() {
-            let kept = keptTargets(of: partition)
+            // A new cluster rebalances only its empty partitions, whose targets change without a transfer.
+            let isEmpty: Bool = hasData == false && partition.epoch.rawValue == 0
+            let kept = isEmpty ? [] : keptTargets(of: partition)
             targets.append([])
             for node in kept { place(node, in: number) }
-            isSettled.append(
+            let matchesTargets: Bool =
                 kept.count == shares.replicasPerPartition && kept.map { nodes[$0].id } == partition.targets
-                    && partition.learners.isEmpty && partition.owner != nil
-                    && partition.inSync.map(\.node) == partition.targets.sorted())
+                && partition.learners.isEmpty && partition.owner != nil
+                && partition.inSync.map(\.node) == partition.targets.sorted()
+            isSettled.append(hasData == false ? isEmpty : matchesTargets)
         }
     }
 
@@ -89,9 +96,6 @@ struct Placement {
     /// Returns the partition's target nodes that may keep their replicas, limited to the replication factor.
     /// If the partition has no targets yet, starts from the nodes that hold its records.
     private func keptTargets(of partition: PartitionState) -> [Int] {
-        if case .awaitingNodes(_, hasData: false)? = map.bootstrap, partition.epoch.rawValue == 0 {
-            return []
-        }
         var wanted = partition.targets
         if wanted.isEmpty {
             let present = [partition.owner?.replica].compactMap { $0 } + partition.inSync + partition.learners
@@ -148,12 +152,6 @@ struct Placement {
         isSettled[partition] = false
     }
 
-    /// Allows rebalancing a new cluster's empty partitions, whose targets can change without a transfer.
-    mutating func settleEmptyPartitions() {
-        guard case .awaitingNodes(_, hasData: false)? = map.bootstrap else { return }
-        isSettled = map.partitions.map { $0.epoch.rawValue == 0 }
-    }
-
     /// Makes one of the partition's targets its intended owner.
     mutating func makeOwner(_ node: Int, of partition: Int) {
         guard let role = targets[partition].firstIndex(of: node), role > 0 else { return }
@@ -168,7 +166,7 @@ struct Placement {
     /// `hysteresis` fraction, widened to whole numbers.
     func balancedRange(_ share: Double) -> ClosedRange<Int> {
         // The first placement needs no hysteresis, because it moves nothing.
-        if case .awaitingNodes? = map.bootstrap { return Int(share)...Int(share.rounded(.up)) }
+        if isFirstPlacement { return Int(share)...Int(share.rounded(.up)) }
         let low = min((share * (1 - limits.hysteresis)).rounded(.down), share.rounded(.up) - 1)
         let high = max((share * (1 + limits.hysteresis)).rounded(.up), share.rounded(.down) + 1)
         return Int(max(0, low))...Int(max(0, share > 0 ? high : 0))

@@ -72,7 +72,6 @@ package struct Planner: Sendable {
         var placement = Placement(map, limits: limits, hints: hints)
         placement.assignMissingTargets()
         placement.separateZones()
-        placement.settleEmptyPartitions()
         placement.balanceReplicas()
         placement.balanceOwners()
         placement.relieveUnfitOwners()
