@@ -1,5 +1,6 @@
 import ApusRuntime
 import ApusServer
+import ApusStorage
 import ArgumentParser
 import Foundation
 import Testing
@@ -39,10 +40,11 @@ import Testing
     @Test("A missing parent of the data directory is named")
     func missingParentIsNamed() throws {
         let parent = NSTemporaryDirectory() + "apus-\(UUID())"
-        try NodeConfiguration(dataDirectory: parent + "/").checkDataDirectory()
         let error = #expect(throws: (any Error).self) {
-            try NodeConfiguration(dataDirectory: parent + "/a").checkDataDirectory()
+            try PartitionStore.open(StoreConfiguration(directory: parent + "/a"))
         }
         #expect("\(error as Any)".contains("\(parent) does not exist"))
+        try StoreFile.createDirectory(parent + "/")
+        try FileManager.default.removeItem(atPath: parent)
     }
 }

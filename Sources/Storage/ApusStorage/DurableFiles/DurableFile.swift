@@ -16,11 +16,16 @@ package enum DurableFile<Failure: FileFailure> {
     package static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
     /// Creates the directory if it does not exist. If `syncName` is false, the caller must sync the parent
-    /// directory.
+    /// directory. Missing parents are not created, because they often mean that a volume is not mounted.
     package static func createDirectory(_ path: String, syncName: Bool = true) throws(Failure) {
         if FileCalls.current.makeDirectory(path) == 0 {
             if syncName { try syncDirectory(parent(of: path)) }
             return
+        }
+        if errno == ENOENT || errno == ENOTDIR {
+            let reason =
+                "the directory \(URL(filePath: path).deletingLastPathComponent().path) does not exist"
+            throw .io(operation: "creating the directory", path: path, reason: reason)
         }
         guard errno == EEXIST else { throw errnoError("creating the directory", path) }
         var status = stat()

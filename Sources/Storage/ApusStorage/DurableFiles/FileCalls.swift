@@ -38,7 +38,8 @@ package struct FileCalls: Sendable {
 
     private static let shared = CurrentCalls()
 
-    private static var system: FileCalls {
+    /// The real system calls.
+    package static var system: FileCalls {
         FileCalls(
             open: { Foundation.open($0, $1, 0o644) },
             close: { Foundation.close($0) },

@@ -5,11 +5,11 @@ import Foundation
 @testable import ApusMesh
 
 /// A temporary directory that is deleted when the test ends.
-final class StoreDirectory: Sendable {
+final class TempDirectory: Sendable {
     let path: String
 
     init() {
-        path = NSTemporaryDirectory() + "apus-consensus-" + UUID().uuidString
+        path = NSTemporaryDirectory() + "apus-mesh-" + UUID().uuidString
         try! FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
     }
 

@@ -7,7 +7,7 @@ import Testing
 
 /// Checks that acknowledged writes survive a crash at any point, and that every write is atomic.
 @Suite struct CrashTests {
-    private let scratch = StoreDirectory()
+    private let scratch = TempDirectory()
 
     /// Applies random Raft writes to a store, and calls `visit` with the expected states before and after
     /// each write. During that call, the directories `before` and `after` contain copies of the store's

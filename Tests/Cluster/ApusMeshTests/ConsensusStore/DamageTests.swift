@@ -9,7 +9,7 @@ import Testing
 /// Checks that a store with damaged files either opens with exactly the written state or fails with a
 /// descriptive error (D15, R13).
 @Suite struct DamageTests {
-    private let scratch = StoreDirectory()
+    private let scratch = TempDirectory()
 
     /// Fills `data` with a snapshot and entries in several terms, and returns the stored state.
     private func fill(_ count: UInt64 = 20, logBytesMax: Int = 4 << 20) throws -> Raft.PersistentState {

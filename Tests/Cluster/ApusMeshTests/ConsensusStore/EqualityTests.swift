@@ -14,7 +14,7 @@ import Testing
     }
 
     private func runScenario(seed: UInt64) throws -> Group.WriteKinds {
-        let scratch = StoreDirectory()
+        let scratch = TempDirectory()
         var group = try Group(seed: seed)
         let limits = ConsensusStore.Limits(logBytesMax: 100_000)
         var stores: [ConsensusStore?] = try group.members.indices.map { number in
@@ -43,7 +43,7 @@ import Testing
 
     @Test("A snapshot of many chunks is replaced as a whole")
     func snapshotOfManyChunksIsReplacedAsWhole() throws {
-        let scratch = StoreDirectory()
+        let scratch = TempDirectory()
         var disk = initialState
         let store = try ConsensusStore.open(
             directory: scratch.subpath("data"), replica: replica1, creating: initialState
@@ -64,7 +64,7 @@ import Testing
     func gapOrDuplicateEntryIsRejectedAsAreAllLaterWrites() throws {
         let entry = { Raft.Entry(position: Raft.Position(term: 1, index: $0), payload: .noop) }
         for wrong in [[entry(4)], [entry(2)], [entry(0)], [entry(3), entry(5)]] {
-            let scratch = StoreDirectory()
+            let scratch = TempDirectory()
             let store = try ConsensusStore.open(
                 directory: scratch.subpath("data"), replica: replica1, creating: initialState
             ).store

@@ -9,7 +9,7 @@ import Testing
 @Suite("Bootstrapping a cluster") struct FoundingTests {
     @Test("D29: bootstrapping stores the node's identity and makes it the only voter")
     func bootstrapCreatesSoleVoter() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let path = scratch.subpath("n1")
         var founding = BootstrapOptions(partitions: 8)
         founding.settings.replicationFactor = 3
@@ -46,7 +46,7 @@ import Testing
 
     @Test("A member's directory cannot be bootstrapped again")
     func secondBootstrapIsRejected() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let path = scratch.subpath("n1")
         let first = try MemberDirectory.open(path)
             .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
@@ -60,7 +60,7 @@ import Testing
 
     @Test("Bootstrapping restores a staged backup, even after an interrupted attempt")
     func bootstrapRestoresStagedBackup() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let (path, tables) = (scratch.subpath("n1"), scratch.subpath("tables.db"))
         try Connection(path: tables, create: true)
             .execute(
@@ -89,7 +89,7 @@ import Testing
 
     @Test("D30: a second process cannot open a locked directory")
     func lockedDirectoryIsRejected() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let first = try MemberDirectory.open(scratch.subpath("n1"))
         expectError("in use by another process") { _ = try MemberDirectory.open(scratch.subpath("n1")) }
         withExtendedLifetime(first) {}
@@ -97,7 +97,7 @@ import Testing
 
     @Test("Invalid options are rejected before anything is written")
     func invalidOptionsAreRejected() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let directory = try MemberDirectory.open(scratch.subpath("n1"))
         var settings = BootstrapOptions(partitions: 4)
         settings.settings.voterTarget = 2
@@ -118,11 +118,11 @@ import Testing
 
     @Test("R12: a member directory with missing files is rejected and never reformatted")
     func incompleteDirectoryIsRejected() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         _ = try MemberDirectory.open(scratch.subpath("n1"))
             .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         func without(_ name: String) throws -> MemberDirectory {
-            let path = try scratch.copy("n1", to: "copy")
+            let path = scratch.copy("n1", to: "copy")
             try FileManager.default.removeItem(atPath: path + "/" + name)
             return try MemberDirectory.open(path)
         }
@@ -141,7 +141,7 @@ import Testing
                 replica: try #require(other.membership?.replica))
         }
         expectError("mode 644") {
-            let path = try scratch.copy("n1", to: "copy")
+            let path = scratch.copy("n1", to: "copy")
             chmod(path + "/cluster/authority.key", 0o644)
             _ = try MemberDirectory.open(path)
         }
@@ -149,7 +149,7 @@ import Testing
 
     @Test("A single node's data directory is rejected and left unchanged")
     func singleNodeDirectoryIsRejected() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let store = try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("n1")))
         let identity = store.identity
         try store.close()
@@ -168,7 +168,7 @@ import Testing
 
     @Test("Data without an identity file is not deleted, even after an interrupted bootstrap")
     func dataWithoutIdentityIsPreserved() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("n1"))).close()
         let path = scratch.subpath("n1")
         try FileManager.default.removeItem(atPath: path + "/identity")
@@ -185,7 +185,7 @@ import Testing
 
     @Test("Bootstrapping can be retried after a crash at any stage", arguments: 0..<7)
     func bootstrapCanBeRetriedAfterCrash(_ lost: Int) throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let first = try MemberDirectory.open(scratch.subpath("n1"))
             .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         // Simulate a crash during bootstrap: remove the last `lost` of these files, which are listed in
@@ -194,7 +194,7 @@ import Testing
             "control", "lanes", "parts", "identity", "cluster/authority.key", "cluster/authority.pem",
             "cluster/node.pem", "cluster/peers",
         ]
-        let path = try scratch.copy("n1", to: "copy")
+        let path = scratch.copy("n1", to: "copy")
         for part in ["cluster/member"] + parts.suffix(lost) {
             try FileManager.default.removeItem(atPath: path + "/" + part)
         }
@@ -216,7 +216,7 @@ import Testing
 
     @Test("R15: a draft file never causes a previously started member to be erased")
     func draftNeverErasesStartedMember() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let path = scratch.subpath("n1")
         do {
             let directory = try MemberDirectory.open(path)
@@ -234,7 +234,7 @@ import Testing
 
     @Test("Voter addresses persist across restarts and can be edited manually")
     func voterAddressesPersist() throws {
-        let scratch = try TempDirectory()
+        let scratch = TempDirectory()
         let path = scratch.subpath("n1")
         do {
             let directory = try MemberDirectory.open(path)

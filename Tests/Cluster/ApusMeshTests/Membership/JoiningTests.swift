@@ -178,7 +178,7 @@ import Testing
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token(uses: 1)
         _ = try await testCluster.joiningNode(2).join("10.0.0.1:7420", with: token)
-        let copy = try testCluster.scratch.copy("n1", to: "copy")
+        let copy = testCluster.scratch.copy("n1", to: "copy")
         let directory = try MemberDirectory.open(copy)
         #expect(directory.tokens.entries.map(\.stores.count) == [1])
         var status = stat()

@@ -8,26 +8,6 @@ import Testing
 
 @testable import ApusMesh
 
-/// A temporary directory that is deleted when the test ends.
-final class TempDirectory: Sendable {
-    let path: String
-
-    init() throws {
-        path = NSTemporaryDirectory() + "apus-member-" + UUID().uuidString
-        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
-    }
-
-    deinit { try? FileManager.default.removeItem(atPath: path) }
-
-    func subpath(_ name: String) -> String { path + "/" + name }
-
-    func copy(_ from: String, to: String) throws -> String {
-        try? FileManager.default.removeItem(atPath: subpath(to))
-        try FileManager.default.copyItem(atPath: subpath(from), toPath: subpath(to))
-        return subpath(to)
-    }
-}
-
 enum Sample {
     static let now = Timestamp(rawValue: 1_800_000_000_000_000)
     static let profile = NodeProfile(
@@ -165,7 +145,7 @@ struct BootstrappedCluster {
     let clock = MembershipTestClock()
 
     init(_ founding: BootstrapOptions = BootstrapOptions(partitions: 4), isRunning: Bool = true) throws {
-        scratch = try TempDirectory()
+        scratch = TempDirectory()
         let directory = try MemberDirectory.open(scratch.subpath("n1"))
         firstMember = ClusterAdministrator(
             directory: directory, profile: Sample.profile(1), caller: network, clock: clock.read)

@@ -1,8 +1,5 @@
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
+import ApusStorage
+import Foundation
 
 /// Reads and writes key and certificate files. Files are replaced atomically (write a temporary file, fsync,
 /// rename, fsync the directory), and only their owner can read keys.
@@ -18,8 +15,7 @@ package enum CredentialFile {
         let temporary = path + ".new"
         // Remove any leftover temporary file, because it may have the wrong permissions.
         unlink(temporary)
-        let descriptor = Self.open(
-            temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode_t(access.rawValue))
+        let descriptor = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode_t(access.rawValue))
         guard descriptor >= 0 else { throw failure("creating", temporary) }
         do throws(CertificateError) {
             defer { close(descriptor) }
@@ -29,40 +25,14 @@ package enum CredentialFile {
                 guard count > 0 else { throw failure("writing", temporary) }
                 done += count
             }
-            guard flush(descriptor) == 0 else { throw failure("syncing", temporary) }
+            guard FileCalls.system.sync(descriptor, true) == 0 else { throw failure("syncing", temporary) }
         } catch {
             unlink(temporary)
             throw error
         }
         guard rename(temporary, path) == 0 else { throw failure("renaming", temporary) }
-        try syncDirectory(of: path)
-    }
-
-    private static func open(_ path: String, _ flags: Int32, _ mode: mode_t = 0) -> Int32 {
-        #if canImport(Glibc)
-        Glibc.open(path, flags, mode)
-        #else
-        Darwin.open(path, flags, mode)
-        #endif
-    }
-
-    /// Syncs a file. Uses `F_FULLFSYNC` on Apple platforms, where `fsync` leaves the data in the drive's
-    /// cache.
-    private static func flush(_ descriptor: Int32) -> Int32 {
-        #if canImport(Darwin)
-        if fcntl(descriptor, F_FULLFSYNC) == 0 { return 0 }
-        guard errno == ENOTSUP || errno == ENOTTY else { return -1 }
-        #endif
-        return fsync(descriptor)
-    }
-
-    private static func syncDirectory(of path: String) throws(CertificateError) {
-        let directory =
-            path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
-        let descriptor = open(directory, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw failure("opening", directory) }
-        defer { close(descriptor) }
-        guard flush(descriptor) == 0 else { throw failure("syncing", directory) }
+        let directory = StoreFile.parent(of: path)
+        guard FileCalls.system.syncDirectory(directory) == 0 else { throw failure("syncing", directory) }
     }
 
     /// The maximum file size. Valid keys and certificates are much smaller.
@@ -81,20 +51,12 @@ package enum CredentialFile {
         var bytes: [UInt8] = []
         while bytes.count <= bytesMax {
             let part = [UInt8](unsafeUninitializedCapacity: 4096) { buffer, count in
-                count = max(0, readChunk(descriptor, buffer))
+                count = max(0, Foundation.read(descriptor, buffer.baseAddress, buffer.count))
             }
             guard !part.isEmpty else { return bytes }
             bytes += part
         }
         throw .unreadable(what: path)
-    }
-
-    private static func readChunk(_ descriptor: Int32, _ buffer: UnsafeMutableBufferPointer<UInt8>) -> Int {
-        #if canImport(Glibc)
-        Glibc.read(descriptor, buffer.baseAddress, buffer.count)
-        #else
-        Darwin.read(descriptor, buffer.baseAddress, buffer.count)
-        #endif
     }
 
     private static func failure(_ operation: String, _ path: String) -> CertificateError {
