@@ -13,8 +13,10 @@ extension Simulation {
             evidence: process.server.isLeader ? process.server.evidence() : [:],
             unfit: process.server.isLeader ? process.server.unfitNodes : [],
             slowness: process.server.slowness,
-            reports: {
-                settings.extremes.reportsLogs ? reports($0, of: machines[index].disk.bootstrapper) : []
+            successor: { partition, candidates in
+                guard settings.extremes.reportsLogs else { return candidates.first }
+                return longestLog(
+                    of: partition, among: candidates, founder: machines[index].disk.bootstrapper)
             })
         for decision in decisions {
             addTrace("controller at m\(index): \(decision)")
@@ -81,15 +83,19 @@ extension Simulation {
         }
     }
 
-    private func reports(_ partition: PartitionID, of founder: Int?) -> [LogReport] {
-        machines.compactMap { machine in
-            guard machine.disk.bootstrapper == founder, let process = machine.process,
-                let instance = process.instance,
-                let replica = process.replication?.replicas[partition]
-            else { return nil }
-            let end = replica.log.end
-            return LogReport(instance: instance, end: LogReport.End(epoch: end.epoch, position: end.position))
+    /// Returns the first candidate whose log is the longest. Candidates that are not running come last.
+    private func longestLog(
+        of partition: PartitionID, among candidates: [NodeIncarnation], founder: Int?
+    ) -> NodeIncarnation? {
+        var ends: [NodeIncarnation: (Epoch, LogPosition)] = [:]
+        for machine in machines where machine.disk.bootstrapper == founder {
+            guard let process = machine.process, let instance = process.instance,
+                let end = process.replication?.replicas[partition]?.log.end
+            else { continue }
+            ends[instance] = (end.epoch, end.position)
         }
+        guard let longest = candidates.compactMap({ ends[$0] }).max(by: <) else { return candidates.first }
+        return candidates.first { ends[$0].map { $0 == longest } ?? false }
     }
 
     private func propose(_ commands: [Command], _ index: Int, _ process: SimulatedProcess) {

@@ -106,13 +106,13 @@ package struct Controller: Sendable {
     ///   - unfit: The nodes that should not own partitions at the moment.
     ///   - delaying: The owners whose handovers are waiting for long-running steps.
     ///   - slowness: This voter's assessment of slow nodes.
-    ///   - reports: Returns the known log ends of a partition's replicas. Promotion is safe without them (R1,
-    ///     R4). Only simulations pass them: in production, the new owner compares the logs itself (R20).
+    ///   - successor: Chooses a new owner from the candidates, which are sorted best first. Every choice is
+    ///     safe (R1, R4), because the new owner compares the logs (R20). Only simulations replace it.
     /// - Returns: The actions, or an empty array if this voter is not the leader.
     package mutating func tick(
         _ map: ClusterMap, group: Group, isLeader: Bool, evidence: [NodeID: Evidence] = [:],
         unfit: Set<NodeID> = [], delaying: Set<NodeID> = [], slowness: SlowNodeDetector = SlowNodeDetector(),
-        reports: (PartitionID) -> [LogReport] = { _ in [] }
+        successor: (PartitionID, [NodeIncarnation]) -> NodeIncarnation? = { $1.first }
     ) -> [Decision] {
         guard isLeader else {
             if now > 0 { self = Controller(me: localReplica, settings: settings, planner: planner) }
@@ -134,7 +134,7 @@ package struct Controller: Sendable {
             return decisions + (decision.map { [$0] } ?? [])
         }
         if let decision = avoidSlowNodes(map, group, slowness) { decisions.append(decision) }
-        let (grants, hasPendingGrants) = proposeGrants(map, reports)
+        let (grants, hasPendingGrants) = proposeGrants(map, successor)
         if !grants.isEmpty { decisions.append(.propose(grants)) }
         // Do not rebalance while ownership grants are pending, because they will change the planner's input.
         if !hasPendingGrants { decisions += plan(map, unfit) }
@@ -197,7 +197,7 @@ package struct Controller: Sendable {
     /// Returns the commands that assign owners to unowned partitions. `hasPendingGrants` is true if any such
     /// command was created now or is still pending from an earlier tick.
     private mutating func proposeGrants(
-        _ map: ClusterMap, _ reports: (PartitionID) -> [LogReport]
+        _ map: ClusterMap, _ successor: (PartitionID, [NodeIncarnation]) -> NodeIncarnation?
     ) -> (commands: [Command], hasPendingGrants: Bool) {
         var owned: [NodeID: Int]?
         var commands: [Command] = []
@@ -212,7 +212,7 @@ package struct Controller: Sendable {
             let counts = owned ?? map.ownedCounts()
             owned = counts
             guard commands.count < Self.grantsMax else { break }
-            guard let instance = map.candidates(for: partition, reports: reports(id), owned: counts).first,
+            guard let instance = successor(id, map.candidates(for: partition, owned: counts)),
                 let command = map.promotion(of: id, to: instance)
             else { continue }
             hasPendingGrants = true

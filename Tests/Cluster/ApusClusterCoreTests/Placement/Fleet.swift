@@ -97,7 +97,7 @@ struct Fleet {
         var commands: [Command] = []
         for number in map.partitions.indices where map.partitions[number].owner == nil {
             let id = PartitionID(number)
-            if let instance = map.promotionCandidates(for: id, reports: []).first,
+            if let instance = map.promotionCandidates(for: id).first,
                 let command = map.promotion(of: id, to: instance)
             {
                 commands.append(command)

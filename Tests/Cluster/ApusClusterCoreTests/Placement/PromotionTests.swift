@@ -71,42 +71,20 @@ struct PromotionTests {
         #expect(plane.partition(0).inSync == members.dropLast())
     }
 
-    @Test("D14, R13: candidates are ranked by epoch and position, excluding any that lost records")
-    func candidatesRankByLogEnd() {
+    @Test("R4: candidates are the live in-sync replicas, ranked by their load")
+    func candidatesRankByLoad() {
         var plane = planeWithThreeReplicas()
         plane.join(store: 1, last: 1)
-        func report(
-            _ node: UInt64, _ epoch: UInt64, _ position: UInt64, acknowledged: UInt64? = nil
-        )
-            -> LogReport
-        {
-            func end(_ position: UInt64) -> LogReport.End {
-                .init(epoch: Epoch(rawValue: epoch), position: LogPosition(rawValue: position))
-            }
-            return LogReport(
-                instance: plane.instance(node), end: end(position), acknowledged: acknowledged.map(end))
-        }
-        func order(_ reports: [LogReport], excluding: Set<NodeID> = []) -> [UInt64] {
-            plane.map.promotionCandidates(for: PartitionID(0), reports: reports, excluding: excluding)
-                .map(\.node.rawValue)
-        }
-        #expect(order([report(1, 1, 5), report(2, 1, 9), report(3, 1, 7)]) == [2, 3, 1])
-        #expect(order([report(1, 2, 5), report(2, 1, 9), report(3, 1, 7)]) == [1, 2, 3])
-        #expect(order([report(3, 1, 1)]) == [3, 1, 2])
-        #expect(order([report(2, 1, 6, acknowledged: 8), report(3, 1, 7, acknowledged: 7)]) == [3, 1])
-        #expect(order([report(2, 1, 9), report(4, 1, 99)], excluding: [NodeID(rawValue: 2)]) == [1, 3])
-        // A report is ignored if its incarnation differs from the node's current incarnation.
-        var old = report(2, 9, 9)
-        old.instance.incarnation = Incarnation(rawValue: 7)
-        #expect(order([old, report(1, 1, 1)]) == [1, 2, 3])
-        // Ties favor nodes that are not draining, and then nodes that own fewer partitions.
+        func order() -> [UInt64] { plane.map.promotionCandidates(for: PartitionID(0)).map(\.node.rawValue) }
+        #expect(order() == [1, 2, 3])
+        // The order favors nodes that are not draining, and then nodes that own fewer partitions.
         plane.promote(1, to: 1)
-        #expect(order([]) == [2, 3, 1])
+        #expect(order() == [2, 3, 1])
         plane.run(.drain(NodeID(rawValue: 2), plane.instance(2).incarnation, true))
-        #expect(order([]) == [3, 1, 2])
+        #expect(order() == [3, 1, 2])
         plane.declareDown(3)
-        #expect(order([]) == [1, 2])
-        #expect(plane.map.promotionCandidates(for: PartitionID(99), reports: []).isEmpty)
+        #expect(order() == [1, 2])
+        #expect(plane.map.promotionCandidates(for: PartitionID(99)).isEmpty)
     }
 
     @Test("A stale promotion does not block the other promotions in its batch")
