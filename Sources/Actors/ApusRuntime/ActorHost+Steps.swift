@@ -66,11 +66,3 @@ extension ActorHost {
         entry.idempotencyKey(run: LiveActor.runName(store, actor, id))
     }
 }
-
-extension ActorHost {
-    /// Quarantines an in-memory actor as if its code had trapped repeatedly. For tests.
-    package func quarantine(_ actor: ActorAddress, _ reason: String) async {
-        let shard = shard(of: ring.partition(of: actor))
-        await shard.executor.run { shard.partition(of: actor)?.actors[actor]?.faults.quarantine(reason) }
-    }
-}

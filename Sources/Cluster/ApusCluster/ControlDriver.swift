@@ -13,7 +13,7 @@ import Synchronization
 /// the `Controller`.
 ///
 /// Effects must be performed in the same order as in the simulator (`Simulation+Processes.swift`).
-package actor ControlDriver: ControlPlane {
+package actor ControlDriver {
     /// The tick interval of `ControlServer` and `ControlClient`. The election timeout is at least ten ticks.
     static let tickInterval = Duration.milliseconds(50)
     /// The Raft settings. An idle leader sends three heartbeats per minimum election timeout, and sends new
@@ -111,8 +111,6 @@ package actor ControlDriver: ControlPlane {
 
     /// Returns the Raft leader, if this node knows it.
     package func leader() -> NodeID? { server.raft.leader?.node }
-
-    package func currentMap() -> ClusterMap? { client.map }
 
     package func timeWithoutMajority() -> Duration? {
         let silence = Self.tickInterval * client.silentTicks

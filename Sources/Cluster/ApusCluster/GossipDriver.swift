@@ -49,10 +49,6 @@ package actor GossipDriver {
         swim?.isSuspected(node, incarnation) ?? false
     }
 
-    /// Whether all peers have stopped responding. If so, the fault is probably on this node, and `views()` is
-    /// unreliable.
-    package var isIsolated: Bool { swim?.isIsolated ?? false }
-
     // MARK: Events
 
     /// Starts gossiping after registration. Applies `map` immediately, because the map may not change again

@@ -87,8 +87,6 @@ final class ReplicaWorkQueue: Sendable {
         for read in reads { read.reply(false) }
     }
 
-    var isClosed: Bool { state.withLock { $0.isClosed } }
-
     /// Adds work and wakes the loop if necessary. Returns false if the queue is closed.
     @discardableResult
     private func enqueue(_ body: (inout Content) -> Void) -> Bool {

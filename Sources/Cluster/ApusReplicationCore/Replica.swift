@@ -111,13 +111,6 @@ package struct Replica: Sendable {
     /// The epoch in which this node may run turns, or nil if it is not serving the partition.
     package var servingEpoch: Epoch? { owner.flatMap { $0.isServing ? $0.epoch : nil } }
 
-    /// Processes an event and returns the effects to perform. `now` is a monotonic time in microseconds.
-    package mutating func handle(_ event: ReplicaEvent, now: UInt64) -> [ReplicaEffect] {
-        var effects: [ReplicaEffect] = []
-        handle(event, now: now, &effects)
-        return effects
-    }
-
     /// Processes an event and appends its effects, so that the caller can reuse one array.
     mutating func handle(_ event: ReplicaEvent, now: UInt64, _ effects: inout [ReplicaEffect]) {
         switch event {

@@ -15,7 +15,6 @@ package struct EffectModel: Sendable {
     }
 
     private var keys: [String: Set<String>] = [:]
-    package private(set) var verifiedCount = 0
 
     package init(_ calls: [Call]) {
         for (index, call) in calls.enumerated() where call.status == 200 {
@@ -26,7 +25,6 @@ package struct EffectModel: Sendable {
 
     /// Checks that the effect occurred exactly once if `happens` is true, and never otherwise.
     package mutating func judge(_ path: String, happens: Bool, _ verdict: inout LoadFindings) {
-        verifiedCount += 1
         let found = keys[path]?.count ?? 0
         let expected = happens ? 1 : 0
         if found < expected {

@@ -39,39 +39,20 @@ package final class LoadRun: Sendable {
     /// The first part of every actor's key, which is unique to this test.
     package let keyPrefix: String
 
-    package convenience init(
-        _ settings: LoadSettings, host: String, port: Int, outside: NodeLocation? = nil
-    ) {
-        let configuration = Self.configuration(settings)
-        self.init(
-            settings, ApusConnection(host: host, port: port, configuration: configuration),
-            [HTTPCaller(host: host, port: port, token: NodeConnection.tokenFromEnvironment)], outside)
-    }
-
     /// Creates a load test. `nodes` can be any subset of a cluster's nodes, and `outside` is the address of
     /// the mock services.
-    package convenience init(
+    package init(
         _ settings: LoadSettings, nodes: [NodeLocation], outside: NodeLocation? = nil
     ) throws(ClientConfigurationError) {
-        self.init(
-            settings,
-            try ApusConnection(
-                nodes: nodes.map(\.description), configuration: Self.configuration(settings)),
-            nodes.map {
-                HTTPCaller(
-                    $0.address, token: NodeConnection.tokenFromEnvironment,
-                    caFile: NodeConnection.caFileFromEnvironment)
-            }, outside)
-    }
-
-    private init(
-        _ settings: LoadSettings, _ connection: ApusConnection, _ callers: [HTTPCaller],
-        _ outside: NodeLocation?
-    ) {
+        connection = try ApusConnection(
+            nodes: nodes.map(\.description), configuration: Self.configuration(settings))
+        httpClients = nodes.map {
+            HTTPCaller(
+                $0.address, token: NodeConnection.tokenFromEnvironment,
+                caFile: NodeConnection.caFileFromEnvironment)
+        }
         self.settings = settings
-        self.connection = connection
-        self.httpClients = callers
-        self.mockServices = outside
+        mockServices = outside
         program = Mutex(LoadProgram(settings))
         keyPrefix = "load-\(settings.seed)-\(connection.session.description.prefix(8))"
         model = Mutex(LoadModel(name: keyPrefix, settings: settings))

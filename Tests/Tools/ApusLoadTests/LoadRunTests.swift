@@ -99,7 +99,9 @@ struct LoadRunTests {
         settings.accountsPerBank = 2
         settings.timerCount = 30
         settings.timersDue = .zero ... .milliseconds(500)
-        let report = try await LoadRun(settings, host: "127.0.0.1", port: node.port, outside: outside).run()
+        let report = try await LoadRun(
+            settings, nodes: [NodeLocation(host: "127.0.0.1", port: node.port)], outside: outside
+        ).run()
         let model = report.model
         #expect(model.acknowledgedCount == 630, "\(model.firstRejection ?? "")")
         #expect(report.violations == LoadFindings())
@@ -123,7 +125,8 @@ struct LoadRunTests {
             service: FaultyService(fault), host: "127.0.0.1", port: 0, logger: quietLogger)
         var settings = settings
         settings.requestsPercent = 0
-        let report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()
+        let report = try await LoadRun(settings, nodes: [NodeLocation(host: "127.0.0.1", port: gateway.port)])
+            .run()
         #expect(report.model.acknowledgedCount == 400)
         #expect(report.violations.duplicateCount == (fault == .doubles ? 1 : 0), "\(report.violations)")
         // The exact count varies, because one lost increment can cause later increments to be reported as
@@ -141,7 +144,8 @@ struct LoadRunTests {
         settings.operationsMax = 150
         settings.requestsPercent = 0
         settings.keyedPercent = 40
-        let report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()
+        let report = try await LoadRun(settings, nodes: [NodeLocation(host: "127.0.0.1", port: gateway.port)])
+            .run()
         #expect(report.model.acknowledgedCount == 150 && report.model.unknownCount == 0)
         #expect(report.violations == LoadFindings())
         #expect(report.model.counters.actualTotal == report.model.counters.acknowledgedTotal)
@@ -154,7 +158,8 @@ struct LoadRunTests {
             service: FaultyService(.doubles), host: "127.0.0.1", port: 0, logger: quietLogger)
         var settings = settings
         settings.requestsPercent = 0
-        var report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()
+        var report = try await LoadRun(settings, nodes: [NodeLocation(host: "127.0.0.1", port: gateway.port)])
+            .run()
         report.command = "apus-load --seed 1"
         await gateway.stop(within: .zero)
         let text = report.lines(.plain).joined(separator: "\n")

@@ -29,7 +29,7 @@ package final class MemoryStore: HostStore {
         var usedSpaces: Set<ItemSpace> = []
     }
 
-    private struct MutableState {
+    struct MutableState {
         var tables = Tables()
         var recordCount = 0
         var recordBytes = 0
@@ -43,7 +43,7 @@ package final class MemoryStore: HostStore {
         var capturedRecords: [[UInt8]]?
     }
 
-    private let mutableState = Mutex(MutableState())
+    let mutableState = Mutex(MutableState())
     package let identity: StoreIdentity
 
     /// Creates an empty store.
@@ -60,7 +60,7 @@ package final class MemoryStore: HostStore {
         mutableState.withLock { $0.crashAfter = crashAfter }
     }
 
-    private init(copying tables: Tables, of old: MemoryStore, crashAfter: Int?) {
+    init(copying tables: Tables, of old: MemoryStore, crashAfter: Int?) {
         identity = old.identity
         let version = old.formatVersion
         mutableState.withLock { live in
@@ -85,17 +85,6 @@ package final class MemoryStore: HostStore {
         return MemoryStore(copying: tables, of: self, crashAfter: left)
     }
 
-    /// Returns a copy in which `partition` is reverted to its contents in `earlier`, to simulate data loss
-    /// from a forced promotion.
-    package func reopened(reverting partition: PartitionID, to earlier: MemoryStore) -> MemoryStore {
-        var tables = mutableState.withLock { $0.tables }
-        let old = earlier.mutableState.withLock { $0.tables }
-        tables.logEnds[partition] = old.logEnds[partition]
-        tables.rows[partition] = old.rows[partition]
-        tables.partitionItems[partition] = old.partitionItems[partition]
-        return MemoryStore(copying: tables, of: self, crashAfter: nil)
-    }
-
     /// Whether the store crashed at its `crashAfter` limit.
     package var hasReachedCrashPoint: Bool {
         mutableState.withLock { $0.isCrashed && $0.recordCount == $0.crashAfter }
@@ -104,27 +93,10 @@ package final class MemoryStore: HostStore {
     package var isCrashed: Bool { mutableState.withLock { $0.isCrashed } }
     /// The number of turn records stored since the store was opened.
     package var recordCount: Int { mutableState.withLock { $0.recordCount } }
-    /// The total size in bytes of the records stored since the store was opened.
-    package var recordBytes: Int { mutableState.withLock { $0.recordBytes } }
     /// Returns the records stored since the previous call. The first call enables capturing and returns an
     /// empty array.
     package func captureRecords() -> [[UInt8]] {
         mutableState.withLock { exchange(&$0.capturedRecords, with: []) ?? [] }
-    }
-
-    /// The actor-level item spaces that have been modified so far.
-    package var usedSpaces: Set<ItemSpace> { mutableState.withLock { $0.tables.usedSpaces } }
-
-    /// Overwrites every actor's state, to simulate data from another version of the program.
-    package func overwriteStates(with state: [UInt8]) {
-        mutableState.withLock { live in
-            for (partition, rows) in live.tables.rows {
-                for id in rows.keys {
-                    live.tables.rows[partition]?[id]?.stored.state = state
-                    live.tables.rows[partition]?[id]?.items[.stateEdit] = nil
-                }
-            }
-        }
     }
 
     /// Simulates a crash now. All later records are dropped.

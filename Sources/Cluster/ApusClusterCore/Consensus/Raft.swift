@@ -91,17 +91,8 @@ package struct Raft: Sendable {
     /// The latest membership configuration in the log, even if it is not yet committed.
     package var configuration: Configuration { log.configuration }
 
-    /// The last index that the local snapshot includes.
-    package var snapshotIndex: Index { snapshot.position.index }
-
     /// The position of the last entry, which may be neither committed nor durable.
     package var lastPosition: Position { log.last }
-
-    /// The last index that is synced on this replica.
-    package var durableIndex: Index { persistence.durableIndex }
-
-    /// Returns the term of an entry, or nil if the entry is compacted or does not exist.
-    package func term(at index: Index) -> Term? { log.term(at: index) }
 
     package mutating func handle(_ event: Event) -> Output {
         guard fault == nil else { return faultOutput() }

@@ -96,11 +96,6 @@ package struct Plan: Hashable, Sendable {
     package let moves: [Move]
 
     package var isEmpty: Bool { assignments.isEmpty && moves.isEmpty }
-
-    /// The commands of the plan in the order in which they can be applied as one entry.
-    package var commands: [Command] {
-        (assignments.isEmpty ? [] : [.setTargets(assignments, mapVersion)]) + moves.map(\.command)
-    }
 }
 
 /// A single change that moves a partition's replicas or ownership toward its target nodes.

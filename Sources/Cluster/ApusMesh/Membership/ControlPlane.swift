@@ -39,12 +39,6 @@ package protocol ControlPlane: Sendable {
 }
 
 extension ControlPlane {
-    package func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? { nil }
-    package func isBootstrapping() async -> Bool { false }
-    package func views() async -> [NodeID: MemberView] { [:] }
-    package func formatUpgrade() async -> FormatUpgrade? { nil }
-    package func requestFormatUpgrade() async {}
-
     /// Proposes idempotent commands, and retries while their outcome is unknown. The retry period is longer
     /// than a leader election.
     func proposeWithRetries(_ commands: [Command]) async throws(ActorError) -> [Outcome] {

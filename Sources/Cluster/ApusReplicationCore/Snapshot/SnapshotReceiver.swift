@@ -52,8 +52,6 @@ package struct SnapshotReceiver: Hashable, Sendable {
         self.settings = settings
     }
 
-    package var writtenBytes: Int { min(header.byteCount, writtenChunks * header.chunkBytes) }
-
     package mutating func handle(_ event: Event) -> [Effect] {
         guard !hasEnded else { return [] }
         switch event {

@@ -20,7 +20,7 @@ package final class ActorDatabase: SQLPerformer {
         case read, write
     }
 
-    private enum Phase {
+    enum Phase {
         case idle
         case open(Access)
         /// An error aborted the transaction.
@@ -33,7 +33,7 @@ package final class ActorDatabase: SQLPerformer {
     private(set) var pages: CapturedPages?
     private var connection: DatabaseConnection?
     private(set) var transactionContext = TransactionContext(microseconds: 0, seed: 0)
-    private var phase = Phase.idle
+    private(set) var phase = Phase.idle
     /// The options of the current bulk transaction, or nil if none is open. A bulk transaction uses its own
     /// connection.
     private var bulkOptions: BulkOptions?
@@ -58,12 +58,6 @@ package final class ActorDatabase: SQLPerformer {
     private static let systemScratchDirectory = NSTemporaryDirectory()
 
     // MARK: Transactions
-
-    /// Whether a transaction has begun and still needs `commit()` or `rollback()`, even if an error has
-    /// aborted it.
-    package var isInTransaction: Bool {
-        if case .idle = phase { false } else { true }
-    }
 
     /// Begins a transaction, after rolling back any open one. End it with `commit()` or `rollback()`.
     package func begin(_ access: Access = .write, at moment: TransactionContext) {
@@ -124,7 +118,7 @@ package final class ActorDatabase: SQLPerformer {
         return connection.pages
     }
 
-    private func commitCapturedPages(
+    func commitCapturedPages(
         _ connection: DatabaseConnection
     ) throws(DatabaseError) -> DatabaseChange? {
         // Reject an oversized bulk transaction, because committing it would load all of its pages into
@@ -156,17 +150,6 @@ package final class ActorDatabase: SQLPerformer {
         if !isClean || connection.hasTemporaryObjects || connection.isInTransaction { closeConnection() }
     }
 
-    /// Compacts the database. This is a separate transaction, because VACUUM cannot run inside one.
-    /// - Returns: the change, or nil if no page changed.
-    package func vacuum(at moment: TransactionContext) throws(DatabaseError) -> DatabaseChange? {
-        rollback()
-        defer { rollback() }
-        self.transactionContext = moment
-        let connection = try ensureConnection()
-        try connection.perform("VACUUM")
-        return try commitCapturedPages(connection)
-    }
-
     /// Reverts the last commit. Call this if the commit's change could not be added to a log record.
     /// - Returns: false if there is no commit to revert, or if it was already applied to the `PageSource`.
     @discardableResult
@@ -188,13 +171,6 @@ package final class ActorDatabase: SQLPerformer {
     /// Releases the in-memory pages of all commits up to `revision`. Call this after those commits have been
     /// applied to the `PageSource`.
     package func markApplied(through revision: UInt64) { pages?.markApplied(through: revision) }
-
-    /// Whether some commits have not been applied to the page source yet. Until they are, this object must
-    /// stay in memory.
-    package var hasUnappliedCommits: Bool { pages?.hasUnappliedCommits ?? false }
-
-    /// Frees SQLite's page cache and leaves the connection open.
-    package func releaseMemory() { connection?.releaseMemory() }
 
     /// Rolls back any open transaction and closes the SQLite connection, which accounts for most of the
     /// memory. The next statement reopens it.
@@ -220,7 +196,7 @@ package final class ActorDatabase: SQLPerformer {
         } catch { throw DatabaseError(pageFailure: error) }
     }
 
-    private func ensureConnection() throws(DatabaseError) -> DatabaseConnection {
+    func ensureConnection() throws(DatabaseError) -> DatabaseConnection {
         let connection = if let connection { connection } else { try connect() }
         self.connection = connection
         connection.transactionContext = transactionContext

@@ -1,20 +1,20 @@
 /// The resource limits of an actor's database and its statements. An operation that exceeds a limit fails
 /// with an error that names the limit, and the actor keeps running.
 package struct DatabaseLimits: Hashable, Sendable {
-    package var databaseBytesMax: Int
+    package var databaseBytesMax: Int = 10 << 30
     /// The total size of the pages that one transaction may change. They stay in memory until it ends, and
     /// are then written to one record.
-    package var changedBytesMax: Int
+    package var changedBytesMax: Int = 64 << 20
     /// The maximum number of rows in one result.
-    package var resultRowsMax: Int
-    package var resultBytesMax: Int
+    package var resultRowsMax: Int = 1_000_000
+    package var resultBytesMax: Int = 64 << 20
     /// The maximum size of a string, blob or table row.
-    package var valueBytesMax: Int
+    package var valueBytesMax: Int = 16 << 20
     /// The statement timeout, or nil for no timeout. Simulations use nil, because their clock does not
     /// advance while a statement runs.
-    package var statementTimeout: Duration?
+    package var statementTimeout: Duration? = .seconds(10)
     /// The memory that SQLite may allocate in one transaction, including sorts and changed pages.
-    package var memoryBytesMax: Int
+    package var memoryBytesMax: Int = 256 << 20
 
     /// The time limit of one migration, and of the integrity check of an imported file.
     package static let migrationTimeout = Duration.seconds(3_600)
@@ -26,19 +26,7 @@ package struct DatabaseLimits: Hashable, Sendable {
     /// The size limit of the rows that an operator's request returns.
     package static let externalResultBytesMax = 4 << 20
 
-    package init(
-        databaseBytesMax: Int = 10 << 30, changedBytesMax: Int = 64 << 20, resultRowsMax: Int = 1_000_000,
-        resultBytesMax: Int = 64 << 20, valueBytesMax: Int = 16 << 20,
-        statementTime: Duration? = .seconds(10), memoryBytesMax: Int = 256 << 20
-    ) {
-        self.databaseBytesMax = databaseBytesMax
-        self.changedBytesMax = changedBytesMax
-        self.resultRowsMax = resultRowsMax
-        self.resultBytesMax = resultBytesMax
-        self.valueBytesMax = valueBytesMax
-        self.statementTimeout = statementTime
-        self.memoryBytesMax = memoryBytesMax
-    }
+    package init() {}
 
     var forExternalRead: DatabaseLimits {
         var limits = self

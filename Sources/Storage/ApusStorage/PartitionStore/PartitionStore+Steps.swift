@@ -23,13 +23,6 @@ extension PartitionStore {
         return true
     }
 
-    /// Performs the next queued snapshot read or write.
-    /// - Returns: whether there was any work.
-    package func stepSnapshots() -> Bool {
-        requireStepped()
-        return snapshots.queue.step()
-    }
-
     /// Simulates a process crash: releases all files and the directory lock without committing or invoking
     /// callbacks. Writes in the operating system's cache survive.
     package func abandon() {

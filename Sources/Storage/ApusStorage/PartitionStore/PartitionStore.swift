@@ -221,24 +221,9 @@ package final class PartitionStore: Sendable {
         try read(partition) { (file) throws(StoreError) in try file.item(id, of: actor, space: space) } ?? nil
     }
 
-    /// Returns up to `limit` actors whose wake time is at or before `time`, earliest first. `time` is in
-    /// microseconds since 1970.
-    package func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        try read(partition) { (file) throws(StoreError) in
-            try file.dueActors(through: time, limit: limit)
-        } ?? []
-    }
-
     /// Returns the wake times of a partition's actors, earliest first. It reads only the index.
     package func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
         try read(partition) { (file) throws(StoreError) in try file.wakeTimes() } ?? []
-    }
-
-    /// Returns the partition's earliest wake time in microseconds since 1970, or nil if there is none.
-    package func nextWake(in partition: PartitionID) throws(StoreError) -> UInt64? {
-        try read(partition) { (file) throws(StoreError) in try file.nextWake() }
     }
 
     /// Returns up to `limit` actors ordered by kind and key, optionally of one kind only. `after` is the last

@@ -36,8 +36,6 @@ package struct SQLiteError: Error, Hashable, Sendable, CustomStringConvertible {
     }
     /// Whether an allocation failed. This does not imply a problem with the file.
     package var isOutOfMemory: Bool { code == SQLITE_NOMEM }
-    /// Whether the file is corrupt or is not a database.
-    package var isCorrupt: Bool { code == SQLITE_CORRUPT || code == SQLITE_NOTADB }
     /// Whether the file or its directory is read-only.
     package var isReadOnly: Bool { code == SQLITE_READONLY || code == SQLITE_PERM }
     /// Whether another connection has locked the file.
@@ -47,8 +45,6 @@ package struct SQLiteError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Whether the file could not be opened, because it is missing or inaccessible or too many files are
     /// open.
     package var isOpenFailure: Bool { code == SQLITE_CANTOPEN }
-    /// Whether a constraint, such as a unique key, was violated.
-    package var isConstraintViolation: Bool { code == SQLITE_CONSTRAINT }
 
     package var description: String { "SQLite error \(extendedCode) (\(message)) in: \(operation)" }
 }

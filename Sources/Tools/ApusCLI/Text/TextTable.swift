@@ -15,7 +15,6 @@ package struct TextTable: Sendable {
     private enum Row {
         case cells([Cell])
         case note(String, Style.Color?)
-        case rule
     }
 
     private let columns: [(title: String, side: Alignment)]
@@ -32,7 +31,6 @@ package struct TextTable: Sendable {
     package mutating func addNote(_ text: String, _ colour: Style.Color? = nil) {
         rows.append(.note(text, colour))
     }
-    package mutating func addRule() { rows.append(.rule) }
 
     package func lines(_ style: Style, indent: String = "") -> [String] {
         var widths = columns.map(\.title.count)
@@ -42,14 +40,12 @@ package struct TextTable: Sendable {
             }
         }
         narrow(&widths, to: style.columns.map { $0 - indent.count })
-        let width = widths.reduce(0, +) + gap.count * (widths.count - 1)
         let title = columns.map { Cell($0.title, .faint) }
         return [indent + line(title, widths, style)]
             + rows.map { row in
                 switch row {
                 case .cells(let cells): indent + line(cells, widths, style)
                 case .note(let text, let colour): indent + (colour.map { style($0, text) } ?? text)
-                case .rule: indent + style(.faint, String(repeating: "-", count: width))
                 }
             }
     }

@@ -211,3 +211,15 @@ func expectError(
         #expect(text.contains(part), sourceLocation: location)
     }
 }
+
+extension FakeControlPlane {
+    func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? { nil }
+
+    func isBootstrapping() async -> Bool { false }
+
+    func views() async -> [NodeID: MemberView] { [:] }
+
+    func formatUpgrade() async -> FormatUpgrade? { nil }
+
+    func requestFormatUpgrade() async {}
+}

@@ -93,9 +93,6 @@ final class DatabaseConnection {
         handle = nil
     }
 
-    /// Frees pages and other memory that is not in use.
-    func releaseMemory() { sqlite3_db_release_memory(handle) }
-
     /// Turns foreign key enforcement on or off. Unlike the pragma, this works inside a transaction.
     func enforceForeignKeys(_ isOn: Bool) { apus_capture_foreign_keys(handle, isOn ? 1 : 0) }
 

@@ -10,7 +10,6 @@ struct Retention {
         var first: UInt64
         var last: UInt64
         var bytes: Int
-        var rowCount: Int { Int(last - first) + 1 }
         /// For each partition in the group, the position up to which it must be checkpointed before the group
         /// can be deleted. Zero if the partition has only epoch entries here.
         var endPositions: [PartitionID: LogPosition]

@@ -111,9 +111,4 @@ extension PartitionStore {
         }
         return true
     }
-
-    /// Retains a partition's records after `position`, so that a replica can catch up from the journal.
-    package func pinJournal(of partition: PartitionID, after position: LogPosition) -> JournalPin {
-        snapshots.pins.pin(partition, after: position)
-    }
 }

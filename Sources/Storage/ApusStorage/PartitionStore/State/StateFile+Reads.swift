@@ -102,28 +102,6 @@ extension StateFile {
         }
     }
 
-    func dueActors(
-        through time: UInt64, limit: Int
-    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        let rows = try mappingErrors { () throws(SQLiteError) in
-            let rows = try connection.statement(
-                """
-                SELECT id, kind, key, wake FROM actor WHERE wake IS NOT NULL AND wake <= ?1 \
-                ORDER BY wake, id LIMIT ?2
-                """)
-            try rows.bind(Int64(clamping: time), at: 1)
-            try rows.bind(Int64(limit), at: 2)
-            return rows
-        }
-        defer { rows.reset() }
-        var due: [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] = []
-        while try mappingErrors({ () throws(SQLiteError) in try rows.step() }) {
-            let id = ActorID(rawValue: UInt64(bitPattern: rows.integer(at: 0)))
-            due.append((id, try address(rows, of: id), Self.decodeWakeTime(rows.integer(at: 3))))
-        }
-        return due
-    }
-
     func wakeTimes() throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
         try mappingErrors { () throws(SQLiteError) in
             let rows = try connection.statement(
@@ -142,15 +120,6 @@ extension StateFile {
     /// `Int64.max`, because SQLite's integers are signed.
     private static func decodeWakeTime(_ stored: Int64) -> UInt64 {
         stored == .max ? .max : UInt64(clamping: stored)
-    }
-
-    func nextWake() throws(StoreError) -> UInt64? {
-        try mappingErrors { () throws(SQLiteError) in
-            let row = try connection.statement("SELECT min(wake) FROM actor WHERE wake IS NOT NULL")
-            defer { row.reset() }
-            guard try row.step() else { return nil }
-            return row.optionalInteger(at: 0).map(Self.decodeWakeTime)
-        }
     }
 
     private func actors(_ rows: Statement) throws(StoreError) -> [StoredActor] {

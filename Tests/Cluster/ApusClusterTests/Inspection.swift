@@ -1,0 +1,9 @@
+import ApusClusterCore
+
+@testable import ApusCluster
+
+// Accessors that only tests need.
+
+extension ControlDriver {
+    func currentMap() -> ClusterMap? { client.map }
+}
