@@ -44,11 +44,4 @@ package struct MembershipRequest: Hashable, Sendable {
     package var epoch: Epoch
     package var revision: UInt64
     package var change: InSyncChange
-
-    package init(partition: PartitionID, epoch: Epoch, revision: UInt64, change: InSyncChange) {
-        self.partition = partition
-        self.epoch = epoch
-        self.revision = revision
-        self.change = change
-    }
 }

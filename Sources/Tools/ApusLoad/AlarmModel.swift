@@ -3,12 +3,6 @@ package struct VerifiedAlarm: Hashable, Sendable, Decodable {
     package var setAt: UInt64
     package var dueAt: UInt64
     package var firedAt: [UInt64]
-
-    package init(setAt: UInt64, dueAt: UInt64, firedAt: [UInt64]) {
-        self.setAt = setAt
-        self.dueAt = dueAt
-        self.firedAt = firedAt
-    }
 }
 
 /// Verifies that each timer fires exactly once, and not before it is due.
@@ -26,8 +20,6 @@ package struct AlarmModel: Sendable {
     package private(set) var duplicateCount = 0
     /// How late each timer fired, in microseconds and in no particular order.
     package private(set) var lateness: [UInt32] = []
-
-    package init() {}
 
     package var count: Int { records.count }
     package func count(_ outcome: Outcome) -> Int { records.count { $0.outcome == outcome } }

@@ -18,8 +18,6 @@ package struct CounterTotalsModel: Sendable {
     package private(set) var actualTotal = 0
     package private(set) var countersVerified = 0
 
-    package init() {}
-
     /// Returns the highest acknowledged total, which is a lower bound for all later requests.
     package func lowerBound(of counter: Int) -> Int {
         counter < counters.count ? counters[counter].ranges.last?.upperBound ?? 0 : 0

@@ -10,8 +10,6 @@ package struct Latencies: Sendable {
     private var maximum: UInt32 = 0
     private var random = SplitMix64(seed: 0)
 
-    package init() {}
-
     package mutating func add(_ time: Duration) {
         let (seconds, attoseconds) = time.components
         add(micros: UInt32(clamping: seconds * 1_000_000 + attoseconds / 1_000_000_000_000))

@@ -16,8 +16,6 @@ package struct LoadFindings: Hashable, Sendable {
     package private(set) var undecidedCount = 0
     package private(set) var findings: [String] = []
 
-    package init() {}
-
     package var isLinearizable: Bool { nonlinearizableCount == 0 }
     package var isClean: Bool {
         lostCount == 0 && duplicateCount == 0 && earlyCount == 0 && nonlinearizableCount == 0

@@ -20,11 +20,6 @@ package struct LoadModel: Sendable {
         package var runStatus: String
         package var status: String
         package var messagesLeft: Int
-        package init(runStatus: String, status: String, messagesLeft: Int) {
-            self.runStatus = runStatus
-            self.status = status
-            self.messagesLeft = messagesLeft
-        }
     }
 
     /// The first part of every actor's key.

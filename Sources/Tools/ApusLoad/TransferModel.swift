@@ -5,18 +5,9 @@ package struct VerifiedAccount: Hashable, Sendable, Decodable {
     package struct Entry: Hashable, Sendable, Decodable {
         package var transfer: Int
         package var amount: Int
-        package init(transfer: Int, amount: Int) {
-            self.transfer = transfer
-            self.amount = amount
-        }
     }
     package var balance: Int
     package var entries: [Entry]
-
-    package init(balance: Int, entries: [Entry]) {
-        self.balance = balance
-        self.entries = entries
-    }
 }
 
 /// The number and sum of the ledger entries in an account's database. Both must match the account's actor
@@ -24,8 +15,6 @@ package struct VerifiedAccount: Hashable, Sendable, Decodable {
 package struct VerifiedLedger: Hashable, Sendable, Decodable {
     package var entries: Int
     package var sum: Int
-
-    package init(entries: Int, sum: Int) { (self.entries, self.sum) = (entries, sum) }
 
     func judge(_ account: VerifiedAccount, _ name: String, _ verdict: inout LoadFindings) {
         let expected = VerifiedLedger(

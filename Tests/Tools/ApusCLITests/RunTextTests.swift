@@ -1,7 +1,8 @@
-import ApusCLI
 import ApusProtocol
 import Foundation
 import Testing
+
+@testable import ApusCLI
 
 /// Tests the text that is rendered from a node's JSON responses.
 @Suite("Runs as text")

@@ -19,11 +19,6 @@ extension Raft {
     package struct Proposal: Hashable, Sendable {
         package var token: UInt64
         package var command: [UInt8]
-
-        package init(token: UInt64, command: [UInt8]) {
-            self.token = token
-            self.command = command
-        }
     }
 
     /// The reason why a request was rejected. A retry, later or on another node, may succeed.

@@ -20,8 +20,6 @@ extension Raft {
         package var isCompactionDue = false
         /// If set, the replica has stopped permanently and the process must exit. The other fields are empty.
         package var fault: Fault?
-
-        package init() {}
     }
 
     /// A proposal or membership change that the leader has appended to its log. It may not be committed yet.

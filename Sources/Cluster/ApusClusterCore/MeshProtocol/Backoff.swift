@@ -4,7 +4,6 @@ package struct Backoff: Hashable, Sendable {
     package struct Settings: Hashable, Sendable {
         package var initialDelay: Duration = .milliseconds(50)
         package var delayMax: Duration = .seconds(10)
-        package init() {}
     }
 
     private let settings: Settings

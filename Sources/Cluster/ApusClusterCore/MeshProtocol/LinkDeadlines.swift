@@ -12,8 +12,6 @@ package struct DeadlineSettings: Hashable, Sendable {
     package var writeProgress: Duration = .seconds(10)
     /// How long to wait for the peer to close after a close frame.
     package var close: Duration = .seconds(1)
-
-    package init() {}
 }
 
 /// Tracks the timeouts of one connection.

@@ -55,17 +55,5 @@ package struct MeshPeer: Hashable, Sendable {
     /// The negotiated protocol version.
     package var version: UInt32
     /// The peer's random process ID, or 0 if it sent none.
-    package var process: UInt64
-
-    package init(
-        node: NodeID, incarnation: Incarnation, store: StoreID, lane: MeshLane, version: UInt32,
-        process: UInt64 = 0
-    ) {
-        self.node = node
-        self.incarnation = incarnation
-        self.store = store
-        self.lane = lane
-        self.version = version
-        self.process = process
-    }
+    package var process: UInt64 = 0
 }

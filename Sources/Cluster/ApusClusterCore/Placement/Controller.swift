@@ -54,11 +54,6 @@ package struct Controller: Sendable {
         package var voters: [ReplicaID]
         package var learners: [ReplicaID]
 
-        package init(voters: [ReplicaID], learners: [ReplicaID]) {
-            self.voters = voters
-            self.learners = learners
-        }
-
         var members: [ReplicaID] { voters + learners }
     }
 

@@ -6,11 +6,7 @@ package struct PartitionArchive: Sendable {
     package static let directory = "parts"
 
     package let store: any BackupStore
-    let directory: String
-
-    package init(store: any BackupStore, directory: String = Self.directory) {
-        (self.store, self.directory) = (store, directory)
-    }
+    var directory: String = Self.directory
 
     // MARK: Storing
 

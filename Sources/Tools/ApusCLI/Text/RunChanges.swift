@@ -5,8 +5,6 @@ package struct RunChanges: Sendable {
     private var entries: [UInt64: EntryDocument] = [:]
     private var run: RunDocument?
 
-    package init() {}
-
     /// Returns one line for each change of the run since the previous call.
     package mutating func take(_ text: RunText, now: Instant, _ style: Style) -> [String] {
         var lines: [String] = []

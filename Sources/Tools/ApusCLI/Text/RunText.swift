@@ -5,11 +5,6 @@ package struct RunText: Sendable {
     package var actor: ActorDocument
     package var history: HistoryDocument
 
-    package init(actor: ActorDocument, history: HistoryDocument) {
-        self.actor = actor
-        self.history = history
-    }
-
     package func lines(now: Instant, _ style: Style) -> [String] {
         guard let run = actor.run else { return [ActorText.name(actor) + "  has no run"] }
         var lines = [

@@ -1,6 +1,7 @@
-import ApusActorCore
 import ApusBase
 import Testing
+
+@testable import ApusActorCore
 
 @Suite("Streams of messages between two partitions")
 struct MessageStreamTests {

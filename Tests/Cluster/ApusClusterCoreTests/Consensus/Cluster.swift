@@ -1,5 +1,6 @@
 import ApusBase
-import ApusClusterCore
+
+@testable import ApusClusterCore
 
 /// A simulated node. A crash discards its in-memory Raft replica but keeps its disk.
 ///

@@ -1,5 +1,6 @@
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 /// Conditions under which a replica rejects requests, drops messages or stops.
 @Suite("Limits and rejections")

@@ -1,8 +1,8 @@
 import ApusBase
-import ApusReplicationCore
 import Testing
 
 @testable import ApusClusterCore
+@testable import ApusReplicationCore
 
 /// A test harness for `ProcessReplicas` in a one-node cluster. Each test record is one byte: its timestamp.
 struct SingleNodeProcess {

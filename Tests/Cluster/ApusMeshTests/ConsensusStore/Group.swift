@@ -1,6 +1,6 @@
 import ApusBase
-import ApusClusterCore
 
+@testable import ApusClusterCore
 @testable import ApusMesh
 
 /// Generates realistic Raft writes from three voters and a fourth node that joins and leaves, under random

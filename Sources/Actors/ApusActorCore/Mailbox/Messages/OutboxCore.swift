@@ -12,11 +12,6 @@ package struct OutboxCore: Sendable {
         package var destination: PartitionID
         package var flow: MessageFlow
 
-        package init(destination: PartitionID, flow: MessageFlow) {
-            self.destination = destination
-            self.flow = flow
-        }
-
         package static func < (a: Self, b: Self) -> Bool { (a.flow, a.destination) < (b.flow, b.destination) }
     }
 
