@@ -44,7 +44,6 @@ package struct MemberConfiguration: Sendable {
     package var mesh = MeshSettings()
     /// The settings of the failure detector.
     package var gossip = SwimSettings()
-    package var serviceLimits = ClusterService.Limits()
     /// How long `ClusterMember.stop` waits for work in progress.
     package var stopTimeout: Duration = .seconds(10)
     /// The safety rules of the replication protocol. Tests disable individual rules; production enforces all
@@ -207,7 +206,7 @@ package final class ClusterMember: Sendable {
                 transport, host: host.actors, seed: generator.next(upperBound: 1 << 32), logger: logger)
             let service = ClusterService(
                 host: host.actors, me: identity.node, ring: identity.ring, maps: control.maps,
-                exchange: exchange, limits: configuration.serviceLimits, logger: logger)
+                exchange: exchange, limits: ClusterService.Limits(), logger: logger)
             host.setRouter(service)
             let gossip = GossipDriver(
                 transport, settings: configuration.gossip, seed: generator.next(), logger: logger)

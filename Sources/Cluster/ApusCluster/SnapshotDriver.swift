@@ -24,20 +24,16 @@ actor SnapshotDriver {
         var onTransferEnded: @Sendable (ReplicaID, PartitionID) -> Void
     }
 
-    struct Limits: Sendable {
-        /// The maximum number of concurrent outgoing snapshots. Others are queued.
-        var outgoingMax = 2
-        /// The maximum number of concurrent incoming snapshots. Others are rejected as busy.
-        var incomingMax = 4
-        /// The number of ticks for which the owner's journal stays pinned after a replica installs a
-        /// snapshot. The pin retains the records that follow the snapshot, which the replica needs to catch
-        /// up.
-        var pinTicks = 1_200
-        /// The delay before a failed transfer is retried.
-        var retryDelay = Duration.seconds(1)
-
-        init() {}
-    }
+    /// The maximum number of concurrent outgoing snapshots. Others are queued.
+    private static let outgoingMax: Int = 2
+    /// The maximum number of concurrent incoming snapshots. Others are rejected as busy.
+    private static let incomingMax: Int = 4
+    /// The number of ticks for which the owner's journal stays pinned after a replica installs a
+    /// snapshot. The pin retains the records that follow the snapshot, which the replica needs to catch
+    /// up.
+    private static let pinTicks: Int = 1_200
+    /// The delay before a failed transfer is retried.
+    private static let retryDelay: Duration = .seconds(1)
 
     private struct QueuedTransfer {
         var partition: PartitionID
@@ -64,7 +60,6 @@ actor SnapshotDriver {
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
     private let transport: MeshTransport
     private let store: PartitionStore
-    private let limits: Limits
     private let logger: Logger
     private var replicas: ReplicaCallbacks?
     private var queuedTransfers: [QueuedTransfer] = []
@@ -78,11 +73,10 @@ actor SnapshotDriver {
     private(set) var endedCount = 0
     private var pins: [(pin: JournalPin, ticksLeft: Int)] = []
 
-    init(_ store: PartitionStore, transport: MeshTransport, limits: Limits = Limits(), logger: Logger) {
+    init(_ store: PartitionStore, transport: MeshTransport, logger: Logger) {
         self.store = store
         self.transport = transport
         loop = transport.loop
-        self.limits = limits
         self.logger = logger
     }
 
@@ -113,7 +107,7 @@ actor SnapshotDriver {
     }
 
     private func exportNext() {
-        while outgoing.count + activeExports.count < limits.outgoingMax,
+        while outgoing.count + activeExports.count < Self.outgoingMax,
             let place = queuedTransfers.firstIndex(where: {
                 activeExports[$0.partition] == nil && isLinked($0.replica.node)
             })
@@ -187,7 +181,7 @@ actor SnapshotDriver {
         logger.info("snapshot of partition \(partition.rawValue) for \(stream.replica): \(outcome)")
         stream.reader.end()
         endedCount += 1
-        if outcome == .installed { pins.append((stream.reader.journalPin, limits.pinTicks)) }
+        if outcome == .installed { pins.append((stream.reader.journalPin, Self.pinTicks)) }
         reportTransferEnd(stream.replica, partition, isInstalled: outcome == .installed)
         exportNext()
     }
@@ -198,7 +192,7 @@ actor SnapshotDriver {
             return
         }
         transport.assumeIsolated { transport in
-            _ = transport.schedule(after: limits.retryDelay) { [weak self] _ in
+            _ = transport.schedule(after: Self.retryDelay) { [weak self] _ in
                 self?.assumeIsolated { $0.replicas?.onTransferEnded(replica, partition) }
             }
         }
@@ -249,7 +243,7 @@ actor SnapshotDriver {
             incoming[header.partition] = nil
             old.writer.cancel()
         }
-        guard incoming[header.partition] == nil, incoming.count < limits.incomingMax else { return .busy }
+        guard incoming[header.partition] == nil, incoming.count < Self.incomingMax else { return .busy }
         do throws(SnapshotError) {
             let writer = try store.importSnapshot(header, replacingDamaged: need.isDamaged)
             incoming[header.partition] = IncomingTransfer(

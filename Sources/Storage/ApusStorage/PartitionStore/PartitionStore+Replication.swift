@@ -16,19 +16,6 @@ extension PartitionStore {
         }
     }
 
-    /// Starts the journal thread and the applier thread. Call it only once.
-    /// - Parameters:
-    ///   - onCommit: called on the journal thread after each group commit is synced. It must return quickly,
-    ///     because the next commit waits for it.
-    ///   - onFailure: called once, on a store thread, with the error that stopped the store. The process
-    ///     should exit. Writes in flight may or may not survive.
-    package func start(
-        onCommit: @escaping @Sendable (GroupCommit) -> Void,
-        onFailure: @escaping @Sendable (StoreError) -> Void
-    ) {
-        startThreads(onCommit: onCommit, onFailure: onFailure)
-    }
-
     /// Queues a batch of replica writes in order. It can be called from any thread and does not block on the
     /// disk.
     ///

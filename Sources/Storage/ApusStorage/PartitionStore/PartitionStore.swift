@@ -90,8 +90,13 @@ package final class PartitionStore: Sendable {
         start(onCommit: { onDurable($0.marks) }, onFailure: onFailure)
     }
 
-    /// The shared implementation of both `start` overloads.
-    func startThreads(
+    /// Starts the journal thread and the applier thread. Call it only once.
+    /// - Parameters:
+    ///   - onCommit: called on the journal thread after each group commit is synced. It must return quickly,
+    ///     because the next commit waits for it.
+    ///   - onFailure: called once, on a store thread, with the error that stopped the store. The process
+    ///     should exit. Writes in flight may or may not survive.
+    package func start(
         onCommit: @escaping @Sendable (GroupCommit) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {

@@ -120,7 +120,7 @@ extension DatabaseConnection {
             handle, "random", 0, flags, context,
             { call, _, _ in
                 let connection = DatabaseConnection.fromContext(sqlite3_user_data(call))
-                sqlite3_result_int64(call, Int64(bitPattern: connection?.nextRandom() ?? 0))
+                sqlite3_result_int64(call, Int64(bitPattern: connection?.random.next() ?? 0))
             }, nil, nil, nil)
         sqlite3_create_function_v2(
             handle, "randomblob", 1, flags, context,
@@ -133,19 +133,12 @@ extension DatabaseConnection {
                 var bytes: [UInt8] = []
                 bytes.reserveCapacity(Int(count) + 8)
                 while bytes.count < count {
-                    withUnsafeBytes(of: connection.nextRandom().littleEndian) { bytes.append(contentsOf: $0) }
+                    withUnsafeBytes(of: connection.random.next().littleEndian) {
+                        bytes.append(contentsOf: $0)
+                    }
                 }
                 apus_result_blob_copy(call, bytes, Int32(count))
             }, nil, nil, nil)
-    }
-
-    /// Returns the next number from the transaction's seeded SplitMix64 generator.
-    private func nextRandom() -> UInt64 {
-        randomState &+= 0x9E37_79B9_7F4A_7C15
-        var z = randomState
-        z = (z ^ z >> 30) &* 0xBF58_476D_1CE4_E5B9
-        z = (z ^ z >> 27) &* 0x94D0_49BB_1331_11EB
-        return z ^ z >> 31
     }
 }
 

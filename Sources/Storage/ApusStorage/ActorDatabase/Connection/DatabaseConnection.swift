@@ -7,9 +7,9 @@ final class DatabaseConnection {
     let pages: CapturedPages
     let limits: DatabaseLimits
     var transactionContext = TransactionContext(microseconds: 0, seed: 0) {
-        didSet { randomState = transactionContext.seed }
+        didSet { random = SplitMix64(seed: transactionContext.seed) }
     }
-    var randomState: UInt64 = 0
+    var random: SplitMix64 = SplitMix64(seed: 0)
     var faultInjector: ((CaptureCall) -> Bool)?
 
     /// Whether an internal statement is running. Internal statements bypass `StatementRules`.
