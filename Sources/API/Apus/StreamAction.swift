@@ -1,5 +1,4 @@
 import ApusProtocol
-import ApusWorkflowCore
 
 /// An action that streams a sequence of values to its caller. Inside an actor, write `StreamAction`.
 ///

@@ -1,6 +1,5 @@
 import ApusBase
 import ApusClusterCore
-import ApusMesh
 
 /// Graceful shutdown. The process hands over its partitions before it exits
 /// (`docs/internals/decisions/0016-planned-ownership-handover.md`).

@@ -1,4 +1,3 @@
-import ApusBase
 import ApusClusterCore
 import Logging
 

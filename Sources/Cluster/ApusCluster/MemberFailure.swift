@@ -1,6 +1,4 @@
-import ApusBase
 import ApusClusterCore
-import ApusMesh
 import ApusStorage
 
 /// The reason why a member has stopped and its process must exit. The node can be restarted unless the

@@ -1,9 +1,7 @@
 import ApusBase
 import ApusClusterCore
-import ApusReplicationCore
 import ApusRuntime
 import ApusStorage
-import Synchronization
 
 /// The storage that the actor host uses on a cluster member.
 ///

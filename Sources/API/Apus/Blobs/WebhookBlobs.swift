@@ -1,5 +1,4 @@
 import ApusBase
-import ApusProtocol
 
 /// Collects the blobs that commit together with a webhook's message.
 public struct WebhookBlobs: Sendable {

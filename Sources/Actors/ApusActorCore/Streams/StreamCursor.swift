@@ -1,5 +1,3 @@
-import ApusProtocol
-
 /// One reader's position in a durable stream. It buffers no events, so a slow reader uses no additional
 /// memory.
 package struct StreamCursor: Sendable {

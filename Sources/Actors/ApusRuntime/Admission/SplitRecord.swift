@@ -1,6 +1,5 @@
 import ApusBase
 import ApusStorage
-import Logging
 
 /// Writes a change that is too large for one record as several records that take effect together.
 ///

@@ -1,5 +1,4 @@
 import Apus
-import Synchronization
 
 /// Tracks the open calls of an actor's code, so that they can fail when its epoch ends.
 protocol OpenCallOwner: AnyObject {

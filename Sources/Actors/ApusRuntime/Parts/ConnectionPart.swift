@@ -3,7 +3,6 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
-import DequeModule
 import Synchronization
 
 /// The interface of the actor that `ConnectionPart` uses.

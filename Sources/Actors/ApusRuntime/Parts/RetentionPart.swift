@@ -1,7 +1,6 @@
 import Apus
 import ApusBase
 import ApusProtocol
-import Logging
 
 /// Records when an actor was last used, and whether it is exempt from its kind's retention policy.
 ///

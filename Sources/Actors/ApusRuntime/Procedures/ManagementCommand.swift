@@ -1,8 +1,6 @@
 import Apus
-import ApusActorCore
 import ApusBase
 import ApusProtocol
-import ApusStorage
 import ApusWorkflowCore
 
 /// Performs a management command on an actor in memory, and records the command and its author in the run

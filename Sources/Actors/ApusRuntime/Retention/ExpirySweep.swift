@@ -1,8 +1,6 @@
 import Apus
 import ApusBase
-import ApusProtocol
 import ApusStorage
-import ApusWorkflowCore
 import Logging
 
 /// Finds and destroys a partition's actors whose retention period has ended.

@@ -1,6 +1,5 @@
 import ApusBase
 import ApusProtocol
-import ApusStorage
 
 /// Runs a closure for each partition on that partition's shard, and waits until the state store has applied
 /// the partition's records.

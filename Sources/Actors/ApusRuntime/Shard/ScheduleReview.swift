@@ -1,9 +1,6 @@
 import ApusActorCore
 import ApusBase
-import ApusProtocol
-import ApusStorage
 import DequeModule
-import Logging
 
 /// Corrects the due times of a shard's cron schedules after the rules of a time zone change.
 ///

@@ -1,5 +1,4 @@
 import Apus
-import ApusBase
 import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore

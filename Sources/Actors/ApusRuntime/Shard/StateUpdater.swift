@@ -1,6 +1,5 @@
 import Apus
 import ApusBase
-import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 import Logging

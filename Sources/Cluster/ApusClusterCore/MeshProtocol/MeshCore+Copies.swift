@@ -1,5 +1,3 @@
-import ApusBase
-
 /// Detects a second process that was started from a copy of a running node's data directory (D30).
 ///
 /// The copy has the same incarnation, store ID and certificate as the original. Unlike a legitimate restart,

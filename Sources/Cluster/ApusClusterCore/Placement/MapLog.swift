@@ -1,5 +1,3 @@
-import ApusBase
-
 /// The recent map deltas, from which a voter serves incremental updates. It is derived from the Raft log, so
 /// it is not replicated.
 package struct MapLog: Hashable, Sendable {

@@ -1,5 +1,3 @@
-import ApusBase
-
 extension Placement {
     /// Assigns target nodes to every partition that has too few.
     mutating func assignMissingTargets() {

@@ -1,5 +1,4 @@
 import ApusBase
-import ApusClusterCore
 
 /// A digest of the whole stored Raft state as of one transaction.
 ///

@@ -1,5 +1,3 @@
-import ApusBase
-
 /// The receiving side of one snapshot transfer. It accepts chunks in order, acknowledges them once they are
 /// written, and requests the installation. `SnapshotDriver` performs its I/O.
 package struct SnapshotReceiver: Hashable, Sendable {

@@ -1,5 +1,3 @@
-import ApusBase
-
 /// The sending side of one snapshot transfer. It keeps a window of chunks in flight, and resumes at the
 /// receiver's position after a reconnection. `SnapshotDriver` performs its I/O.
 package struct SnapshotSender: Hashable, Sendable {

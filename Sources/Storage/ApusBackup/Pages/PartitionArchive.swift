@@ -1,4 +1,3 @@
-import ApusBase
 import ApusTransport
 
 /// Saves a partition's state store in a backup folder as packs of pages, and reassembles it.

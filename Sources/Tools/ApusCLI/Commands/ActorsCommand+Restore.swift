@@ -1,7 +1,5 @@
 import ApusBackup
-import ApusBase
 import ApusS3
-import ApusStorage
 import ArgumentParser
 import Foundation
 

@@ -1,5 +1,4 @@
 import ApusBackup
-import ApusBase
 import ApusMesh
 import ApusProtocol
 import ApusStorage

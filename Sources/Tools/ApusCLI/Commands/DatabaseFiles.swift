@@ -1,5 +1,4 @@
 import ApusBase
-import ApusProtocol
 import ArgumentParser
 import Foundation
 

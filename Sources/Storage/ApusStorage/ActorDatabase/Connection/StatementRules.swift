@@ -1,4 +1,3 @@
-import ApusBase
 import CApusSQLite
 
 /// The restrictions on an actor's SQL. SQLite's authorizer checks each action while it compiles a statement.

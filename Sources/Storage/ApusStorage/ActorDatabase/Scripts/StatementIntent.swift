@@ -1,4 +1,3 @@
-import ApusBase
 import CApusSQLite
 
 /// A script statement that needs special handling, as reported by SQLite's authorizer during compilation.

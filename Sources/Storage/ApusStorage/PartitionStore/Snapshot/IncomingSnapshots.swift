@@ -1,5 +1,4 @@
 import ApusBase
-import ApusReplicationCore
 import Foundation
 import Synchronization
 
