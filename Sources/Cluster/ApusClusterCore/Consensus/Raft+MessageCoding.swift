@@ -15,8 +15,8 @@ extension Raft.Message {
         var writer = ByteWriter(capacity: 64)
         writer.byte(Self.version)
         writer.byte(kind.rawValue)
-        writer.member(from)
-        writer.member(to)
+        from.encode(into: &writer)
+        to.encode(into: &writer)
         writer.varint(term)
         switch body {
         case .preVote(let last): writer.position(last)
@@ -39,13 +39,10 @@ extension Raft.Message {
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
         var reader = ByteReader(bytes)
-        try reader.checkVersion("raft message", newest: version)
-        let rawKind = try reader.byte()
-        guard let kind = Kind(rawValue: rawKind) else {
-            throw .unknown(what: "raft message", value: UInt64(rawKind))
-        }
-        let from = try reader.member()
-        let to = try reader.member()
+        try reader.checkVersion(of: "raft message", newest: version)
+        let kind: Kind = try reader.tag("raft message")
+        let from = try Raft.Member(from: &reader)
+        let to = try Raft.Member(from: &reader)
         let term = try reader.number("term")
         let body = try Self.decodeBody(kind, &reader)
         try reader.finish()

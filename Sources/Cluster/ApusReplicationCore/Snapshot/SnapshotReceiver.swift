@@ -1,5 +1,3 @@
-import ApusBase
-
 /// The receiving side of one snapshot transfer. It accepts chunks in order, acknowledges them once they are
 /// written, and requests the installation. `SnapshotDriver` performs its I/O.
 package struct SnapshotReceiver: Hashable, Sendable {
@@ -51,8 +49,6 @@ package struct SnapshotReceiver: Hashable, Sendable {
         self.header = header
         self.settings = settings
     }
-
-    package var writtenBytes: Int { min(header.byteCount, writtenChunks * header.chunkBytes) }
 
     package mutating func handle(_ event: Event) -> [Effect] {
         guard !hasEnded else { return [] }

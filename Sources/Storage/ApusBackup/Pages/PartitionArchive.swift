@@ -1,4 +1,3 @@
-import ApusBase
 import ApusTransport
 
 /// Saves a partition's state store in a backup folder as packs of pages, and reassembles it.
@@ -6,11 +5,7 @@ package struct PartitionArchive: Sendable {
     package static let directory = "parts"
 
     package let store: any BackupStore
-    let directory: String
-
-    package init(store: any BackupStore, directory: String = Self.directory) {
-        (self.store, self.directory) = (store, directory)
-    }
+    var directory: String = Self.directory
 
     // MARK: Storing
 

@@ -90,8 +90,13 @@ package final class PartitionStore: Sendable {
         start(onCommit: { onDurable($0.marks) }, onFailure: onFailure)
     }
 
-    /// The shared implementation of both `start` overloads.
-    func startThreads(
+    /// Starts the journal thread and the applier thread. Call it only once.
+    /// - Parameters:
+    ///   - onCommit: called on the journal thread after each group commit is synced. It must return quickly,
+    ///     because the next commit waits for it.
+    ///   - onFailure: called once, on a store thread, with the error that stopped the store. The process
+    ///     should exit. Writes in flight may or may not survive.
+    package func start(
         onCommit: @escaping @Sendable (GroupCommit) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
@@ -221,24 +226,9 @@ package final class PartitionStore: Sendable {
         try read(partition) { (file) throws(StoreError) in try file.item(id, of: actor, space: space) } ?? nil
     }
 
-    /// Returns up to `limit` actors whose wake time is at or before `time`, earliest first. `time` is in
-    /// microseconds since 1970.
-    package func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        try read(partition) { (file) throws(StoreError) in
-            try file.dueActors(through: time, limit: limit)
-        } ?? []
-    }
-
     /// Returns the wake times of a partition's actors, earliest first. It reads only the index.
     package func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
         try read(partition) { (file) throws(StoreError) in try file.wakeTimes() } ?? []
-    }
-
-    /// Returns the partition's earliest wake time in microseconds since 1970, or nil if there is none.
-    package func nextWake(in partition: PartitionID) throws(StoreError) -> UInt64? {
-        try read(partition) { (file) throws(StoreError) in try file.nextWake() }
     }
 
     /// Returns up to `limit` actors ordered by kind and key, optionally of one kind only. `after` is the last

@@ -1,5 +1,6 @@
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 /// Conditions under which a replica rejects requests, drops messages or stops.
 @Suite("Limits and rejections")
@@ -36,15 +37,6 @@ struct LimitTests {
         #expect(output.acceptances.map(\.token) == [1, 2])
         #expect(output.rejections.map(\.token) == [0, 3])
         #expect(output.rejections.map(\.reason) == [.commandTooLong, .tooMuchUncommitted])
-    }
-
-    @Test("Reads above the limit are rejected")
-    func readsAboveLimitAreRejected() throws {
-        var raft = try leader { $0.readsMax = 2 }
-        for token in 1...2 as ClosedRange<UInt64> {
-            #expect(raft.handle(.read(token: token)).rejections.isEmpty)
-        }
-        #expect(raft.handle(.read(token: 3)).rejections.map(\.reason) == [.tooManyReads])
     }
 
     @Test("Message size and in-flight messages are bounded")

@@ -7,9 +7,9 @@ final class DatabaseConnection {
     let pages: CapturedPages
     let limits: DatabaseLimits
     var transactionContext = TransactionContext(microseconds: 0, seed: 0) {
-        didSet { randomState = transactionContext.seed }
+        didSet { random = SplitMix64(seed: transactionContext.seed) }
     }
-    var randomState: UInt64 = 0
+    var random: SplitMix64 = SplitMix64(seed: 0)
     var faultInjector: ((CaptureCall) -> Bool)?
 
     /// Whether an internal statement is running. Internal statements bypass `StatementRules`.
@@ -92,9 +92,6 @@ final class DatabaseConnection {
         capture = nil
         handle = nil
     }
-
-    /// Frees pages and other memory that is not in use.
-    func releaseMemory() { sqlite3_db_release_memory(handle) }
 
     /// Turns foreign key enforcement on or off. Unlike the pragma, this works inside a transaction.
     func enforceForeignKeys(_ isOn: Bool) { apus_capture_foreign_keys(handle, isOn ? 1 : 0) }
