@@ -161,7 +161,7 @@ extension Growth {
                 for _ in 0..<changes / window {
                     let added = try (0..<window).map { _ in try host.subscribe(to: "said", of: hall) { _ in }
                     }
-                    for subscription in added { host.unsubscribe(subscription) }
+                    for subscription in added { host.abandon(subscription) }
                     _ = try await bench.perform("hall", "a", .describe)
                 }
             }

@@ -25,19 +25,10 @@ final class RestartableHost: ActorService {
         let fence = StreamFence()
     }
 
-    private struct Subscription {
-        var event: String
-        var actor: ActorAddress
-        var deliver: @Sendable (EventDelivery) -> Void
-        var id: SubscriptionID
-        var incarnation: Int
-    }
-
     private struct State {
         var instance: HostInstance
         var definitions: [any ActorKindDefinition]
         var calls: [UInt64: Call] = [:]
-        var subscriptions: [UInt64: Subscription] = [:]
         /// The pending `activity(of:)` calls.
         var activityWaiters: [UInt64: CheckedContinuation<HostActivity?, Never>] = [:]
         var lastNumber: UInt64 = 0
@@ -98,9 +89,7 @@ final class RestartableHost: ActorService {
     func crash(_ number: Int? = nil, into program: [any ActorKindDefinition]? = nil) {
         typealias ActivityWaiters = [CheckedContinuation<HostActivity?, Never>]
         let made = state.withLock {
-            state -> (
-                old: MemoryStore, new: HostInstance, lost: [Subscription], activityWaiters: ActivityWaiters
-            )? in
+            state -> (old: MemoryStore, new: HostInstance, activityWaiters: ActivityWaiters)? in
             let old = state.instance
             guard old.number >= 0, number == nil || number == old.number else { return nil }
             if old.store.hasReachedCrashPoint { crashPlan?.markReached() }
@@ -115,19 +104,12 @@ final class RestartableHost: ActorService {
                 state.definitions, store, clock, settings, logger, faults, incarnation: old.number + 1)
             state.instance = HostInstance(number: old.number + 1, store: store, host: host)
             for call in state.calls.keys { state.calls[call]?.token = nil }
-            let lost = Array(state.subscriptions.values)
-            let activityWaiters = Array(state.activityWaiters.values)
-            (state.subscriptions, state.activityWaiters) = ([:], [:])
-            return (old.store, state.instance, lost, activityWaiters)
+            return (old.store, state.instance, Array(exchange(&state.activityWaiters, with: [:]).values))
         }
         guard let made else { return }
         for waiter in made.activityWaiters { waiter.resume(returning: nil) }
         made.old.crash()
         armCrashPoint(made.new)
-        for subscription in made.lost {
-            subscription.deliver(
-                EventDelivery(ending: .moved, event: subscription.event, of: subscription.actor))
-        }
         for call in state.withLock({ $0.calls.keys.sorted() }) { send(call) }
     }
 
@@ -231,33 +213,7 @@ final class RestartableHost: ActorService {
         if let (token, host) = found { host.abandon(token) }
     }
 
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        let instance = instance
-        let id = try instance.host.subscribe(to: event, of: actor, after: position, deliver: deliver)
-        let (number, isLost) = state.withLock { state in
-            state.lastNumber += 1
-            let isLost = state.instance.number != instance.number
-            if !isLost {
-                state.subscriptions[state.lastNumber] = Subscription(
-                    event: event, actor: actor, deliver: deliver, id: id, incarnation: instance.number)
-            }
-            return (state.lastNumber, isLost)
-        }
-        if isLost { deliver(EventDelivery(ending: .moved, event: event, of: actor)) }
-        return SubscriptionID(rawValue: number)
-    }
-
-    func unsubscribe(_ subscription: SubscriptionID) {
-        let found = state.withLock { state in
-            state.subscriptions.removeValue(forKey: subscription.rawValue).map { ($0, state.instance) }
-        }
-        if let (subscription, instance) = found, subscription.incarnation == instance.number {
-            instance.host.unsubscribe(subscription.id)
-        }
-    }
+    func events(of kind: ActorKind) throws(ActorError) -> [String] { try instance.host.events(of: kind) }
 
     var virtualTime: UInt64? { clock.reading().wall.rawValue }
     func status() async -> Payload { await instance.host.status() }

@@ -25,14 +25,6 @@ final class SharedHosts: ActorService {
         let fence = StreamFence()
     }
 
-    private struct Subscription {
-        var event: String
-        var actor: ActorAddress
-        var deliver: @Sendable (EventDelivery) -> Void
-        var node: Int
-        var id: SubscriptionID
-    }
-
     private struct State {
         var nodes: [Node?]
         /// The owning node of each partition.
@@ -40,7 +32,6 @@ final class SharedHosts: ActorService {
         var epoch: UInt64 = 1
         var random: SplitMix64
         var calls: [UInt64: Call] = [:]
-        var subscriptions: [UInt64: Subscription] = [:]
         var lastNumber: UInt64 = 0
 
         var runningNodes: [Int] { nodes.indices.filter { nodes[$0] != nil } }
@@ -97,8 +88,7 @@ final class SharedHosts: ActorService {
     // MARK: Nodes
 
     func kill(_ number: Int) {
-        let killed = state.withLock {
-            state -> (node: Node, endedSubscriptions: [Subscription], moved: [Int])? in
+        let killed = state.withLock { state -> (node: Node, moved: [Int])? in
             guard state.nodes.indices.contains(number), state.runningNodes.count > 1,
                 let node = state.nodes[number]
             else { return nil }
@@ -107,13 +97,10 @@ final class SharedHosts: ActorService {
             // Fence the node, so that its later writes are discarded.
             for partition in moved { node.store.revokeOwnership(PartitionID(partition)) }
             assignPartitions(moved, to: state.runningNodes, &state)
-            let endedSubscriptions = state.subscriptions.filter { $0.value.node == number }
-            for key in endedSubscriptions.keys { state.subscriptions[key] = nil }
-            return (node, Array(endedSubscriptions.values), moved)
+            return (node, moved)
         }
         guard let killed else { return }
         killed.node.host.abandon()
-        notify(killed.endedSubscriptions)
         let lost = state.withLock { $0.calls.filter { $0.value.node == number }.mapValues(\.attempt) }
         for (call, attempt) in lost.sorted(by: { $0.key < $1.key }) { send(call, replacing: attempt) }
         retryMessages(to: killed.moved)
@@ -122,20 +109,15 @@ final class SharedHosts: ActorService {
     func start(_ number: Int) {
         guard state.withLock({ $0.nodes.indices.contains(number) && $0.nodes[number] == nil }) else { return }
         startHost(number, [], Epoch(rawValue: 0))
-        let (moved, endedSubscriptions) = state.withLock { state -> ([Int], [Subscription]) in
+        let moved = state.withLock { state -> [Int] in
             let share = state.owners.indices.shuffled(using: &state.random)
                 .prefix(state.owners.count / state.runningNodes.count)
             for partition in share {
                 state.nodes[state.owners[partition]]?.store.revokeOwnership(PartitionID(partition))
             }
             assignPartitions(Array(share), to: [number], &state)
-            let endedSubscriptions = state.subscriptions.filter {
-                share.contains(self.partition(of: $0.value.actor))
-            }
-            for key in endedSubscriptions.keys { state.subscriptions[key] = nil }
-            return (Array(share), Array(endedSubscriptions.values))
+            return Array(share)
         }
-        notify(endedSubscriptions)
         retryMessages(to: moved)
     }
 
@@ -149,13 +131,6 @@ final class SharedHosts: ActorService {
             let next = nodes[Int.random(in: nodes.indices, using: &state.random)]
             state.owners[partition] = next
             state.nodes[next]?.store.grantOwnership(PartitionID(partition), Epoch(rawValue: state.epoch))
-        }
-    }
-
-    private func notify(_ subscriptions: [Subscription]) {
-        for subscription in subscriptions {
-            subscription.deliver(
-                EventDelivery(ending: .moved, event: subscription.event, of: subscription.actor))
         }
     }
 
@@ -241,34 +216,9 @@ final class SharedHosts: ActorService {
         if let (token, host) = found { host.abandon(token) }
     }
 
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        let node = owner(of: actor)
-        guard let host = state.withLock({ $0.nodes[node]?.host }) else { throw .moved }
-        let id = try host.subscribe(to: event, of: actor, after: position, deliver: deliver)
-        let (number, isLost) = state.withLock { state in
-            state.lastNumber += 1
-            let isLost = state.nodes[node]?.host !== host || state.owners[partition(of: actor)] != node
-            if !isLost {
-                state.subscriptions[state.lastNumber] = Subscription(
-                    event: event, actor: actor, deliver: deliver, node: node, id: id)
-            }
-            return (state.lastNumber, isLost)
-        }
-        if isLost { deliver(EventDelivery(ending: .moved, event: event, of: actor)) }
-        return SubscriptionID(rawValue: number)
-    }
-
-    func unsubscribe(_ subscription: SubscriptionID) {
-        let found = state.withLock { state -> (SubscriptionID, ActorHost)? in
-            guard let subscription = state.subscriptions.removeValue(forKey: subscription.rawValue),
-                let node = state.nodes[subscription.node]
-            else { return nil }
-            return (subscription.id, node.host)
-        }
-        if let (id, host) = found { host.unsubscribe(id) }
+    func events(of kind: ActorKind) throws(ActorError) -> [String] {
+        guard let host = hosts.first else { throw .moved }
+        return try host.events(of: kind)
     }
 
     var virtualTime: UInt64? { clock.reading().wall.rawValue }

@@ -45,7 +45,8 @@ final class UserLink: ActorService {
 
     private func send(_ id: UInt64) {
         let next = state.withLock { state -> (ActorRequest, UInt64)? in
-            guard state.isOnline, let call = state.calls[id], call.attempt == nil else { return nil }
+            guard let call = state.calls[id], call.attempt == nil else { return nil }
+            guard state.isOnline || call.request.operation.isSubscription else { return nil }
             state.lastNumber += 1
             state.calls[id]?.attempt = Attempt(number: state.lastNumber)
             return (call.request, state.lastNumber)
@@ -113,14 +114,7 @@ final class UserLink: ActorService {
         state.withLock { $0.calls.removeValue(forKey: token.rawValue) }?.attempt.map(cancel)
     }
 
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        try node.subscribe(to: event, of: actor, after: position, deliver: deliver)
-    }
-
-    func unsubscribe(_ subscription: SubscriptionID) { node.unsubscribe(subscription) }
+    func events(of kind: ActorKind) throws(ActorError) -> [String] { try node.events(of: kind) }
     func status() async -> Payload { await node.status() }
 
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {

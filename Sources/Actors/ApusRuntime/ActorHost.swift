@@ -33,8 +33,6 @@ package final class ActorHost: ActorService {
     private let startedAt: Timestamp
     private let stepStopTimeout: Duration
     private let requestedStopDelay = Mutex(Duration.zero)
-    /// Maps each subscription to its actor's address, so that `unsubscribe` can find the shard.
-    private let subscriptions = Mutex<[SubscriptionID: ActorAddress]>([:])
     /// Routes the calls that asynchronous actions make to other actors. If nil, this host handles them.
     private let service = Mutex<(any ActorService)?>(nil)
 
@@ -218,34 +216,9 @@ package final class ActorHost: ActorService {
         shard.executor.post { shard.abandon(token, in: partition) }
     }
 
-    package func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        guard let kind = definitions[actor.kind.name] else {
-            throw .kindNotFound(actor.kind.name, known: kinds)
-        }
-        guard kind.events.contains(event) || event == ClientWire.changesEvent else {
-            throw .eventUnknown(event, kind: actor.kind, known: Array(kind.events))
-        }
-        let id = SubscriptionID(rawValue: nextToken.add(1, ordering: .relaxed).oldValue)
-        let (shard, partition) = shard(of: actor)
-        subscriptions.withLock { $0[id] = actor }
-        shard.executor.post {
-            let subscriber = Subscriber(
-                id: id, address: actor, event: event, resumePosition: position, deliver: deliver)
-            guard let owned = shard.partitions[partition] else { return subscriber.end(.notOwner) }
-            owned.subscriptions.subscribe(subscriber)
-        }
-        return id
-    }
-
-    package func unsubscribe(_ subscription: SubscriptionID) {
-        guard let actor = subscriptions.withLock({ $0.removeValue(forKey: subscription) }) else { return }
-        let (shard, partition) = shard(of: actor)
-        shard.executor.post {
-            shard.partitions[partition]?.subscriptions.unsubscribe(subscription, from: actor)
-        }
+    package func events(of kind: ActorKind) throws(ActorError) -> [String] {
+        guard let definition = definitions[kind.name] else { throw .kindNotFound(kind.name, known: kinds) }
+        return Array(definition.events)
     }
 
     package func status() async -> Payload {

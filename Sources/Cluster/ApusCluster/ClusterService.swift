@@ -32,14 +32,10 @@ package final class ClusterService: ActorService {
     let exchange: PeerExchange
     let limits: Limits
     private let logger: Logger
-    private let nextID = Atomic<UInt64>(1)
     /// The routers, striped by partition to reduce lock contention.
     private let routers: [LockedRouter]
     /// The number of requests that wait for an owner, across all routers.
     private let waitingCount = Atomic<Int>(0)
-    let subscriptions = Mutex<[SubscriptionID: RoutedSubscription]>([:])
-    /// The subscriptions that wait to be reattached.
-    let detachedSubscriptions = Mutex<[RoutedSubscription]>([])
     private let isStopped = Atomic<Bool>(false)
 
     init(
@@ -63,19 +59,7 @@ package final class ClusterService: ActorService {
     }
     var local: any ActorService { host }
 
-    /// An actor's owner, according to this node's map.
-    enum Owner {
-        case here
-        case node(NodeID)
-        case unowned
-    }
-
-    func owner(of actor: ActorAddress) -> Owner {
-        guard let owner = maps.owner(of: ring.partition(of: actor)) else { return .unowned }
-        return owner == localNode ? .here : .node(owner)
-    }
-
-    func allocateID() -> UInt64 { nextID.add(1, ordering: .relaxed).oldValue }
+    package func events(of kind: ActorKind) throws(ActorError) -> [String] { try host.events(of: kind) }
 
     // MARK: Requests
 
@@ -120,7 +104,6 @@ package final class ClusterService: ActorService {
         for stripe in routers.indices {
             updateRouter(stripe) { $0.retry(now: now, owner: maps.owner(of:), &$1) }
         }
-        retrySubscriptions()
     }
 
     /// Fails all requests that are waiting for an owner. Later requests fail instead of waiting.

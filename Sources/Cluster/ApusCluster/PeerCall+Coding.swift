@@ -118,7 +118,7 @@ extension ByteWriter {
     mutating func part(_ part: ReplyPart) {
         switch part {
         case .opened: byte(1)
-        case .value(let value, let position):
+        case .value(let value, let position), .event(let value, let position, _):
             byte(2)
             blob(value.bytes)
             optional(position) { $0.string($1) }
@@ -160,7 +160,7 @@ extension ActorRequest {
         // Format versions before 4 have no blob operations, so send a placeholder action that every node
         // rejects as unknown. `mappingUpgradeErrors` converts that rejection to `upgradePending`.
         if version < .v4, case .blob = operation { request.operation = .action("apus:blob", input: .null) }
-        guard version < .v3 else { return request }
+        guard version < .v3, !operation.isSubscription else { return request }
         (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)
         return request
     }

@@ -9,18 +9,9 @@ import Logging
 /// A request is forwarded at most once. `ClusterService` and `MeshEventRouter` call this actor on the mesh
 /// event loop.
 actor PeerExchange {
-    private struct RemoteSubscription {
-        var node: NodeID
-        var event: String
-        var actor: ActorAddress
-        var deliver: @Sendable (EventDelivery) -> Void
-
-        func end(_ error: ActorError) { deliver(EventDelivery(ending: error, event: event, of: actor)) }
-    }
-
     /// The subscriptions and unsent responses that this node holds for one calling peer.
     private struct PeerServingState {
-        var subscriptions: [UInt64: SubscriptionID] = [:]
+        var subscriptions: Set<UInt64> = []
         /// Responses that did not fit into the send queue. The list is bounded: each call or subscription
         /// adds at most one final response, and flow control limits the parts of each streamed reply.
         var unsentResponses: [PeerResponse] = []
@@ -32,11 +23,10 @@ actor PeerExchange {
     private let host: any ActorService
     private let logger: Logger
     private var callTable: PeerCallTable<@Sendable (CallOutcome) -> Void>
-    private var remoteSubscriptions: [UInt64: RemoteSubscription] = [:]
     private var servingStates: [NodeID: PeerServingState] = [:]
     private var streams = PeerStreams()
-    /// `credit` and `abandon` calls to retry because the send queue was full. Dropping them would stall or
-    /// leak a stream.
+    /// Calls to retry because the send queue was full, such as `credit` and `abandon`. Dropping them would
+    /// stall or leak a stream.
     private var unsentCalls: [NodeID: [PeerCall]] = [:]
 
     init(_ transport: MeshTransport, host: any ActorService, seed: UInt64, logger: Logger) {
@@ -55,20 +45,25 @@ actor PeerExchange {
     func call(
         _ body: PeerCall.Body, at node: NodeID, then: @escaping @Sendable (CallOutcome) -> Void
     ) -> UInt64? {
-        let isConnection = if case .request(let request) = body { request.operation.isConnect } else { false }
+        let request: ActorRequest? = if case .request(let request) = body { request } else { nil }
+        let isConnection: Bool =
+            request.map { $0.operation.isConnect || $0.operation.isSubscription } ?? false
         guard callTable.maySend(to: node, isConnection: isConnection) else {
             then(.answered(.failure(.overloaded)))
             return nil
         }
         let id = callTable.allocateID()
-        let stream: (any ReplyStream)? = if case .request(let request) = body { request.stream } else { nil }
         // Forward the client's flow-control credits to the owner. Ignore the close signal, because
         // `CallRouter` cancels the call when the stream closes.
-        let start = stream?.attach { [weak self, loop] signal in
+        let start = request?.stream?.attach { [weak self, loop] signal in
             guard case .credit(let credit) = signal else { return }
             loop.post { [weak self] in self?.assumeIsolated { $0.grant(credit, to: id) } }
         }
-        switch send(PeerCall(id: id, body: body, stream: start), to: node) {
+        var subscription: PeerCall.Body?
+        if let request, case .subscribe(let event) = request.operation {
+            subscription = .subscribe(event: event, of: request.target, start: .init(after: start?.position))
+        }
+        switch send(PeerCall(id: id, body: subscription ?? body, stream: start), to: node) {
         case .queued: break
         case .invalid(let reason):
             logger.error("cannot forward a request to node \(node.rawValue): \(reason)")
@@ -79,19 +74,21 @@ actor PeerExchange {
             return nil
         }
         callTable.addOutgoing(id, to: node, for: then, isConnection: isConnection)
-        if let stream { streams.forward(id, to: node, into: stream) }
+        if let stream = request?.stream {
+            streams.forwarded[id] = .init(node: node, stream: stream, subscription: subscription)
+        }
         return id
     }
 
     /// Cancels a call whose response is no longer needed.
     func abandon(_ id: UInt64) {
         guard let node = callTable.abandon(id) else { return }
-        streams.endForwarded(id)
-        sendReliably(PeerCall(id: id, body: .abandon), to: node)
+        let isSubscription: Bool = streams.forwarded.removeValue(forKey: id)?.subscription != nil
+        sendReliably(PeerCall(id: id, body: isSubscription ? .unsubscribe : .abandon), to: node)
     }
 
     private func grant(_ credit: Int, to id: UInt64) {
-        guard let node = streams.node(ofForwarded: id) else { return }
+        guard let node = streams.forwarded[id]?.node else { return }
         sendReliably(PeerCall(id: id, body: .credit(credit)), to: node)
     }
 
@@ -101,28 +98,8 @@ actor PeerExchange {
 
     private func finish(_ id: UInt64, at node: NodeID, with result: Result<ActorReply, ActorError>) {
         guard let then = callTable.completeOutgoing(id, from: node) else { return }
-        streams.endForwarded(id)
+        streams.forwarded[id] = nil
         then(.answered(result))
-    }
-
-    /// Subscribes to an event on another node. `deliver` is called on the loop until the subscription ends.
-    /// Pass nil for `start` if the node does not support event positions.
-    ///
-    /// - Returns: The subscription's call ID, or nil if the call was not sent.
-    func subscribe(
-        to event: String, of actor: ActorAddress, start: EventStart?, at node: NodeID,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) -> UInt64? {
-        let id = callTable.allocateID()
-        let call = PeerCall(id: id, body: .subscribe(event: event, of: actor, start: start))
-        guard send(call, to: node) == .queued else { return nil }
-        remoteSubscriptions[id] = RemoteSubscription(node: node, event: event, actor: actor, deliver: deliver)
-        return id
-    }
-
-    func unsubscribe(_ id: UInt64) {
-        guard let remote = remoteSubscriptions.removeValue(forKey: id) else { return }
-        send(PeerCall(id: id, body: .unsubscribe), to: remote.node)
     }
 
     @discardableResult
@@ -171,20 +148,18 @@ actor PeerExchange {
                 send(PeerCall(id: answer.id, body: .abandon), to: node)
             }
         case .event(let payload, let position, let isPartial):
-            guard let remote = remoteSubscriptions[answer.id], remote.node == node else {
-                // Unsubscribe again, because the first request may have been dropped when the send queue was
-                // full.
+            let part: ReplyPart = .event(payload, position: position, isPartial: isPartial)
+            if !streams.deliver(part, of: answer.id, from: node) {
                 send(PeerCall(id: answer.id, body: .unsubscribe), to: node)
-                return
             }
-            remote.deliver(
-                EventDelivery(
-                    actor: remote.actor, event: remote.event, payload: payload, position: position,
-                    isPartial: isPartial))
         case .ending(let error):
-            guard let remote = remoteSubscriptions[answer.id], remote.node == node else { return }
-            remoteSubscriptions[answer.id] = nil
-            remote.end(error)
+            guard error.is(.eventUnknown), let call = streams.forwarded[answer.id], call.node == node,
+                case .subscribe(let event, let actor, _?) = call.subscription
+            else { return finish(answer.id, at: node, with: .failure(error)) }
+            // Retry without a start position, because an older release rejects positions as an unknown event.
+            let retry: PeerCall.Body = .subscribe(event: event, of: actor, start: nil)
+            streams.forwarded[answer.id]?.subscription = retry
+            sendReliably(PeerCall(id: answer.id, body: retry), to: node)
         }
     }
 
@@ -208,25 +183,15 @@ actor PeerExchange {
         let loss = callTable.dropPeer(node)
         streams.dropPeer(node)
         for then in loss.outgoing { then(.lost) }
-        for (id, remote) in remoteSubscriptions.filter({ $0.value.node == node }).sorted(by: {
-            $0.key < $1.key
-        }) {
-            remoteSubscriptions[id] = nil
-            remote.end(.moved)
-        }
         for (id, token) in loss.incoming {
             host.abandon(token)
             respond(id, .failure(.moved), to: node)
-        }
-        for (id, subscription) in servingStates[node]?.subscriptions ?? [:] {
-            endSubscription(id, subscription, .moved, for: node)
         }
     }
 
     /// Ends all calls and subscriptions in progress.
     func stop() {
-        let nodes = callTable.nodes.union(remoteSubscriptions.values.map(\.node)).union(servingStates.keys)
-        for node in nodes.sorted() { peerDisconnected(node) }
+        for node in callTable.nodes.union(servingStates.keys).sorted() { peerDisconnected(node) }
     }
 
     // MARK: Serving
@@ -236,7 +201,7 @@ actor PeerExchange {
         switch call.body {
         case .request(var request):
             let isConnection = request.operation.isConnect
-            guard hasCapacity(for: node, isConnection: isConnection) else {
+            guard callTable.mayServe(node, isConnection: isConnection) else {
                 return respond(id, .failure(.overloaded), to: node)
             }
             if let start = call.stream { request.stream = serveStream(id, start, for: node) }
@@ -248,21 +213,17 @@ actor PeerExchange {
                 }
             }
             callTable.serve(id, for: node, as: token, isConnection: isConnection)
-        case .abandon:
+        case .abandon, .unsubscribe:
             guard let token = callTable.endServing(id, for: node) else { return }
+            servingStates[node]?.subscriptions.remove(id)
             streams.endServed(id, for: node)
             host.abandon(token)
         case .credit(let credit): streams.channel(id, for: node)?.grant(credit)
         case .list, .search:
-            guard hasCapacity(for: node) else { return respond(id, .failure(.overloaded), to: node) }
+            guard callTable.mayServe(node) else { return respond(id, .failure(.overloaded), to: node) }
             serveDocument(id, call.body, for: node)
         case .subscribe(let event, let actor, let start):
             subscribe(id, to: event, of: actor, start, for: node)
-        case .unsubscribe:
-            guard let subscription = servingStates[node]?.subscriptions.removeValue(forKey: id) else {
-                return
-            }
-            host.unsubscribe(subscription)
         }
     }
 
@@ -276,11 +237,6 @@ actor PeerExchange {
 
     private func sendReplyPart(_ part: ReplyPart, of id: UInt64, for node: NodeID) {
         if streams.channel(id, for: node) != nil { respond(id, .part(part), to: node) }
-    }
-
-    private func hasCapacity(for node: NodeID, isConnection: Bool = false) -> Bool {
-        callTable.mayServe(
-            node, subscriptions: servingStates[node]?.subscriptions.count ?? 0, isConnection: isConnection)
     }
 
     private func completeIncomingCall(
@@ -312,46 +268,40 @@ actor PeerExchange {
     private func subscribe(
         _ id: UInt64, to event: String, of actor: ActorAddress, _ start: EventStart?, for node: NodeID
     ) {
-        guard hasCapacity(for: node) else { return respond(id, .ending(.overloaded), to: node) }
+        guard callTable.mayServe(node) else { return respond(id, .ending(.overloaded), to: node) }
         do throws(ActorError) {
-            let subscription = try host.subscribe(to: event, of: actor, after: start?.lastPosition) {
+            let token = try host.subscribe(to: event, of: actor, after: start?.lastPosition) {
                 [weak self, loop] delivery in
-                var delivery = delivery
-                if start == nil { delivery.position = nil }
-                let toDeliver = delivery
-                loop.post { [weak self] in self?.assumeIsolated { $0.forwardEvent(id, toDeliver, for: node) }
+                loop.post { [weak self] in
+                    self?.assumeIsolated {
+                        $0.forward(delivery, of: id, withPosition: start != nil, to: node)
+                    }
                 }
             }
-            servingStates[node, default: PeerServingState()].subscriptions[id] = subscription
+            callTable.serve(id, for: node, as: token)
+            servingStates[node, default: PeerServingState()].subscriptions.insert(id)
         } catch {
             respond(id, .ending(error), to: node)
         }
     }
 
-    private func forwardEvent(_ id: UInt64, _ delivery: EventDelivery, for node: NodeID) {
-        guard let subscription = servingStates[node]?.subscriptions[id] else { return }
-        if let ending = delivery.ending {
-            endSubscription(id, subscription, ending, for: node)
-            return
-        }
+    private func forward(_ delivery: EventDelivery, of id: UInt64, withPosition: Bool, to node: NodeID) {
+        guard servingStates[node]?.subscriptions.contains(id) == true else { return }
+        if let ending = delivery.ending { return completeIncomingCall(id, .failure(ending), for: node) }
         let body = PeerResponse.Body.event(
-            delivery.payload, at: delivery.position, isPartial: delivery.isPartial)
-        // If the peer's send queue is full, end the subscription. The peer then resubscribes.
-        if !trySend(PeerResponse(id: id, body: body), to: node) {
-            endSubscription(id, subscription, .moved, for: node)
-        }
-    }
-
-    private func endSubscription(
-        _ id: UInt64, _ subscription: SubscriptionID, _ error: ActorError, for node: NodeID
-    ) {
-        host.unsubscribe(subscription)
-        servingStates[node]?.subscriptions[id] = nil
-        respond(id, .ending(error), to: node)
+            delivery.payload, at: withPosition ? delivery.position : nil, isPartial: delivery.isPartial)
+        guard !trySend(PeerResponse(id: id, body: body), to: node) else { return }
+        // The peer's send queue is full, so end the subscription. The peer then resubscribes.
+        if let token = callTable.endServing(id, for: node) { host.abandon(token) }
+        respond(id, .failure(.moved), to: node)
     }
 
     private func respond(_ id: UInt64, _ body: PeerResponse.Body, to node: NodeID) {
-        let answer = PeerResponse(id: id, body: body)
+        var answer = PeerResponse(id: id, body: body)
+        // Earlier releases ignore a `failure` for a subscription.
+        if case .failure(let error) = body, servingStates[node]?.subscriptions.remove(id) != nil {
+            answer.body = .ending(error)
+        }
         if !(servingStates[node]?.unsentResponses.isEmpty ?? true) || !trySend(answer, to: node) {
             servingStates[node, default: PeerServingState()].unsentResponses.append(answer)
         }
@@ -366,7 +316,7 @@ actor PeerExchange {
         case .invalid(let reason):
             logger.error("cannot send a response to node \(node.rawValue): \(reason)")
             let error = ActorError.tooLarge("the response", limit: Frame.payloadBytesMax)
-            let isOfSubscription = servingStates[node]?.subscriptions[answer.id] != nil
+            let isOfSubscription = servingStates[node]?.subscriptions.contains(answer.id) == true
             let body: PeerResponse.Body = isOfSubscription ? .ending(error) : .failure(error)
             return trySend(PeerResponse(id: answer.id, body: body), to: node)
         }

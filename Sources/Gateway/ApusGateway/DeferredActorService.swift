@@ -50,15 +50,10 @@ package final class DeferredActorService: ActorService {
 
     package func abandon(_ token: RequestToken) { service?.abandon(token) }
 
-    package func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
+    package func events(of kind: ActorKind) throws(ActorError) -> [String] {
         guard let service else { throw reason }
-        return try service.subscribe(to: event, of: actor, after: position, deliver: deliver)
+        return try service.events(of: kind)
     }
-
-    package func unsubscribe(_ subscription: SubscriptionID) { service?.unsubscribe(subscription) }
 
     package func status() async -> Payload { await service?.status() ?? .object(["waiting": reason.message]) }
 

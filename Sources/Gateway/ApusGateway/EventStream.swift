@@ -39,13 +39,7 @@ final class EventStream: StreamedBody {
     }
 
     func subscribe(_ asked: SubscriptionTable.SubscriptionRequest) throws(ActorError) {
-        let (id, pauses, receiver) = (asked.id, asked.pauseCount, receiver)
-        let subscription = try gateway.service.subscribe(
-            to: asked.event, of: asked.actor, after: asked.lastPosition
-        ) { [inbox] delivery in
-            inbox.post(.event(id: id, pauses: pauses, delivery), to: receiver)
-        }
-        subscriptions.add(asked, as: subscription)
+        subscriptions.add(asked, as: try inbox.subscribe(asked, at: gateway.service, for: receiver))
     }
 
     var acceptsComment: Bool { true }
@@ -58,7 +52,7 @@ final class EventStream: StreamedBody {
 
     /// Cancels the subscription.
     func end() {
-        for subscription in subscriptions.activeHostIDs { gateway.service.unsubscribe(subscription) }
+        for token in subscriptions.tokens { gateway.service.abandon(token) }
         subscriptions = SubscriptionTable()
     }
 
@@ -66,15 +60,11 @@ final class EventStream: StreamedBody {
     /// subscription was made, and is used to discard events from before a pause.
     /// - Returns: The reason to end the stream, or `nil` if the stream continues.
     func handle(_ event: EventDelivery, id: UInt64, pauses: Int) -> EndReason? {
-        guard event.ending == nil else {
-            guard let subscription = subscriptions.removeEnded(id: id, pauses: pauses) else { return nil }
-            gateway.service.unsubscribe(subscription)
-            return .over
-        }
+        if event.ending != nil { return subscriptions.removeEnded(id: id, pauses: pauses) ? .over : nil }
         switch subscriptions.handleEvent(event, id: id, pauses: pauses, outbound) {
         case .send: append(event)
-        case .pause(let subscription, let sends):
-            gateway.service.unsubscribe(subscription)
+        case .pause(let token, let sends):
+            gateway.service.abandon(token)
             if sends { append(event) }
         case .drop: break
         case .close: return .tooSlow

@@ -75,6 +75,16 @@ final class LoopWorkQueue: Sendable {
         return { self.post(.result($0, then: then), to: receiver) }
     }
 
+    /// Subscribes to an event, and posts its deliveries to `receiver`.
+    func subscribe(
+        _ asked: SubscriptionTable.SubscriptionRequest, at service: any ActorService,
+        for receiver: NIOLoopBound<any DeliveryReceiver>
+    ) throws(ActorError) -> RequestToken {
+        try service.subscribe(to: asked.event, of: asked.actor, after: asked.lastPosition) {
+            self.post(.event(id: asked.id, pauses: asked.pauseCount, $0), to: receiver)
+        }
+    }
+
     /// Drops all further deliveries. Called after the connections have closed, before the loop shuts down.
     func close() async {
         state.withLock { $0.isClosed = true }

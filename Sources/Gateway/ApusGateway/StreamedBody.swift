@@ -100,7 +100,7 @@ final class ReplyBody: StreamedBody {
         case .bytes(let bytes):
             output.writeBytes(bytes)
             tail = (tail + bytes.suffix(2)).suffix(2)
-        case .opened, .head: break
+        case .opened, .head, .event: break
         }
         outputCost += part.cost
     }

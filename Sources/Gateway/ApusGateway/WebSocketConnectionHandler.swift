@@ -93,9 +93,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     private func releaseResources() {
         inbox.tokenWatch.remove(self)
-        let remains = session.end()
-        for token in remains.requests { gateway.service.abandon(token) }
-        for subscription in remains.subscriptions { gateway.service.unsubscribe(subscription) }
+        for token in session.end() { gateway.service.abandon(token) }
         for mapRequest in mapRequests.values { mapRequest.cancel() }
         mapRequests = [:]
         for channel in channels.values { channel.close() }
@@ -175,7 +173,6 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
                 of: asked.actor, about: .init(event: asked.event), credentials,
                 reply: inbox.authCallback(for: self, then))
             if !awaitsAuth { then(.notEvaluated) }
-        case .unsubscribe(let subscription): gateway.service.unsubscribe(subscription)
         case .abandon(let token): gateway.service.abandon(token)
         case .map(let id, let after, let waitMillis):
             requestMap(id, .map(after: after, waitMillis: waitMillis))
@@ -222,24 +219,19 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     /// Subscribes to an event. If that fails, notifies the client and returns `false`.
     private func subscribe(_ asked: SubscriptionTable.SubscriptionRequest, _ verdict: KindDecision) -> Bool {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-        let (id, pauses) = (asked.id, asked.pauseCount)
         do throws(ActorError) {
             try gateway.access.admit(credentials, toEvents: asked.event, of: asked.actor, verdict: verdict)
-            let subscription = try gateway.service.subscribe(
-                to: asked.event, of: asked.actor, after: asked.lastPosition
-            ) { [inbox] delivery in
-                inbox.post(.event(id: id, pauses: pauses, delivery), to: receiver)
-            }
+            session.subscriptions.add(
+                asked, as: try inbox.subscribe(asked, at: gateway.service, for: receiver))
             credentials.markAccepted()
-            session.subscriptions.add(asked, as: subscription)
             return true
         } catch {
             if credentials.hasExpired(by: error) {
                 close(.tokenExpired)
                 return false
             }
-            _ = session.subscriptions.remove(id)
-            append(.error(id: id, error))
+            _ = session.subscriptions.remove(asked.id)
+            append(.error(id: asked.id, error))
             return false
         }
     }
@@ -285,18 +277,15 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
                 return close(.tokenExpired)
             }
             if let ending = event.ending {
-                guard let subscription = session.subscriptions.removeEnded(id: id, pauses: pauses) else {
-                    return
-                }
-                gateway.service.unsubscribe(subscription)
+                guard session.subscriptions.removeEnded(id: id, pauses: pauses) else { return }
                 return append(.error(id: id, ending))
             }
             let frame = ServerFrame.event(
                 id: id, name: event.event, payload: event.payload, at: event.position)
             switch session.handleEvent(event, id: id, pauses: pauses) {
             case .send: append(frame)
-            case .pause(let subscription, let sends):
-                gateway.service.unsubscribe(subscription)
+            case .pause(let token, let sends):
+                gateway.service.abandon(token)
                 if sends { append(frame) }
             case .drop: break
             case .close(let reason): close(reason)

@@ -52,6 +52,9 @@ package struct ActorRequest: Sendable {
             queue: String, body: Payload, timeoutMillis: UInt64?, options: MessageOptions = MessageOptions())
         /// Reads a durable stream as a streamed reply. Never wakes or creates the actor.
         case readStream(Payload)
+        /// Yields an event's values to the reply stream until the request fails or is abandoned. Submit it
+        /// with `ActorService.subscribe`.
+        case subscribe(event: String)
         /// Destroys the actor and deletes its data.
         case destroy
         /// Destroys the actor if it meets a condition. The reply is an `output` with a `SteeringOutcome`.
@@ -155,12 +158,6 @@ public struct EventDelivery: Hashable, Sendable {
     }
 }
 
-/// Identifies a subscription on one node.
-package struct SubscriptionID: Hashable, Sendable {
-    package var rawValue: UInt64
-    package init(rawValue: UInt64) { self.rawValue = rawValue }
-}
-
 /// The interface through which a gateway reaches actors. `ActorHost` and `ClusterService` implement it, and
 /// any thread can call it.
 package protocol ActorService: Sendable {
@@ -185,18 +182,8 @@ package protocol ActorService: Sendable {
     /// was already accepted stays queued.
     func abandon(_ token: RequestToken)
 
-    /// Subscribes to an event. `deliver` receives the events in order, on any thread.
-    ///
-    /// Delivery starts with the retained events after `position`. If `position` is `nil` or unknown, it
-    /// starts with the oldest retained event. Subscribing neither creates the actor nor keeps it awake. If
-    /// the actor moves to another node, the last delivery has an `ending`, and the subscriber must still call
-    /// `unsubscribe`.
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID
-
-    func unsubscribe(_ subscription: SubscriptionID)
+    /// Returns the names of the events that a kind declares. Throws if this node does not serve the kind.
+    func events(of kind: ActorKind) throws(ActorError) -> [String]
 
     /// The node's status for `/healthz` and `apus status`, as a JSON object.
     func status() async -> Payload
@@ -221,12 +208,6 @@ extension ActorService {
     package func metrics() async -> [NodeMetric] { [] }
     package func busiest(limit: Int) async -> LoadDocument { LoadDocument() }
     package var hasCaughtUp: Bool { true }
-
-    package func subscribe(
-        to event: String, of actor: ActorAddress, deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        try subscribe(to: event, of: actor, after: nil, deliver: deliver)
-    }
 }
 
 /// Identifies a pending request on one node.

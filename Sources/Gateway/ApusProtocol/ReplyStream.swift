@@ -4,6 +4,9 @@ package enum ReplyPart: Hashable, Sendable {
     case opened
     /// A JSON value. If it has a position, a retry can resume the stream after that position.
     case value(Payload, position: String? = nil)
+    /// An event of a subscription; see `EventDelivery`. It needs no credit, because an actor does not wait
+    /// for its subscribers.
+    case event(Payload, position: String?, isPartial: Bool = false)
     /// The status and headers of a raw HTTP response.
     case head(status: Int, headers: [RawHeader])
     /// A chunk of the body of a raw HTTP response.
@@ -16,7 +19,7 @@ package enum ReplyPart: Hashable, Sendable {
     /// limits how many tiny parts can be buffered. Other parts are free.
     package var cost: Int {
         switch self {
-        case .opened, .head: 0
+        case .opened, .head, .event: 0
         case .value(let payload, let position): 64 + payload.bytes.count + (position?.utf8.count ?? 0)
         case .bytes(let bytes): 64 + bytes.count
         }
@@ -44,7 +47,7 @@ package enum StreamProgress: Hashable, Sendable {
     case none
     /// The stream is open, and has no values yet.
     case opened
-    /// The last delivered value had a position, after which a retry can resume.
+    /// The last delivered value had a position, after which a retry can resume. Subscriptions always can.
     case resumable
     /// Data without a position was delivered. Repeating the request would deliver that data twice.
     case unresumable
@@ -53,7 +56,7 @@ package enum StreamProgress: Hashable, Sendable {
     package mutating func advance(by part: ReplyPart) {
         switch part {
         case .opened: if self == .none { self = .opened }
-        case .value(_, _?): self = .resumable
+        case .value(_, _?), .event: self = .resumable
         case .value(_, nil), .head, .bytes: self = .unresumable
         }
     }

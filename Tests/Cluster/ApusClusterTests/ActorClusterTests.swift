@@ -169,7 +169,7 @@ struct ActorClusterTests {
                 }
             }
         }
-        client.unsubscribe(subscription)
+        client.abandon(subscription)
         await running.stop()
     }
 

@@ -10,29 +10,22 @@ import Testing
 /// A mock service that records subscriptions and unsubscriptions.
 private final class Broadcaster: ActorService {
     struct State {
-        var subscribers: [@Sendable (EventDelivery) -> Void] = []
-        var unsubscribedIDs: [SubscriptionID] = []
+        var subscribers: [any ReplyStream] = []
+        var unsubscribedIDs: [RequestToken] = []
     }
     let state = Mutex(State())
     var kinds: [String] { ["cart"] }
 
     func submit(
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
-    ) -> RequestToken { RequestToken(rawValue: 1) }
-    func abandon(_ token: RequestToken) {}
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        guard event == "changed" else { throw .eventUnknown(event, kind: actor.kind, known: ["changed"]) }
-        return state.withLock { state in
-            state.subscribers.append(deliver)
-            return SubscriptionID(rawValue: UInt64(state.subscribers.count))
+    ) -> RequestToken {
+        state.withLock { state in
+            if let stream = request.stream { state.subscribers.append(stream) }
+            return RequestToken(rawValue: UInt64(state.subscribers.count))
         }
     }
-    func unsubscribe(_ subscription: SubscriptionID) {
-        state.withLock { $0.unsubscribedIDs.append(subscription) }
-    }
+    func abandon(_ token: RequestToken) { state.withLock { $0.unsubscribedIDs.append(token) } }
+    func events(of kind: ActorKind) -> [String] { ["changed"] }
     func status() async -> Payload { Payload("{}") }
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         throw .notOwner
@@ -46,7 +39,7 @@ extension PeerExchange {
         transport.assumeIsolated { transport in
             while transport.send(garbage, to: node, on: .data) == .queued {}
         }
-        unsubscribe(id)
+        abandon(id)
     }
 }
 
@@ -56,6 +49,7 @@ struct PeerExchangeTests {
         let transport: MeshTransport
         let exchange: PeerExchange
         let host: Broadcaster
+        let box = Box()
 
         /// Creates one endpoint. If `isOld` is true, it simulates an older release, which mistakes a
         /// subscription's start position for part of the event name.
@@ -68,9 +62,14 @@ struct PeerExchangeTests {
             var mesh = MeshConfiguration(
                 identity, security: .plainTCP, catalog: try FrameCatalog(ClusterFrames.entries), seed: number)
             mesh.settings.dataQueue.bytesMax = 1 << 10
-            let box = Box()
+            let box = box
             transport = try MeshTransport(mesh, on: EventLoop(name: "exchange\(number)")) { _, event in
                 guard case .frame(var frame, let peer) = event else { return }
+                if frame.kind == ClusterFrames.callResponse,
+                    case .ending(let error)? = try? PeerResponse.decode(frame.payload).body
+                {
+                    box.endings.withLock { $0.append(error) }
+                }
                 if isOld, var call = try? PeerCall.decode(frame.payload),
                     case .subscribe(let event, let actor, _?) = call.body
                 {
@@ -87,6 +86,9 @@ struct PeerExchangeTests {
 
     /// Holds the exchange for the transport's callback, because the transport is created first.
     private final class Box: Sendable {
+        /// The errors that arrived in `ending` responses, the only way in which earlier releases learn that a
+        /// subscription has ended.
+        let endings = Mutex<[ActorError]>([])
         private let lockedExchange = Mutex<PeerExchange?>(nil)
         var exchange: PeerExchange? { lockedExchange.withLock { $0 } }
         func set(_ exchange: PeerExchange) { lockedExchange.withLock { $0 = exchange } }
@@ -100,10 +102,10 @@ struct PeerExchangeTests {
         await caller.transport.connect(node, at: [address], lanes: [.data])
         let actor = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
         let id = try await withTimeout("a subscription") {
+            var request = ActorRequest(target: actor, operation: .subscribe(event: "changed"))
+            request.stream = ReplyChannel { _ in }
             while true {
-                let id = await caller.exchange.subscribe(to: "changed", of: actor, start: nil, at: node) {
-                    _ in
-                }
+                let id = await caller.exchange.call(.request(request), at: node) { _ in }
                 if let id { return id }
                 await Task.yield()
             }
@@ -114,8 +116,8 @@ struct PeerExchangeTests {
         await caller.exchange.unsubscribe(id, behindFullQueueOf: caller.transport, to: node)
         try await withTimeout("its end", limit: .seconds(20)) {
             while owner.host.state.withLock({ $0.unsubscribedIDs.isEmpty }) {
-                for deliver in owner.host.state.withLock({ $0.subscribers }) {
-                    deliver(EventDelivery(actor: actor, event: "changed", payload: Payload("1")))
+                for stream in owner.host.state.withLock({ $0.subscribers }) {
+                    stream.yield(.event(Payload("1"), position: nil))
                 }
                 try await Task.sleep(for: .milliseconds(10))
             }
@@ -147,11 +149,22 @@ struct PeerExchangeTests {
             }
         }
         let event = EventDelivery(actor: actor, event: "changed", payload: Payload("1"))
-        for deliver in owner.host.state.withLock({ $0.subscribers }) { deliver(event) }
+        for stream in owner.host.state.withLock({ $0.subscribers }) {
+            stream.yield(.event(event.payload, position: "1.3"))
+        }
         try await withTimeout("an event") {
             while receivedEvents.withLock({ $0.isEmpty }) { await Task.yield() }
         }
         #expect(receivedEvents.withLock { $0 } == [event])
+        await owner.exchange.applyMap(try Self.map(isUp: false))
+        try await withTimeout("a second subscription") {
+            while owner.host.state.withLock({ $0.subscribers.count < 2 }) {
+                service.loop.post { service.retry() }
+                try await Task.sleep(for: .milliseconds(10))
+            }
+        }
+        #expect(caller.box.endings.withLock { $0.map(\.code) } == ["unknown", "moved", "unknown"])
+        #expect(owner.host.state.withLock { $0.unsubscribedIDs } == [RequestToken(rawValue: 1)])
         await caller.transport.close()
         await owner.transport.close()
     }

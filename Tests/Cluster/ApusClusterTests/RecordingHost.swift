@@ -165,11 +165,7 @@ private struct NoActors: ActorService {
         return RequestToken(rawValue: 0)
     }
     func abandon(_ token: RequestToken) {}
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID { throw .notOwner }
-    func unsubscribe(_ subscription: SubscriptionID) {}
+    func events(of kind: ActorKind) throws(ActorError) -> [String] { throw .notOwner }
     func status() async -> Payload { Payload("{}") }
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         Payload("{}")

@@ -32,11 +32,7 @@ private final class ScriptedHost: ActorService {
         }
     }
     func abandon(_ token: RequestToken) { state.withLock { $0.abandonedTokens.append(token) } }
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID { throw .notOwner }
-    func unsubscribe(_ subscription: SubscriptionID) {}
+    func events(of kind: ActorKind) throws(ActorError) -> [String] { throw .notOwner }
     func status() async -> Payload { Payload("{}") }
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         // Simulate a host that cannot reach its replicas.

@@ -13,8 +13,8 @@ package final class FakeActorService: ActorService {
     package enum RecordedCall: Sendable {
         case submitted(ActorRequest, RequestToken)
         case abandoned(RequestToken)
-        case subscribed(SubscriptionID)
-        case unsubscribed(SubscriptionID)
+        case subscribed(RequestToken)
+        case unsubscribed(RequestToken)
     }
 
     package typealias Reply = @Sendable (Result<ActorReply, ActorError>) -> Void
@@ -24,7 +24,7 @@ package final class FakeActorService: ActorService {
         var counters: [ActorAddress: Int] = [:]
         var cachedReplies: [RequestIdentity: Result<ActorReply, ActorError>] = [:]
         var pendingReplies: [RequestToken: Reply] = [:]
-        var subscriptions: [SubscriptionID: (ActorAddress, String, @Sendable (EventDelivery) -> Void)] = [:]
+        var subscriptions: [RequestToken: (request: ActorRequest, reply: Reply)] = [:]
         var executionCount = 0
         var startPositions: [String?] = []
         var recordedCalls: [RecordedCall] = []
@@ -87,20 +87,26 @@ package final class FakeActorService: ActorService {
         _ event: String, of actor: ActorAddress, _ payload: Payload, at position: String? = nil,
         isPartial: Bool = false
     ) {
-        let receivers = state.withLock { state in
-            state.subscriptions.values.filter { $0.0 == actor && $0.1 == event }.map { $0.2 }
+        for (request, _) in subscriptions(to: event, of: actor).values {
+            request.stream?.yield(.event(payload, position: position, isPartial: isPartial))
         }
-        let delivery = EventDelivery(
-            actor: actor, event: event, payload: payload, position: position, isPartial: isPartial)
-        for deliver in receivers { deliver(delivery) }
     }
 
     /// Ends every subscription of an event.
     package func endSubscriptions(_ event: String, of actor: ActorAddress, _ error: ActorError) {
-        let receivers = state.withLock { state in
-            state.subscriptions.values.filter { $0.0 == actor && $0.1 == event }.map { $0.2 }
+        for (token, subscription) in subscriptions(to: event, of: actor) {
+            abandon(token)
+            subscription.reply(.failure(error))
         }
-        for deliver in receivers { deliver(EventDelivery(ending: error, event: event, of: actor)) }
+    }
+
+    private func subscriptions(
+        to event: String, of actor: ActorAddress
+    ) -> [RequestToken: (request: ActorRequest, reply: Reply)] {
+        state.withLock { $0.subscriptions }.filter {
+            guard case .subscribe(event) = $0.value.request.operation else { return false }
+            return $0.value.request.target == actor
+        }
     }
 
     private func record(_ happening: RecordedCall) {
@@ -118,6 +124,7 @@ package final class FakeActorService: ActorService {
 
     @discardableResult
     package func submit(_ request: ActorRequest, reply: @escaping Reply) -> RequestToken {
+        if request.operation.isSubscription { return subscribe(request, reply) }
         let (token, result) = state.withLock { state in
             let token = RequestToken(rawValue: state.nextToken)
             state.nextToken += 1
@@ -165,7 +172,7 @@ package final class FakeActorService: ActorService {
         case .describe:
             return state.counters[address].map { .success(.document(description($0))) }
                 ?? .failure(.notFound(address))
-        case .awaitRun: return nil
+        case .awaitRun, .subscribe: return nil
         case .connection: return .failure(ActorError(.connectionsUnsupported, "the kind has no connections"))
         case .blob: return .failure(ActorError(.blobNotFound, "the actor has no blobs"))
         case .readStream: return .failure(ActorError(.streamNotFound, "the actor has no streams"))
@@ -228,33 +235,29 @@ package final class FakeActorService: ActorService {
     private static let largeOutput = Payload("\"" + String(repeating: "x", count: 64 << 10) + "\"")
 
     package func abandon(_ token: RequestToken) {
+        guard state.withLock({ $0.subscriptions.removeValue(forKey: token) }) == nil else {
+            return record(.unsubscribed(token))
+        }
         let held = state.withLock { $0.pendingReplies.removeValue(forKey: token) }
         held?(.success(.timedOut))
         record(.abandoned(token))
     }
 
-    package func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        guard actor.kind.name == "counter" else { throw .kindNotFound(actor.kind.name, known: kinds) }
-        guard ["changed", ClientWire.changesEvent].contains(event) else {
-            throw .eventUnknown(event, kind: actor.kind, known: ["changed"])
-        }
+    package func events(of kind: ActorKind) throws(ActorError) -> [String] {
+        guard kind.name == "counter" else { throw .kindNotFound(kind.name, known: kinds) }
+        return ["changed"]
+    }
+
+    private func subscribe(_ request: ActorRequest, _ reply: @escaping Reply) -> RequestToken {
         let id = state.withLock { state in
-            let id = SubscriptionID(rawValue: state.nextToken)
+            let id = RequestToken(rawValue: state.nextToken)
             state.nextToken += 1
-            state.startPositions.append(position)
-            state.subscriptions[id] = (actor, event, deliver)
+            state.startPositions.append(request.stream?.attach { _ in }.position)
+            state.subscriptions[id] = (request, reply)
             return id
         }
         record(.subscribed(id))
         return id
-    }
-
-    package func unsubscribe(_ subscription: SubscriptionID) {
-        state.withLock { $0.subscriptions[subscription] = nil }
-        record(.unsubscribed(subscription))
     }
 
     package func status() async -> Payload { Payload(#"{"status":"ok","kinds":["counter"]}"#) }

@@ -52,13 +52,7 @@ private final class FaultyService: ActorService {
     }
 
     func abandon(_ token: RequestToken) { wrappedService.abandon(token) }
-    func subscribe(
-        to event: String, of actor: ActorAddress, after position: String?,
-        deliver: @escaping @Sendable (EventDelivery) -> Void
-    ) throws(ActorError) -> SubscriptionID {
-        try wrappedService.subscribe(to: event, of: actor, after: position, deliver: deliver)
-    }
-    func unsubscribe(_ subscription: SubscriptionID) { wrappedService.unsubscribe(subscription) }
+    func events(of kind: ActorKind) throws(ActorError) -> [String] { try wrappedService.events(of: kind) }
     func status() async -> Payload { await wrappedService.status() }
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         try await wrappedService.list(kind: kind, after: after, limit: limit)

@@ -77,13 +77,15 @@ final class Observers {
     }
 
     private func send(_ delivery: EventDelivery, to observers: [Subscriber]) {
+        let part: ReplyPart = .event(
+            delivery.payload, position: delivery.position, isPartial: delivery.isPartial)
         let release = Release.callback { isCommitted in
             for observer in observers {
                 // If the epoch ended before the commit, `Subscriptions` notifies the registered observers.
                 // Observers that are still paging through the history are not registered, so notify them
                 // here.
                 if isCommitted {
-                    observer.deliver(delivery)
+                    observer.request.yield(part)
                 } else if delivery.isPartial {
                     observer.end(.moved)
                 }

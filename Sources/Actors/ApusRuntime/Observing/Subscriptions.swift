@@ -7,18 +7,16 @@ import Logging
 
 /// A subscription to one event of one actor.
 struct Subscriber {
-    var id: SubscriptionID
-    var address: ActorAddress
-    var event: String
-    /// The position of the last event that the client received from an earlier subscription.
-    var resumePosition: String?
+    let request: ShardRequest
+    let event: String
     /// The position of the last delivered event; nil if the actor does not retain this event.
     var cursor: EventCursor?
-    var deliver: @Sendable (EventDelivery) -> Void
 
-    var isObserver: Bool { event == ClientWire.changesEvent }
+    var address: ActorAddress { request.request.target }
+    /// The position of the last event that the client received from an earlier subscription.
+    var resumePosition: String? { request.request.stream?.attach { _ in }.position }
 
-    func end(_ error: ActorError) { deliver(EventDelivery(ending: error, event: event, of: address)) }
+    func end(_ error: ActorError) { request.reply(.failure(error)) }
 
     /// Delivers an event and advances the cursor. `actorID` is nil if the actor is not in memory.
     fileprivate mutating func send(_ payload: [UInt8], actorID: UInt64?) {
@@ -26,32 +24,27 @@ struct Subscriber {
             self.cursor = EventCursor(actorID: actorID, number: 0)
         }
         cursor?.number += 1
-        deliver(
-            EventDelivery(
-                actor: address, event: event, payload: Payload(payload), position: cursor?.description))
+        request.yield(.event(Payload(payload), position: cursor?.description))
     }
 }
 
-/// The subscribers to the actors of a partition.
+/// The subscribers to the actors of a partition. Until a subscription has started, it is one of the
+/// partition's open requests.
 final class Subscriptions {
     private unowned let partition: OwnedPartition
     private let shard: Shard
     /// The subscribers by actor and event name. Empty tables are removed.
-    private var subscribers: [ActorAddress: [String: OrderedTable<SubscriptionID, Subscriber>]] = [:]
-    /// Subscriptions that wait for a commit or a read confirmation before they start.
-    private var pendingIDs: Set<SubscriptionID> = []
+    private var subscribers: [ActorAddress: [String: OrderedTable<RequestToken, Subscriber>]] = [:]
+    /// The entries of `subscribers` by token.
+    private var subscribersByToken: [RequestToken: Subscriber] = [:]
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
-    func subscribe(_ subscriber: Subscriber) {
-        if !partition.dispatcher.enqueueIfBlocked(.subscription(subscriber), at: subscriber.address) {
-            start(subscriber)
-        }
-    }
-
     /// Sends the retained events, and then every later event (A40).
-    func start(_ subscriber: Subscriber) {
-        guard !subscriber.isObserver else { return startObserving(subscriber) }
+    func start(_ request: ShardRequest) {
+        guard case .subscribe(let event) = request.request.operation else { return }
+        let subscriber: Subscriber = Subscriber(request: request, event: event)
+        guard event != ClientWire.changesEvent else { return startObserving(subscriber) }
         let count = shard.kinds[subscriber.address.kind.name]?.retainedEventCounts[subscriber.event] ?? 0
         guard count > 0 else { return add(subscriber) }
         let (actorID, retained) = retainedEvents(subscriber.event, count, of: subscriber.address)
@@ -60,9 +53,8 @@ final class Subscriptions {
             ?? 0
         // The retained events may be uncommitted. Wait until they are committed and published, so that the
         // subscriber receives each event exactly once (A12).
-        pendingIDs.insert(subscriber.id)
         let release = Release.callback { [partition] isCommitted in
-            guard partition.subscriptions.pendingIDs.remove(subscriber.id) != nil else { return }
+            guard !request.isFinished else { return }
             guard isCommitted else { return subscriber.end(.moved) }
             var subscriber = subscriber
             for (number, payload) in retained where number > known {
@@ -76,11 +68,10 @@ final class Subscriptions {
     }
 
     private func startObserving(_ observer: Subscriber) {
-        pendingIDs.insert(observer.id)
         // Confirm ownership first, so that a former owner does not deliver stale initial state.
         shard.store.confirmRead(partition.id) { [partition] isConfirmed in
             partition.shard.executor.post {
-                guard partition.subscriptions.pendingIDs.remove(observer.id) != nil else { return }
+                guard !observer.request.isFinished else { return }
                 if isConfirmed, !partition.hasEnded {
                     partition.observers.sendInitialState(observer)
                 } else {
@@ -91,17 +82,21 @@ final class Subscriptions {
     }
 
     func add(_ subscriber: Subscriber) {
+        // Keep searches of `openRequests` short. `cancel` and `endAll` handle the request from now on.
+        subscriber.request.leaveOpenSet()
+        subscribersByToken[subscriber.request.token] = subscriber
         subscribers[subscriber.address, default: [:]][subscriber.event, default: OrderedTable()]
-            .append(subscriber, forKey: subscriber.id)
+            .append(subscriber, forKey: subscriber.request.token)
     }
 
-    func unsubscribe(_ id: SubscriptionID, from address: ActorAddress) {
-        pendingIDs.remove(id)
-        partition.actors.slot(at: address)?.queue.cancel(id)
-        for event in subscribers[address]?.map(\.key) ?? [] {
-            subscribers[address]?[event]?.removeValue(forKey: id)
-            if subscribers[address]?[event]?.isEmpty == true { removeAll(of: event, from: address) }
-        }
+    /// Removes a subscriber. Returns false if the token does not belong to a subscription that has started.
+    func cancel(_ token: RequestToken) -> Bool {
+        guard let subscriber = subscribersByToken.removeValue(forKey: token) else { return false }
+        let (address, event): (ActorAddress, String) = (subscriber.address, subscriber.event)
+        subscriber.request.abandon()
+        subscribers[address]?[event]?.removeValue(forKey: token)
+        if subscribers[address]?[event]?.isEmpty == true { removeAll(of: event, from: address) }
+        return true
     }
 
     func observers(of address: ActorAddress) -> [Subscriber] {
@@ -109,8 +104,10 @@ final class Subscriptions {
     }
 
     func takeObservers(of address: ActorAddress) -> [Subscriber] {
-        defer { removeAll(of: ClientWire.changesEvent, from: address) }
-        return observers(of: address)
+        let taken: [Subscriber] = observers(of: address)
+        for observer in taken { subscribersByToken[observer.request.token] = nil }
+        removeAll(of: ClientWire.changesEvent, from: address)
+        return taken
     }
 
     private func removeAll(of event: String, from address: ActorAddress) {
@@ -120,11 +117,8 @@ final class Subscriptions {
     }
 
     func endAll(_ error: ActorError) {
-        for (_, events) in subscribers.sorted(by: { $0.key < $1.key }) {
-            for subscriber in events.sorted(by: { $0.key < $1.key }).flatMap(\.value.values) {
-                subscriber.end(error)
-            }
-        }
+        let all = exchange(&subscribersByToken, with: [:])
+        for (_, subscriber) in all.sorted(by: { $0.key.rawValue < $1.key.rawValue }) { subscriber.end(error) }
     }
 
     func publish(_ events: [(event: String, payload: [UInt8])], of address: ActorAddress) {

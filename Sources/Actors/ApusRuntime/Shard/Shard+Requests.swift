@@ -10,6 +10,7 @@ extension Shard {
     /// Performs a request, and replies exactly once.
     /// - Parameter hasWaited: whether the request comes from the wait queue of its address.
     func handle(_ request: ShardRequest, hasWaited: Bool = false) {
+        if request.request.operation.isSubscription { return subscribe(request, hasWaited: hasWaited) }
         if !hasWaited { counters.requests += 1 }
         let address = request.request.target
         if let deadline = request.deadline, deadline <= reading.monotonic {
@@ -20,7 +21,7 @@ extension Shard {
         request.begin(in: partition)
         let slot = partition.actors.slot(at: address)
         if !hasWaited { partition.countRequest(to: slot) }
-        if !hasWaited, partition.dispatcher.enqueueIfBlocked(.request(request), at: address) { return }
+        if !hasWaited, partition.dispatcher.enqueueIfBlocked(request) { return }
         if let actor = slot?.actor, mustWait(request, for: actor) {
             return actor.slot.queue.block(request)
         }
@@ -35,11 +36,20 @@ extension Shard {
         }
     }
 
-    /// Drops a waiting request that its client has cancelled, for example by disconnecting.
+    /// Starts a subscription. It does not count as a request, and does not wait for a turn in progress.
+    private func subscribe(_ request: ShardRequest, hasWaited: Bool) {
+        guard let partition = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
+        request.begin(in: partition)
+        guard hasWaited || !partition.dispatcher.enqueueIfBlocked(request) else { return }
+        partition.subscriptions.start(request)
+    }
+
+    /// Drops a waiting request or a subscription that its client has cancelled, for example by disconnecting.
     func abandon(_ token: RequestToken, in id: PartitionID) {
-        guard let partition = partitions[id],
+        guard let partition = partitions[id], !partition.subscriptions.cancel(token),
             let request = partition.openRequests.entry(where: { $0.token == token })
         else { return }
+        if request.request.operation.isSubscription { request.abandon() }
         partition.actors.slot(at: request.request.target)?.queue.cancel(request)
         partition.actors.dropSlotIfUnused(at: request.request.target)
     }
@@ -72,6 +82,7 @@ extension Shard {
             guard let reader = operation as? any ActorReader else { throw ActorError.internalError }
             try describe(request, partition) { try reader.read($0) }
         case .awaitRun: try awaitRun(request, partition)
+        case .subscribe: throw ActorError.internalError
         case .readStream(let input):
             _ = try kind(address)
             try partition.streamReaders.add(request, input)

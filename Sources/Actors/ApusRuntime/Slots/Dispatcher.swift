@@ -15,9 +15,10 @@ final class Dispatcher {
 
     var isBusy: Bool { jobCount > 0 }
 
-    /// Queues an entry if it cannot start now, or rejects it if too many wait for the partition.
-    /// - Returns: false if the caller must start the entry itself.
-    func enqueueIfBlocked(_ entry: @autoclosure () -> WaitQueue.Entry, at address: ActorAddress) -> Bool {
+    /// Queues a request if it cannot start now, or rejects it if too many wait for the partition.
+    /// - Returns: false if the caller must start the request itself.
+    func enqueueIfBlocked(_ request: ShardRequest) -> Bool {
+        var address: ActorAddress { request.request.target }
         guard
             !partition.isServing
                 || jobCount > 0 && partition.actors.slot(at: address)?.queue.isDraining == true
@@ -25,10 +26,10 @@ final class Dispatcher {
             return false
         }
         guard partition.isServing || reserveRoom() else {
-            entry().fail(.overloaded)
+            request.reply(.failure(.overloaded))
             return true
         }
-        if partition.actors.makeSlot(at: address).queue.append(entry()) { drain(address) }
+        if partition.actors.makeSlot(at: address).queue.append(request) { drain(address) }
         return true
     }
 
@@ -74,14 +75,10 @@ final class Dispatcher {
     }
 
     private func startNext(at address: ActorAddress) {
-        guard let entry = partition.actors.slot(at: address)?.queue.next() else {
+        guard let request = partition.actors.slot(at: address)?.queue.next() else {
             return partition.actors.dropSlotIfUnused(at: address)
         }
         drain(address)
-        switch entry {
-        case .request(let request):
-            if !request.isFinished { partition.shard.handle(request, hasWaited: true) }
-        case .subscription(let subscriber): partition.subscriptions.start(subscriber)
-        }
+        if !request.isFinished { partition.shard.handle(request, hasWaited: true) }
     }
 }

@@ -6,18 +6,6 @@ import DequeModule
 ///
 /// A reply can call back into the queue, so every method removes requests before it replies to them.
 final class WaitQueue {
-    enum Entry {
-        case request(ShardRequest)
-        case subscription(Subscriber)
-
-        func fail(_ error: ActorError) {
-            switch self {
-            case .request(let request): request.reply(.failure(error))
-            case .subscription(let subscriber): subscriber.end(error)
-            }
-        }
-    }
-
     /// A sender that waits for the completion of its message.
     struct Sender {
         var request: ShardRequest
@@ -26,11 +14,11 @@ final class WaitQueue {
         var timeout: UInt64?
     }
 
-    /// Requests that arrived while the actor was busy. They are all older than those in `readyEntries`.
+    /// Requests that arrived while the actor was busy. They are all older than those in `readyRequests`.
     private var blockedRequests: [ShardRequest] = []
-    /// Entries that start as soon as the partition is served.
-    private var readyEntries = Deque<Entry>()
-    /// Whether `Dispatcher` is draining `readyEntries`. If so, new requests must be queued to preserve their
+    /// Requests that start as soon as the partition is served.
+    private var readyRequests = Deque<ShardRequest>()
+    /// Whether `Dispatcher` is draining `readyRequests`. If so, new requests must be queued to preserve their
     /// order.
     private(set) var isDraining = false
     /// The senders that await replies, allocated on first use.
@@ -45,7 +33,7 @@ final class WaitQueue {
 
     var hasBlockedRequests: Bool { !blockedRequests.isEmpty }
     var senderCount: Int { senders?.count ?? 0 }
-    var readyCount: Int { readyEntries.count }
+    var readyCount: Int { readyRequests.count }
     /// Whether any request is waiting, in which case the slot must be kept even if the actor is not in
     /// memory.
     var isInUse: Bool { isDraining || hasBlockedRequests || senderCount > 0 || !runWaiters.isEmpty }
@@ -57,17 +45,17 @@ final class WaitQueue {
         blockedRequests.append(request)
     }
 
-    /// Adds an entry at the back. Returns whether the caller must start draining the queue.
-    func append(_ entry: Entry) -> Bool {
-        if case .request(let request) = entry { trackDeadline(of: request) }
-        readyEntries.append(entry)
+    /// Adds a request at the back. Returns whether the caller must start draining the queue.
+    func append(_ request: ShardRequest) -> Bool {
+        trackDeadline(of: request)
+        readyRequests.append(request)
         return !exchange(&isDraining, with: true)
     }
 
     /// Adds a request at the front. Returns whether the caller must start draining the queue.
     func prepend(_ request: ShardRequest) -> Bool {
         trackDeadline(of: request)
-        readyEntries.prepend(.request(request))
+        readyRequests.prepend(request)
         return !exchange(&isDraining, with: true)
     }
 
@@ -75,20 +63,19 @@ final class WaitQueue {
     /// - Returns: whether the caller must start to drain the queue.
     func unblock() -> Bool {
         guard hasBlockedRequests else { return false }
-        readyEntries.prepend(contentsOf: exchange(&blockedRequests, with: []).map(Entry.request))
+        readyRequests.prepend(contentsOf: exchange(&blockedRequests, with: []))
         return !exchange(&isDraining, with: true)
     }
 
-    /// Removes the next ready entry. Draining ends when this returns nil.
-    func next() -> Entry? {
-        isDraining = !readyEntries.isEmpty
-        return readyEntries.popFirst()
+    /// Removes the next ready request. Draining ends when this returns nil.
+    func next() -> ShardRequest? {
+        isDraining = !readyRequests.isEmpty
+        return readyRequests.popFirst()
     }
 
     func failUnstarted(_ error: ActorError) {
-        let entries =
-            exchange(&blockedRequests, with: []).map(Entry.request) + exchange(&readyEntries, with: [])
-        for entry in entries { entry.fail(error) }
+        let requests = exchange(&blockedRequests, with: []) + exchange(&readyRequests, with: [])
+        for request in requests { request.reply(.failure(error)) }
     }
 
     // MARK: Requests that wait for an outcome
@@ -154,16 +141,10 @@ final class WaitQueue {
         if isSender || !take(where: { $0 === request }).isEmpty { request.abandon() }
     }
 
-    func cancel(_ id: SubscriptionID) {
-        readyEntries.removeAll {
-            if case .subscription(let subscriber) = $0 { subscriber.id == id } else { false }
-        }
-    }
-
     /// Takes over the requests that were waiting in `old`, the previous queue for the same actor address.
     func takeRequests(from old: WaitQueue) {
         swap(&blockedRequests, &old.blockedRequests)
-        swap(&readyEntries, &old.readyEntries)
+        swap(&readyRequests, &old.readyRequests)
         swap(&isDraining, &old.isDraining)
         swap(&earliestDeadline, &old.earliestDeadline)
         swap(&senders, &old.senders)
@@ -178,7 +159,7 @@ final class WaitQueue {
             return true
         }
         blockedRequests.removeAll(where: take)
-        readyEntries.removeAll { if case .request(let request) = $0 { take(request) } else { false } }
+        readyRequests.removeAll(where: take)
         runWaiters.removeAll(where: take)
         return taken
     }

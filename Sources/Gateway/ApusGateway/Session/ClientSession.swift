@@ -16,17 +16,10 @@ package struct ClientSession: Sendable {
         /// Subscribe to the event. On success, record the subscription and send a `subscribed` frame. On
         /// failure, send an error frame.
         case subscribe(SubscriptionTable.SubscriptionRequest)
-        case unsubscribe(SubscriptionID)
         case abandon(RequestToken)
         /// Fetch the routing map, then call `completeMapRequest` and send the reply or the error.
         case map(id: UInt64, after: UInt64?, waitMillis: UInt64)
         case close(CloseReason)
-    }
-
-    /// The requests and subscriptions to release when the connection ends.
-    package struct HeldResources: Sendable {
-        package var requests: [RequestToken]
-        package var subscriptions: [SubscriptionID]
     }
 
     private let limits: SessionLimits
@@ -89,7 +82,7 @@ package struct ClientSession: Sendable {
                 return .send(.error(id: id, .tooManySubscriptions(limit: limits.subscriptionsMax)))
             }
             return .subscribe(.init(id: id, actor: address, event: event, after: position))
-        case .unsubscribe(let id): return subscriptions.remove(id).map { .unsubscribe($0) } ?? .nothing
+        case .unsubscribe(let id): return subscriptions.remove(id).map { .abandon($0) } ?? .nothing
         case .cancel(let id):
             // A reply can race with the cancellation, so both sides ignore unknown IDs.
             streams.remove(id)
@@ -174,17 +167,15 @@ package struct ClientSession: Sendable {
 
     package var isDrained: Bool { isStopping && inFlight.count == 0 && outbound.pendingFrames == 0 }
 
-    /// Clears the session after its connection has closed, and returns the resources to release.
-    package mutating func end() -> HeldResources {
+    /// Clears the session after its connection has closed, and returns the tokens to abandon.
+    package mutating func end() -> [RequestToken] {
         defer {
             inFlight = RequestTable(limits: limits)
             subscriptions = SubscriptionTable()
             streams = OutboundStreams()
             mapRequests = []
         }
-        return HeldResources(
-            requests: inFlight.tokens,
-            subscriptions: subscriptions.activeHostIDs)
+        return inFlight.tokens + subscriptions.tokens
     }
 }
 

@@ -23,15 +23,15 @@ package struct SubscriptionTable: Sendable {
 
     private struct Subscription {
         var request: SubscriptionRequest
-        /// The ID that the `ActorService` assigned to the subscription, or `nil` while it is paused.
-        var hostID: SubscriptionID?
+        /// The token of the subscription, or `nil` while it is paused.
+        var token: RequestToken?
     }
 
     package enum EventDecision: Hashable, Sendable {
         case send, drop
-        /// Unsubscribe the given ID, and resubscribe when `takeResumable` returns the subscription. Send the
-        /// current event only if `sends` is `true`.
-        case pause(SubscriptionID, sends: Bool)
+        /// Abandon the token, and resubscribe when `takeResumable` returns the subscription. Send the current
+        /// event only if `sends` is `true`.
+        case pause(RequestToken, sends: Bool)
         case close(CloseReason)
     }
 
@@ -43,11 +43,11 @@ package struct SubscriptionTable: Sendable {
 
     package var count: Int { subscriptions.count }
     package func contains(_ id: UInt64) -> Bool { subscriptions[id] != nil }
-    /// The IDs that the `ActorService` assigned to the subscriptions that are not paused.
-    package var activeHostIDs: [SubscriptionID] { subscriptions.values.compactMap(\.hostID) }
+    /// The tokens of the subscriptions that are not paused.
+    package var tokens: [RequestToken] { subscriptions.values.compactMap(\.token) }
 
-    package mutating func add(_ request: SubscriptionRequest, as subscription: SubscriptionID) {
-        subscriptions[request.id] = Subscription(request: request, hostID: subscription)
+    package mutating func add(_ request: SubscriptionRequest, as token: RequestToken) {
+        subscriptions[request.id] = Subscription(request: request, token: token)
     }
 
     /// Decides whether to send or drop an event, pause its subscription, or close the connection.
@@ -58,18 +58,15 @@ package struct SubscriptionTable: Sendable {
     package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: OutboundBudget
     ) -> EventDecision {
-        guard let known = subscriptions[id], let host = known.hostID, known.request.pauseCount == pauses
-        else {
-            return .drop
-        }
+        guard let token = token(of: id, pauses: pauses) else { return .drop }
         guard event.event == ClientWire.changesEvent else {
             return outbound.isFull ? .close(.slowReader) : .send
         }
         if !outbound.isFull { subscriptions[id]?.request.lastPosition = event.position }
         guard outbound.isFull || event.isPartial else { return .send }
-        subscriptions[id]?.hostID = nil
+        subscriptions[id]?.token = nil
         pausedIDs.insert(id)
-        return .pause(host, sends: !outbound.isFull)
+        return .pause(token, sends: !outbound.isFull)
     }
 
     /// Returns the paused subscriptions, which the caller must resubscribe. Returns none while unwritten
@@ -85,18 +82,18 @@ package struct SubscriptionTable: Sendable {
     }
 
     /// Removes a subscription that the `ActorService` has ended.
-    /// - Returns: The ID to unsubscribe, or `nil` if the subscription has since been removed or paused.
-    package mutating func removeEnded(id: UInt64, pauses: Int) -> SubscriptionID? {
-        guard let known = subscriptions[id], known.hostID != nil, known.request.pauseCount == pauses else {
-            return nil
-        }
-        return remove(id)
+    /// - Returns: `false` if the subscription has since been removed or paused.
+    package mutating func removeEnded(id: UInt64, pauses: Int) -> Bool {
+        token(of: id, pauses: pauses) != nil && remove(id) != nil
     }
 
-    /// Removes a subscription. Returns the ID to pass to `ActorService.unsubscribe`, or `nil` if the
-    /// subscription is unknown or paused.
-    package mutating func remove(_ id: UInt64) -> SubscriptionID? {
+    private func token(of id: UInt64, pauses: Int) -> RequestToken? {
+        subscriptions[id].flatMap { $0.request.pauseCount == pauses ? $0.token : nil }
+    }
+
+    /// Removes a subscription. Returns the token to abandon, or `nil` if it is unknown or paused.
+    package mutating func remove(_ id: UInt64) -> RequestToken? {
         pausedIDs.remove(id)
-        return subscriptions.removeValue(forKey: id)?.hostID
+        return subscriptions.removeValue(forKey: id)?.token
     }
 }

@@ -59,6 +59,11 @@ extension OperationDefinition {
         .readStream(
             try .object(["name": $0.string("name"), "from": $0.string("from"), "wait": $0.flag("wait")]))
     }
+
+    /// Not listed in `all`, because clients and nodes have separate frames for subscriptions.
+    static let subscribe: OperationDefinition = .init(
+        "subscribe", nil, "Subscribe to an event", scope: .call, activation: .watches
+    ) { .subscribe(event: try $0.name("event", of: "an event")) }
 }
 
 extension ActorRequest.Operation {
@@ -88,6 +93,7 @@ extension ActorRequest.Operation {
         case .http: .request
         case .awaitRun: .awaitRun
         case .readStream: .readStream
+        case .subscribe: .subscribe
         case .read(let read): type(of: read).definition
         case .steer(let command): command.definition
         case .database(let request): request.definition
@@ -99,7 +105,7 @@ extension ActorRequest.Operation {
     /// The JSON input, or the body of a message.
     package var input: Payload {
         switch self {
-        case .describe, .history, .destroy, .http, .awaitRun: .null
+        case .describe, .history, .destroy, .http, .awaitRun, .subscribe: .null
         case .getOrCreate(let input), .create(let input): input ?? .null
         case .action(_, let input), .send(_, let input, _), .request(_, let input, _, _),
             .readStream(let input):
@@ -112,6 +118,8 @@ extension ActorRequest.Operation {
         case .connection(let request): request.document
         }
     }
+
+    package var isSubscription: Bool { if case .subscribe = self { true } else { false } }
 
     /// Whether the operation is safe to retry without a `RequestIdentity` for deduplication.
     package var isIdempotent: Bool {

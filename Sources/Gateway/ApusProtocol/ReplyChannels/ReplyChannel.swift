@@ -44,7 +44,10 @@ package final class ReplyChannel: ReplyStream {
             guard !state.isClosed else { return false }
             // A retry yields `opened` again. Drop the duplicate, so that the consumer sees one stream.
             if case .opened = part, state.progress != .none { return false }
-            if case .value(_, let position?) = part { state.start.position = position }
+            switch part {
+            case .value(_, let position?), .event(_, let position?, _): state.start.position = position
+            default: break
+            }
             state.start.credit -= part.cost
             state.progress.advance(by: part)
             return true

@@ -122,7 +122,7 @@ struct ObservingTests {
                 let subscription = try node.host.subscribe(
                     to: ClientWire.changesEvent, of: address, after: position
                 ) { delivery in reported.withLock { if $0 == nil { $0 = delivery } } }
-                defer { node.host.unsubscribe(subscription) }
+                defer { node.host.abandon(subscription) }
                 try await node.waitFor("an event") { reported.withLock { $0 } != nil }
                 let event = try #require(reported.withLock { $0 })
                 var actor = ActorMirror()

@@ -245,7 +245,7 @@ struct EpochEndTests {
     func subscriptionsEndWithEpoch() async throws {
         let node = try MovingNode()
         let address = try MovingNode.address("a")
-        func subscribe(_ name: String, _ event: String = "kept") throws -> SubscriptionID {
+        func subscribe(_ name: String, _ event: String = "kept") throws -> RequestToken {
             try node.host.subscribe(to: event, of: address) { [replies = node.replies] delivery in
                 let text = delivery.ending.map { "\($0.group).\($0.code)" } ?? delivery.payload.text
                 replies.note("\(name): \(text)")
@@ -258,7 +258,7 @@ struct EpochEndTests {
         _ = try subscribe("waiting")
         let gone = try subscribe("gone")
         await node.settle()
-        node.host.unsubscribe(gone)
+        node.host.abandon(gone)
         node.store.standDown(node.partition)
         #expect(await node.replies(2).last == "waiting: node.not_owner")
         node.store.becomeOwner(node.partition)

@@ -270,7 +270,7 @@ struct ActorLifecycleTests {
                 }
                 _ = try await node.perform("mortal", "a", end)
                 for _ in 0..<5 { await node.host.waitUntilReady() }
-                node.host.unsubscribe(subscription)
+                node.host.abandon(subscription)
             }
             return receivedEvents.withLock { $0 }
         }
@@ -329,7 +329,7 @@ struct ActorLifecycleTests {
         #expect(await !isAwake())
         try await add()
         #expect(await isAwake())
-        host.unsubscribe(subscription)
+        host.abandon(subscription)
         try await add()
         #expect(receivedEvents.withLock { $0 } == ["1", "2", "3"])
         try await host.stop()

@@ -308,7 +308,7 @@ struct RequestTests {
                 }
                 try await body()
                 for _ in 0..<5 { await node.host.waitUntilReady() }
-                host.unsubscribe(subscription)
+                host.abandon(subscription)
                 return receivedEvents.withLock { $0 }
             }
             // A subscription is not retried after a crash, so accept a prefix of the events in that case.

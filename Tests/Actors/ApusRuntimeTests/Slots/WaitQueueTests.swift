@@ -28,7 +28,7 @@ final class WaitQueueTests: @unchecked Sendable {
     private func add(_ request: ShardRequest, for reason: Reason) {
         switch reason {
         case .busyActor: queue.block(request)
-        case .partition: _ = queue.append(.request(request))
+        case .partition: _ = queue.append(request)
         case .completion: queue.add(WaitQueue.Sender(request: request, message: 7, timeout: nil))
         case .runEnd: queue.awaitRun(request)
         }
@@ -38,7 +38,7 @@ final class WaitQueueTests: @unchecked Sendable {
     private func drain(_ queue: WaitQueue) -> [UInt64] {
         _ = queue.unblock()
         var requests: [ShardRequest] = []
-        while case .request(let request)? = queue.next() { requests.append(request) }
+        while let request = queue.next() { requests.append(request) }
         requests += queue.takeSenders().map(\.request) + queue.runWaiters
         queue.endRun(.success(.timedOut))
         return requests.map(\.token.rawValue)
@@ -48,7 +48,7 @@ final class WaitQueueTests: @unchecked Sendable {
     func blockedRequestsRestartFirst() throws {
         queue.block(try request(1))
         queue.block(try request(2))
-        #expect(queue.append(.request(try request(3))))
+        #expect(queue.append(try request(3)))
         #expect(!queue.unblock())
         #expect(!queue.prepend(try request(0)))
         #expect(drain(queue) == [0, 1, 2, 3])

@@ -141,6 +141,24 @@ import Testing
         #expect(harness.replies.isEmpty)
     }
 
+    @Test("A40: a subscription has no timeout, is not probed, and is resent until its error is final")
+    func subscriptionWaitsForOwner() throws {
+        var harness = CallRouterHarness(owner: 2)
+        harness.router = CallRouter(me: NodeID(rawValue: 1), waitingMax: 0)
+        try harness.begin("events", .subscribe(event: "changed"))
+        for (index, error) in [ActorError.moved, .notOwner, .overloaded].enumerated() {
+            harness.end(harness.attempts[index], .failure(error))
+            harness.now += .seconds(60)
+            harness.handle { [now = harness.now] in $0.retry(now: now, owner: { _ in nil }, &$1) }
+            #expect(harness.router.waitingCount == 0)
+            harness.advance(seconds: 12)
+            try #require(harness.attempts.count == index + 2)
+        }
+        #expect(harness.replies.isEmpty && harness.probes.isEmpty)
+        harness.end(harness.attempts[3], .failure(.internalError))
+        #expect(harness.replies == ["events": .failure(.internalError)] && harness.router.isEmpty)
+    }
+
     @Test("A call that is abandoned early is abandoned at the owner once its handle is known")
     func earlyAbandonReachesOwner() throws {
         var router = CallRouter<String>(me: NodeID(rawValue: 1))

@@ -36,7 +36,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         guard
             case .subscribe(let asked) = session.receive(.subscribe(id: id, Self.actor, event: event))
         else { return #expect(Bool(false), "not taken") }
-        session.subscriptions.add(asked, as: SubscriptionID(rawValue: subscription))
+        session.subscriptions.add(asked, as: RequestToken(rawValue: subscription))
     }
 
     private func isClose(_ directive: ClientSession.Directive) -> Bool {
@@ -110,7 +110,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         subscribe(&session, id: 1, as: 1)
         #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
         #expect(session.handleEvent(Self.event("e"), id: 2, pauses: 0) == .drop)
-        #expect(session.subscriptions.removeEnded(id: 2, pauses: 0) == nil)
+        expect(!session.subscriptions.removeEnded(id: 2, pauses: 0))
         session.outbound.recordWrite(bytes: 100)
         #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
         expect(!session.mayRead())
@@ -140,10 +140,10 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         session.outbound.recordWrite(bytes: 100)
         let late = Self.event("@changes", at: "2")
         #expect(
-            session.handleEvent(late, id: 1, pauses: 0) == .pause(SubscriptionID(rawValue: 7), sends: false))
+            session.handleEvent(late, id: 1, pauses: 0) == .pause(RequestToken(rawValue: 7), sends: false))
         #expect(session.handleEvent(late, id: 1, pauses: 0) == .drop)
         expect(session.takeResumable().isEmpty, "nothing was read yet")
-        expect(session.end().subscriptions.isEmpty, "the host has no subscriptions left")
+        expect(session.end().isEmpty, "the host has no subscriptions left")
     }
 
     @Test("The rest of a long history is requested after its first part is read")
@@ -152,15 +152,16 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         subscribe(&session, id: 1, to: ClientWire.changesEvent, as: 7)
         let part = Self.event("@changes", at: "1.5", isPartial: true)
         #expect(
-            session.handleEvent(part, id: 1, pauses: 0) == .pause(SubscriptionID(rawValue: 7), sends: true))
+            session.handleEvent(part, id: 1, pauses: 0) == .pause(RequestToken(rawValue: 7), sends: true))
         let renewals = session.takeResumable()
         #expect(renewals.map(\.lastPosition) == ["1.5"] && renewals.map(\.event) == ["@changes"])
-        session.subscriptions.add(renewals[0], as: SubscriptionID(rawValue: 8))
+        session.subscriptions.add(renewals[0], as: RequestToken(rawValue: 8))
         // Late callbacks from before the pause (`pauses: 0`) must not affect the resumed subscription.
-        #expect(session.subscriptions.removeEnded(id: 1, pauses: 0) == nil)
+        expect(!session.subscriptions.removeEnded(id: 1, pauses: 0))
         #expect(session.handleEvent(part, id: 1, pauses: 0) == .drop)
         #expect(session.handleEvent(Self.event("@changes", at: "2"), id: 1, pauses: 1) == .send)
-        #expect(session.subscriptions.removeEnded(id: 1, pauses: 1) == SubscriptionID(rawValue: 8))
+        #expect(session.subscriptions.tokens == [RequestToken(rawValue: 8)])
+        expect(session.subscriptions.removeEnded(id: 1, pauses: 1))
         expect(session.takeResumable().isEmpty)
     }
 
@@ -199,10 +200,8 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         _ = session.receive(.request(id: 1, Self.call))
         session.recordSubmission(id: 1, token: RequestToken(rawValue: 9))
         subscribe(&session, id: 2, as: 3)
-        let remains = session.end()
-        #expect(remains.requests == [RequestToken(rawValue: 9)])
-        #expect(remains.subscriptions == [SubscriptionID(rawValue: 3)])
-        expect(session.end().requests.isEmpty)
+        #expect(session.end() == [RequestToken(rawValue: 9), RequestToken(rawValue: 3)])
+        expect(session.end().isEmpty)
     }
 }
 

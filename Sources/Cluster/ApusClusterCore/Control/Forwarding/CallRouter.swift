@@ -10,6 +10,8 @@ import ApusProtocol
 /// A request may legitimately wait at its owner for hours, so it has no fixed timeout. Instead, the router
 /// probes the owner with a read, which needs the same replicas as any response. If the probe gets no response
 /// either, the partition is unavailable and its requests fail.
+///
+/// A subscription instead waits for an owner indefinitely, and resumes after its last event (A40).
 package struct CallRouter<Caller: Sendable>: Sendable {
     package enum Effect: Sendable {
         /// Submit the request to this node's host, then report `attemptStarted` and `attemptEnded`.
@@ -36,6 +38,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     /// The IDs of the calls that wait for their partition to have an owner, in arrival order. Cancelled calls
     /// stay in the list until the next `retry`.
     private var waitingCalls: [UInt64] = []
+    /// Like `waitingCalls`, for subscriptions, which do not count toward `waitingMax`.
+    private var waitingSubscriptions: [UInt64] = []
     private var probeStates: [CallRoute: RouteProbeState] = [:]
     /// Attempts that were cancelled before `attemptStarted` supplied their handles. The `abandon` effect is
     /// emitted when the handle arrives.
@@ -119,7 +123,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
             }
             call.mayHaveExecuted = true
             call.routingDeadline = now + timeout
-        } else if !error.isOwnedElsewhere {
+        } else if !error.isOwnedElsewhere, !call.isSubscription || error != .overloaded {
             // If an earlier attempt may have executed, report `moved` (unknown outcome) instead of
             // `overloaded`, which would imply that nothing was executed.
             let isUnknown = call.mayHaveExecuted && !call.isReadOnly && error.is(.nodeOverloaded)
@@ -143,8 +147,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     package mutating func retry(
         now: Duration, owner: (PartitionID) -> NodeID?, _ effects: inout [Effect]
     ) {
-        let ready = waitingCalls
-        waitingCalls = []
+        let ready = exchange(&waitingSubscriptions, with: []) + exchange(&waitingCalls, with: [])
         for id in ready {
             guard let call = calls.removeValue(forKey: id) else { continue }
             route(call, id, to: call.canAwaitOwner(at: now) ? owner(call.partition) : nil, now, &effects)
@@ -186,12 +189,12 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         guard call.canAwaitOwner(at: now), !isStopped else {
             return effects.append(.reply(caller, .failure(call.routingTimeoutError(at: now))))
         }
-        guard waitingCalls.count + otherWaitingCount < waitingMax else {
+        guard call.isSubscription || waitingCalls.count + otherWaitingCount < waitingMax else {
             return effects.append(.reply(caller, .failure(call.mayHaveExecuted ? .moved : .overloaded)))
         }
         call.activeAttempt = nil
         calls[id] = call
-        waitingCalls.append(id)
+        if call.isSubscription { waitingSubscriptions.append(id) } else { waitingCalls.append(id) }
     }
 
     // MARK: Owners that do not respond
@@ -205,7 +208,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         // commits.
         var probed: [CallRoute: (rank: Int, id: UInt64)] = [:]
         var failed: [UInt64] = []
-        for (id, call) in calls where call.caller != nil {
+        for (id, call) in calls where call.caller != nil && !call.isSubscription {
             guard let since = call.activeAttempt?.startedAt, now - since >= timeout / 10,
                 let route = call.route
             else { continue }

@@ -17,8 +17,8 @@ package struct PeerCallTable<Caller> {
     private var outgoing: [UInt64: (node: NodeID, caller: Caller)] = [:]
     private var outgoingCounts: [NodeID: Int] = [:]
     private var incoming: [NodeID: [UInt64: RequestToken]] = [:]
-    /// The IDs of the calls that forward client connections, by node. These calls can last for hours, so
-    /// `connectionsMax` limits them separately.
+    /// The IDs of the calls that forward client connections, and of outgoing subscriptions, by node. These
+    /// calls can last for hours, so `connectionsMax` limits them separately.
     private var outgoingConnections: [NodeID: Set<UInt64>] = [:]
     private var incomingConnections: [NodeID: Set<UInt64>] = [:]
     private var lastID: UInt64
@@ -79,11 +79,11 @@ package struct PeerCallTable<Caller> {
 
     // MARK: Incoming calls
 
-    package func mayServe(_ node: NodeID, subscriptions: Int = 0, isConnection: Bool = false) -> Bool {
+    package func mayServe(_ node: NodeID, isConnection: Bool = false) -> Bool {
         let connections = incomingConnections[node]?.count ?? 0
         return isConnection
             ? connections < connectionsMax
-            : (incoming[node]?.count ?? 0) - connections + subscriptions < incomingMax
+            : (incoming[node]?.count ?? 0) - connections < incomingMax
     }
 
     package mutating func serve(

@@ -28,7 +28,7 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     var route: CallRoute? { activeAttempt.map { CallRoute(partition: partition, node: $0.node) } }
 
     func canAwaitOwner(at now: Duration) -> Bool {
-        now < routingDeadline && deadline.map { now < $0 } ?? true
+        isSubscription || now < routingDeadline && deadline.map { now < $0 } ?? true
     }
 
     /// Returns the request with its timeout reduced to the time remaining until the deadline.
@@ -42,6 +42,7 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     /// Whether executing the operation twice has the same effect as executing it once.
     var isIdempotent: Bool { request.operation.isIdempotent }
 
+    var isSubscription: Bool { request.operation.isSubscription }
     var isReadOnly: Bool { request.operation.definition.idempotency == .readOnly }
 
     /// Returns the error for a call that timed out while waiting for its partition to have an owner.
