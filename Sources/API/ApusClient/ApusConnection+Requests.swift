@@ -176,7 +176,7 @@ extension ApusConnection {
         connect()
         return updateCore { core, now, effects in
             guard core.status != .closed else { return .failure(.closed) }
-            guard core.ledger.pending.count < configuration.pendingMax else {
+            guard core.ledger.requestCount < configuration.pendingMax else {
                 return .failure(.tooManyRequests(limit: configuration.pendingMax))
             }
             return .success(start(&core, now, &effects))
@@ -199,31 +199,20 @@ extension ApusConnection {
         connect()
         let limit = configuration.bufferedEventsMax
         return AsyncThrowingStream(bufferingPolicy: .bufferingOldest(limit)) { continuation in
-            let subscription = RequestLedger.Subscription(
-                actor: actor, event: event, after: position,
-                deliver: { delivery in
-                    if case .dropped = continuation.yield(delivery) {
-                        continuation.finish(throwing: ClientError.slowConsumer(limit: limit))
-                    }
-                },
-                fail: { error in
-                    if error == .closed {
-                        continuation.finish()
-                    } else {
-                        continuation.finish(throwing: error)
-                    }
-                })
             let id = updateCore { core, now, effects -> UInt64? in
                 guard core.status != .closed else { return nil }
-                return core.subscribe(subscription, now: now, &effects)
+                return core.subscribe(to: event, of: actor, after: position, now: now, &effects) {
+                    let delivery = EventDelivery(actor: actor, event: event, payload: $0, position: $1)
+                    guard case .dropped = continuation.yield(delivery) else { return }
+                    continuation.finish(throwing: ClientError.slowConsumer(limit: limit))
+                } reply: { result in
+                    guard case .failure(let error) = result else { return }
+                    continuation.finish(throwing: error == .closed ? nil : error)
+                }
             }
             guard let id else { return continuation.finish() }
-            continuation.onTermination = { [weak self] _ in self?.unsubscribe(id) }
+            continuation.onTermination = { [weak self] _ in self?.cancel(id) }
         }
-    }
-
-    private func unsubscribe(_ id: UInt64) {
-        updateCore { core, now, effects in core.unsubscribe(id, now: now, &effects) }
     }
 }
 

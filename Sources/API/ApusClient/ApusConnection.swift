@@ -320,9 +320,6 @@ extension ApusConnection.State {
                 if let socket = sockets.removeValue(forKey: link) { rest.append(.close(socket.channel)) }
             case .answer(let reply, let result): rest.append(.call { reply(result) })
             case .value(let receive, let value, let position): rest.append(.call { receive(value, position) })
-            case .deliver(let subscription, let delivery):
-                rest.append(.call { subscription.deliver(delivery) })
-            case .fail(let subscription, let error): rest.append(.call { subscription.fail(error) })
             case .status(let status): for observer in observers.values { observer.yield(status) }
             case .note(let text): rest.append(.note(text))
             }

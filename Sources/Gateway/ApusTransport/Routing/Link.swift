@@ -54,5 +54,9 @@ struct Link {
         phase == .open && isTrusted && avoidUntil.map { $0 <= now } ?? true
     }
 
+    mutating func count(_ request: RequestLedger.PendingRequest, by change: Int) {
+        if request.event == nil { requestCount += change } else { subscriptionCount += change }
+    }
+
     var isIdle: Bool { requestCount == 0 && subscriptionCount == 0 }
 }

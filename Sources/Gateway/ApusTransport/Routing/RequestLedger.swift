@@ -31,29 +31,11 @@ package struct RequestLedger {
         /// The callback for streamed values, or `nil` if the caller expects a single reply.
         var onValue: ValueHandler?
         var progress = StreamProgress.none
-    }
+        /// The event's name if the request is a subscription. A subscription uses only the target and the
+        /// position of `frame`.
+        var event: String?
 
-    package struct Subscription {
-        var actor: ActorAddress
-        var event: String
-        package var deliver: @Sendable (EventDelivery) -> Void
-        package var fail: @Sendable (ClientError) -> Void
-        /// The position of the last received event, after which a new connection resumes.
-        var lastPosition: String?
-        var link: ClientLinkID?
-        var retryCount = 0
-
-        package init(
-            actor: ActorAddress, event: String, after position: String? = nil,
-            deliver: @escaping @Sendable (EventDelivery) -> Void,
-            fail: @escaping @Sendable (ClientError) -> Void
-        ) {
-            self.actor = actor
-            self.event = event
-            lastPosition = position
-            self.deliver = deliver
-            self.fail = fail
-        }
+        func cancellation(id: UInt64) -> ClientFrame { event == nil ? .cancel(id: id) : .unsubscribe(id: id) }
     }
 
     package let session: SessionID
@@ -67,7 +49,9 @@ package struct RequestLedger {
     /// The index of the first pending entry in `sequencedRequests`.
     private var firstPendingIndex = 0
     package var pending: [UInt64: PendingRequest] = [:]
-    var subscriptions: [UInt64: Subscription] = [:]
+    private var subscriptionCount: Int = 0
+    /// The number of entries in `pending` that are not subscriptions.
+    package var requestCount: Int { pending.count - subscriptionCount }
 
     init(session: SessionID) { self.session = session }
 
@@ -79,7 +63,7 @@ package struct RequestLedger {
     /// Registers a request and returns its ID.
     mutating func begin(
         _ target: ActorAddress, _ operation: RequestFrame.Operation, deadline: Duration?,
-        reply: @escaping Reply
+        event: String? = nil, reply: @escaping Reply
     ) -> UInt64 {
         let id = allocateID()
         var frame = RequestFrame(target: target, operation: operation)
@@ -89,13 +73,17 @@ package struct RequestLedger {
             sequencedRequests.append((id, nextSequence))
             nextSequence += 1
         }
-        pending[id] = PendingRequest(frame: frame, reply: reply, deadline: deadline)
+        pending[id] = PendingRequest(frame: frame, reply: reply, deadline: deadline, event: event)
+        if event != nil { subscriptionCount += 1 }
         return id
     }
 
     /// Builds the request's frame with the current acknowledgement and remaining timeout.
     func frame(_ id: UInt64, _ request: PendingRequest, epoch: Epoch?, now: Duration) -> ClientFrame {
         var frame = request.frame
+        if let event = request.event {
+            return .subscribe(id: id, frame.target, event: event, after: frame.after)
+        }
         frame.acknowledged = acknowledgedSequence
         frame.timeLeftMillis = request.deadline.map { ($0 - now).wholeMilliseconds }
         frame.epoch = epoch
@@ -105,6 +93,7 @@ package struct RequestLedger {
     /// Removes a completed or abandoned request. Returns `nil` if it was already removed.
     mutating func finish(_ id: UInt64) -> PendingRequest? {
         guard let found = pending.removeValue(forKey: id) else { return nil }
+        if found.event != nil { subscriptionCount -= 1 }
         if found.frame.sequence != nil { acknowledge() }
         return found
     }
@@ -134,12 +123,6 @@ package struct RequestLedger {
         pending.filter { entry in entry.value.deadline.map { $0 <= now } ?? false }.map(\.key).sorted()
     }
 
-    mutating func subscribe(_ subscription: Subscription) -> UInt64 {
-        let id = allocateID()
-        subscriptions[id] = subscription
-        return id
-    }
-
     /// Increments `connectionLosses` for each request on `link` that could have crashed the node. Returns the
     /// IDs of the requests that have reached `limit`.
     mutating func recordDisconnect(of link: ClientLinkID, limit: Int) -> [UInt64] {
@@ -148,10 +131,14 @@ package struct RequestLedger {
         return lost.filter { pending[$0]?.connectionLosses ?? 0 >= limit }.sorted()
     }
 
-    /// Returns the subscriptions and then the requests on a connection, each in their original order.
+    /// Returns the subscriptions and then the requests among `ids`, each in their original order.
+    func inSendingOrder(_ ids: some Sequence<UInt64>) -> [UInt64] {
+        let sorted: [UInt64] = ids.sorted()
+        return sorted.filter { pending[$0]?.event != nil } + sorted.filter { pending[$0]?.event == nil }
+    }
+
     func pendingIDs(_ link: ClientLinkID) -> [UInt64] {
-        subscriptions.filter { $0.value.link == link }.keys.sorted()
-            + pending.filter { $0.value.link == link }.keys.sorted()
+        inSendingOrder(pending.filter { $0.value.link == link }.keys)
     }
 }
 

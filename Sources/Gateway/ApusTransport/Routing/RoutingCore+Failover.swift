@@ -16,7 +16,7 @@ extension RoutingCore {
         hasSlowRequest =
             (table?.members.count ?? 0) > 1
             && ledger.pending.values.contains {
-                $0.link != nil && $0.sentAt <= sentBefore && $0.progress == .none
+                $0.link != nil && $0.sentAt <= sentBefore && $0.progress == .none && $0.event == nil
             }
         guard hasSlowRequest else { return }
         var missing = settings.mapPollsMax - links.keys.count { !isDown($0) }
@@ -52,9 +52,8 @@ extension RoutingCore {
         links[link]?.requestCount = 0
         links[link]?.subscriptionCount = 0
         for id in ledger.pendingIDs(link) {
-            effects.append(.send(link, ledger.pending[id] == nil ? .unsubscribe(id: id) : .cancel(id: id)))
+            if let request = ledger.pending[id] { effects.append(.send(link, request.cancellation(id: id))) }
             ledger.pending[id]?.link = nil
-            ledger.subscriptions[id]?.link = nil
             dispatch(id, now, &effects)
         }
     }

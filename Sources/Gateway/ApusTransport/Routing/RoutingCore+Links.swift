@@ -25,14 +25,9 @@ extension RoutingCore {
             }
             links[id]?.mapRequest = nil
             mapRequestFailed(id, error, now, &effects)
-        case .event(let number, let name, let payload, let position):
-            guard let subscription = ledger.subscriptions[number], subscription.link == id else { return }
-            if let position { ledger.subscriptions[number]?.lastPosition = position }
-            let delivery = EventDelivery(
-                actor: subscription.actor, event: name, payload: payload, position: position)
-            effects.append(.deliver(subscription, delivery))
-        case .subscribed(let number): ledger.subscriptions[number]?.retryCount = 0
-        case .opened(let number): receive(.opened, of: number, from: id, &effects)
+        case .event(let number, _, let payload, let position):
+            receive(.event(payload, position: position), of: number, from: id, &effects)
+        case .subscribed(let number), .opened(let number): receive(.opened, of: number, from: id, &effects)
         case .value(let number, let value, let position):
             receive(.value(value, position: position), of: number, from: id, &effects)
         case .pong: break
@@ -229,7 +224,7 @@ extension RoutingCore {
         // Tick at a fixed interval while requests are pending, instead of tracking each deadline and retry
         // time.
         if !retryTimes.isEmpty { return now + settings.retryBackoff.minimum }
-        if !ledger.pending.isEmpty { return now + .milliseconds(100) }
+        if ledger.requestCount > 0 { return now + .milliseconds(100) }
         var due: [Duration] = []
         let isPollingMap = links.values.contains { $0.mapRequest != nil && $0.isUsable(at: now) }
         for (id, link) in links {

@@ -19,77 +19,42 @@ extension RoutingCore {
         _ id: UInt64, _ error: ClientError, now: Duration, _ effects: inout [Effect]
     ) {
         guard let request = finish(id) else { return }
-        if let link = request.link { effects.append(.send(link, .cancel(id: id))) }
+        if let link = request.link { effects.append(.send(link, request.cancellation(id: id))) }
         effects.append(.answer(request.reply, .failure(error)))
     }
 
     mutating func finish(_ id: UInt64) -> RequestLedger.PendingRequest? {
         guard let request = ledger.finish(id) else { return nil }
-        if let link = request.link { links[link]?.requestCount -= 1 } else { removeFromQueues(id) }
+        if let link = request.link {
+            links[link]?.count(request, by: -1)
+        } else {
+            waitingIDs.remove(id)
+            retryTimes[id] = nil
+        }
         return request
-    }
-
-    private mutating func removeFromQueues(_ id: UInt64) {
-        waitingIDs.remove(id)
-        retryTimes[id] = nil
-    }
-
-    package mutating func subscribe(
-        _ subscription: RequestLedger.Subscription, now: Duration, _ effects: inout [Effect]
-    ) -> UInt64 {
-        let id = ledger.subscribe(subscription)
-        dispatch(id, now, &effects)
-        return id
-    }
-
-    package mutating func unsubscribe(_ id: UInt64, now: Duration, _ effects: inout [Effect]) {
-        guard let subscription = endSubscription(id), let link = subscription.link else { return }
-        effects.append(.send(link, .unsubscribe(id: id)))
-    }
-
-    mutating func endSubscription(_ id: UInt64) -> RequestLedger.Subscription? {
-        guard let subscription = ledger.subscriptions.removeValue(forKey: id) else { return nil }
-        if let link = subscription.link { links[link]?.subscriptionCount -= 1 } else { removeFromQueues(id) }
-        return subscription
     }
 
     // MARK: Dispatch
 
     /// Sends an unassigned request or subscription on the best connection, or queues it if there is none.
     mutating func dispatch(_ id: UInt64, _ now: Duration, _ effects: inout [Effect]) {
-        if let request = ledger.pending[id], request.link == nil {
-            guard request.progress != .unresumable else {
-                return abandon(id, .actor(.streamInterrupted), now: now, &effects)
-            }
-            // After too many redirects, omit the epoch so that the node forwards the request.
-            let follows = request.redirectCount < settings.redirectsMax
-            let (target, avoided) = (request.frame.target, request.rejectedBy)
-            guard let (link, epoch) = selectLink(target, follows: follows, avoiding: avoided, now, &effects)
-            else {
-                waitingIDs.insert(id)
-                return ensureConnection(now, &effects)
-            }
-            ledger.pending[id]?.link = link
-            ledger.pending[id]?.sentAt = now
-            links[link]?.requestCount += 1
-            links[link]?.usedAt = now
-            effects.append(.send(link, ledger.frame(id, request, epoch: epoch, now: now)))
-        } else if let subscription = ledger.subscriptions[id], subscription.link == nil {
-            guard let (link, _) = selectLink(subscription.actor, follows: true, avoiding: nil, now, &effects)
-            else {
-                waitingIDs.insert(id)
-                return ensureConnection(now, &effects)
-            }
-            ledger.subscriptions[id]?.link = link
-            links[link]?.subscriptionCount += 1
-            links[link]?.usedAt = now
-            effects.append(
-                .send(
-                    link,
-                    .subscribe(
-                        id: id, subscription.actor, event: subscription.event,
-                        after: subscription.lastPosition)))
+        guard let request = ledger.pending[id], request.link == nil else { return }
+        guard request.progress != .unresumable else {
+            return abandon(id, .actor(.streamInterrupted), now: now, &effects)
         }
+        // After too many redirects, omit the epoch so that the node forwards the request.
+        let follows = request.redirectCount < settings.redirectsMax
+        let (target, avoided) = (request.frame.target, request.rejectedBy)
+        guard let (link, epoch) = selectLink(target, follows: follows, avoiding: avoided, now, &effects)
+        else {
+            waitingIDs.insert(id)
+            return ensureConnection(now, &effects)
+        }
+        ledger.pending[id]?.link = link
+        ledger.pending[id]?.sentAt = now
+        links[link]?.count(request, by: 1)
+        links[link]?.usedAt = now
+        effects.append(.send(link, ledger.frame(id, request, epoch: epoch, now: now)))
     }
 
     /// Selects the connection for a request, preferring the actor's owner. If the owner is not connected,
@@ -117,10 +82,7 @@ extension RoutingCore {
 
     /// Sends the queued subscriptions and then the queued requests, each in their original order.
     mutating func dispatchWaiting(_ now: Duration, _ effects: inout [Effect]) {
-        let all = waitingIDs.sorted()
-        waitingIDs = []
-        for id in all where ledger.subscriptions[id] != nil { dispatch(id, now, &effects) }
-        for id in all where ledger.pending[id] != nil { dispatch(id, now, &effects) }
+        for id in ledger.inSendingOrder(exchange(&waitingIDs, with: [])) { dispatch(id, now, &effects) }
     }
 
     // MARK: Replies
@@ -139,36 +101,24 @@ extension RoutingCore {
     mutating func handleError(
         _ id: UInt64, _ error: ActorError, from link: ClientLinkID, now: Duration, _ effects: inout [Effect]
     ) {
-        if let request = ledger.pending[id] {
-            guard request.link == link else { return }
-            guard let next = decideRetry(error, about: request.frame.target, at: link, now) else {
-                _ = finish(id)
-                return effects.append(.answer(request.reply, .failure(.actor(error))))
-            }
-            links[link]?.requestCount -= 1
-            ledger.pending[id]?.link = nil
-            ledger.pending[id]?.rejectedBy = link
-            if next == .follow {
-                ledger.pending[id]?.redirectCount += 1
-                return dispatch(id, now, &effects)
-            }
-            if next == .elsewhere { return dispatch(id, now, &effects) }
-            ledger.pending[id]?.retryCount += 1
-            // The redirect was stale. Use up the redirect limit, so that the retry is forwarded instead.
-            if error.isNotOwner { ledger.pending[id]?.redirectCount = settings.redirectsMax }
-            scheduleRetry(id, retryCount: request.retryCount + 1, now)
-        } else if let subscription = ledger.subscriptions[id] {
-            guard subscription.link == link else { return }
-            guard let next = decideRetry(error, about: subscription.actor, at: link, now) else {
-                _ = endSubscription(id)
-                return effects.append(.fail(subscription, .actor(error)))
-            }
-            links[link]?.subscriptionCount -= 1
-            ledger.subscriptions[id]?.link = nil
-            if next != .later { return dispatch(id, now, &effects) }
-            ledger.subscriptions[id]?.retryCount += 1
-            scheduleRetry(id, retryCount: subscription.retryCount + 1, now)
+        guard let request = ledger.pending[id], request.link == link else { return }
+        guard let next = decideRetry(error, about: request.frame.target, at: link, now) else {
+            _ = finish(id)
+            return effects.append(.answer(request.reply, .failure(.actor(error))))
         }
+        links[link]?.count(request, by: -1)
+        ledger.pending[id]?.link = nil
+        ledger.pending[id]?.rejectedBy = link
+        if next == .follow {
+            ledger.pending[id]?.redirectCount += 1
+            return dispatch(id, now, &effects)
+        }
+        if next == .elsewhere { return dispatch(id, now, &effects) }
+        ledger.pending[id]?.retryCount += 1
+        // The redirect was stale. Use up the redirect limit, so that the retry is forwarded instead.
+        if error.is(.notOwner) { ledger.pending[id]?.redirectCount = settings.redirectsMax }
+        let jitter = Double.random(in: 0...1, using: &random)
+        retryTimes[id] = now + settings.retryBackoff.delay(attempts: request.retryCount + 1, jitter: jitter)
     }
 
     private enum RetryDecision { case follow, elsewhere, later }
@@ -205,13 +155,4 @@ extension RoutingCore {
         links[link]?.avoidUntil = now + settings.mapRetryDelay
         return links.values.contains { $0.isUsable(at: now) } ? .elsewhere : .later
     }
-
-    private mutating func scheduleRetry(_ id: UInt64, retryCount pauses: Int, _ now: Duration) {
-        let jitter = Double.random(in: 0...1, using: &random)
-        retryTimes[id] = now + settings.retryBackoff.delay(attempts: pauses, jitter: jitter)
-    }
-}
-
-extension ActorError {
-    fileprivate var isNotOwner: Bool { group == "node" && code == "not_owner" }
 }

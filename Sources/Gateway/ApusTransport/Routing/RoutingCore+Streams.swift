@@ -23,6 +23,19 @@ extension RoutingCore {
         return id
     }
 
+    /// Registers a subscription, and sends it if a node is available. Call `abandon` to unsubscribe.
+    package mutating func subscribe(
+        to event: String, of target: ActorAddress, after position: String?, now: Duration,
+        _ effects: inout [Effect], receive: @escaping RequestLedger.ValueHandler,
+        reply: @escaping RequestLedger.Reply
+    ) -> UInt64 {
+        let id = ledger.begin(target, .get, deadline: nil, event: event, reply: reply)
+        ledger.pending[id]?.onValue = receive
+        ledger.pending[id]?.frame.after = position
+        dispatch(id, now, &effects)
+        return id
+    }
+
     /// Allows the node to send `credit` more values on stream `id`.
     package mutating func grant(_ credit: UInt64, to id: UInt64, _ effects: inout [Effect]) {
         guard let request = ledger.pending[id], let unused = request.frame.credit else { return }
@@ -44,6 +57,9 @@ extension RoutingCore {
             request.frame.after = position
             request.connectionLosses = 0
             effects.append(.value(receive, value, position: position))
+        } else if case .event(let payload, let position, _) = part {
+            request.frame.after = position ?? request.frame.after
+            effects.append(.value(receive, payload, position: position))
         }
         ledger.pending[id] = request
         // Release the sequence number after the first value. A resumed stream is not deduplicated, and a long

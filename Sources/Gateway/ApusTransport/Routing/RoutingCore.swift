@@ -53,8 +53,6 @@ package struct RoutingCore {
         case close(ClientLinkID)
         case answer(RequestLedger.Reply, Result<ActorReply, ClientError>)
         case value(RequestLedger.ValueHandler, Payload, position: String?)
-        case deliver(RequestLedger.Subscription, EventDelivery)
-        case fail(RequestLedger.Subscription, ClientError)
         case status(ConnectionStatus)
         /// A message to log.
         case note(String)
@@ -128,8 +126,6 @@ package struct RoutingCore {
         for id in ledger.pending.keys.sorted() {
             if let request = ledger.finish(id) { effects.append(.answer(request.reply, .failure(.closed))) }
         }
-        for subscription in ledger.subscriptions.values { effects.append(.fail(subscription, .closed)) }
-        ledger.subscriptions = [:]
         for link in links.keys.sorted() { effects.append(.close(link)) }
         links = [:]
         linkOfNode = [:]
@@ -256,10 +252,7 @@ package struct RoutingCore {
         linkClosed(link, now: now, &effects)
         guard !hasEverConnected, seeds.allSatisfy({ addressStates[$0]?.tlsProblem != nil }) else { return }
         let error = ClientError.actor(ActorError(.tlsFailed, message))
-        for id in waitingIDs.sorted() {
-            abandon(id, error, now: now, &effects)
-            if let subscription = endSubscription(id) { effects.append(.fail(subscription, error)) }
-        }
+        for id in waitingIDs.sorted() { abandon(id, error, now: now, &effects) }
     }
 
     /// Closes a connection from the client's side.
@@ -279,7 +272,6 @@ package struct RoutingCore {
         let orphans = gone.isIdle ? [] : ledger.pendingIDs(link)
         for id in orphans {
             ledger.pending[id]?.link = nil
-            ledger.subscriptions[id]?.link = nil
             dispatch(id, now, &effects)
         }
         pollMap(now, &effects)

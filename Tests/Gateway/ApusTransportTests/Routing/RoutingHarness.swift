@@ -33,7 +33,10 @@ struct RoutingHarness {
     var closingLinks: [ClientLinkID] = []
     var sentFrames: [ClientLinkID: [SentFrame]] = [:]
     var replies: [Result<ActorReply, ClientError>] = []
+    /// The errors that ended subscriptions.
     var failures: [ClientError] = []
+    private let lastFailure = LastFailure()
+    private final class LastFailure: Sendable { let error = Mutex<ClientError?>(nil) }
     var deliveredEvents: [String] = []
     var statuses: [ConnectionStatus] = []
 
@@ -55,10 +58,9 @@ struct RoutingHarness {
             case .close(let link): closingLinks.append(link)
             case .answer(let reply, let result):
                 reply(result)
-                replies.append(result)
+                let failure = lastFailure.error.withLock { $0.take() }
+                if let failure { failures.append(failure) } else { replies.append(result) }
             case .value(_, let value, _): deliveredEvents.append(value.text)
-            case .deliver(_, let delivery): deliveredEvents.append(delivery.payload.text)
-            case .fail(_, let error): failures.append(error)
             case .status(let status): statuses.append(status)
             case .note: break
             }
@@ -95,9 +97,12 @@ struct RoutingHarness {
     }
 
     mutating func subscribe(_ actor: ActorAddress) -> UInt64 {
-        let subscription = RequestLedger.Subscription(
-            actor: actor, event: "e", deliver: { _ in }, fail: { _ in })
-        return withCore { core, now, effects in core.subscribe(subscription, now: now, &effects) }
+        withCore { [lastFailure] core, now, effects in
+            core.subscribe(to: "e", of: actor, after: nil, now: now, &effects) { _, _ in
+            } reply: { result in
+                if case .failure(let error) = result { lastFailure.error.withLock { $0 = error } }
+            }
+        }
     }
 
     /// Advances the clock in steps of ten milliseconds.

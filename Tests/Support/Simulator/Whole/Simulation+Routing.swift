@@ -52,7 +52,7 @@ extension Simulation {
         case .answer(let reply, let result): reply(result)
         case .value(let receive, let value, let position): receive(value, position)
         case .note(let text): checker.fail("client \(client): \(text)")
-        case .deliver, .fail, .status: break
+        case .status: break
         }
     }
 
