@@ -11,7 +11,7 @@ extension ActorReference {
     /// ```
     public var blobs: BlobStore {
         BlobStore(isBinary: false) { request, owner in
-            try await withUnwrappedErrors { () async throws(ClientError) in
+            try await withUnwrappedErrors {
                 try await connection.perform(.blob(request), on: owner ?? address)
             }
         }

@@ -6,18 +6,14 @@ extension ActorReference {
     /// Returns the actor's schedules, ordered by their next time, without waking or creating the actor.
     public func schedules() async throws -> [ActorSchedule] {
         try requireUnambiguous(read: "schedules")
-        let document = try await withUnwrappedErrors { () async throws(ClientError) in
-            try await connection.describe(address)
-        }
+        let document = try await withUnwrappedErrors { try await connection.describe(address) }
         return try PayloadCoding.decode(SchedulesResponse.self, from: document.bytes).schedules ?? []
     }
 
     /// Returns the last 100 firings of the actor's schedules, newest first.
     public func firings() async throws -> [ActorFiring] {
         try requireUnambiguous(read: "firings")
-        let document = try await withUnwrappedErrors { () async throws(ClientError) in
-            try await connection.firings(address)
-        }
+        let document = try await withUnwrappedErrors { try await connection.firings(address) }
         return try PayloadCoding.decode(FiringsResponse.self, from: document.bytes).firings
     }
 }

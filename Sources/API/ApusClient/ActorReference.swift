@@ -33,36 +33,28 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     public subscript<Input, Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorAction<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> {
-        BoundAction(address, connectionResult) { () throws(ActorError) in
-            try DeclarationTable<Definition.Actions>.shared.name(path)
-        }
+        BoundAction(address, connectionResult, path)
     }
 
     /// Returns a callable reference to an asynchronous action.
     public subscript<Input, Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorAsyncAction<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> {
-        BoundAction(address, connectionResult) { () throws(ActorError) in
-            try DeclarationTable<Definition.Actions>.shared.name(path)
-        }
+        BoundAction(address, connectionResult, path)
     }
 
     /// Returns a callable query, as in `try await client.counter("a").count()`.
     public subscript<Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorQuery<Definition, Output>>
     ) -> BoundAction<NoInput, Output> {
-        BoundAction(address, connectionResult) { () throws(ActorError) in
-            try DeclarationTable<Definition.Actions>.shared.name(path)
-        }
+        BoundAction(address, connectionResult, path)
     }
 
     /// Returns a callable query that takes an input, as in `try await client.shop("a").price("tea")`.
     public subscript<Input, Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorQueryWithInput<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> {
-        BoundAction(address, connectionResult) { () throws(ActorError) in
-            try DeclarationTable<Definition.Actions>.shared.name(path)
-        }
+        BoundAction(address, connectionResult, path)
     }
 
     /// Returns a callable streaming action, as in `for try await number in client.timer("a").countdown(3) { …
@@ -85,7 +77,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     public func create(_ input: Definition.Input? = nil) async throws -> Bool {
         try requireUnambiguous("create", input: input == nil ? NoInput.self : Definition.Input.self)
         let payload = try input.map { Payload(try PayloadCoding.encode($0)) }
-        return try await withUnwrappedErrors { () async throws(ClientError) in
+        return try await withUnwrappedErrors {
             try await connection.create(address, input: payload, ifAbsent: true)
         }.isNew
     }
@@ -106,7 +98,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
             delayMillis: delay.wholeMilliseconds, priority: priority, deduplicationKey: deduplicationKey)
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
         let payload = Payload(try PayloadCoding.encode(body))
-        return try await withUnwrappedErrors { () async throws(ClientError) in
+        return try await withUnwrappedErrors {
             try await connection.send(address, name, payload, options: options)
         }
     }
@@ -153,7 +145,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     ) async throws -> Reply? {
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
         let payload = Payload(try PayloadCoding.encode(body))
-        let answer = try await withUnwrappedErrors { () async throws(ClientError) in
+        let answer = try await withUnwrappedErrors {
             try await connection.request(address, name, payload, options: options, within: timeout)
         }
         return try answer.map { try PayloadCoding.decode(Reply.self, from: $0.bytes) }
@@ -183,9 +175,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     /// Returns the actor's state and run status, without waking or creating the actor.
     public func snapshot() async throws -> ActorSnapshot<Definition.State> {
         try requireUnambiguous(read: "snapshot")
-        let document = try await withUnwrappedErrors { () async throws(ClientError) in
-            try await connection.describe(address)
-        }
+        let document = try await withUnwrappedErrors { try await connection.describe(address) }
         return try PayloadCoding.decode(
             ActorSnapshot.self, from: StateCoding.migratingState(Definition.State.self, in: document.bytes))
     }
@@ -199,16 +189,13 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     public func steer(
         _ command: Steering.Command, by person: String = ""
     ) async throws -> SteeringOutcome {
-        try await withUnwrappedErrors { () async throws(ClientError) in
-            try await connection.steer(address, Steering(command, by: person))
-        }
+        try await withUnwrappedErrors { try await connection.steer(address, Steering(command, by: person)) }
     }
 
     /// Destroys the actor and deletes its data.
     public func destroy() async throws {
         try requireUnambiguous("destroy", input: NoInput.self)
-        try await withUnwrappedErrors { () async throws(ClientError) in try await connection.destroy(address)
-        }
+        try await withUnwrappedErrors { try await connection.destroy(address) }
     }
 }
 
@@ -276,15 +263,14 @@ public struct BoundAction<Input: Codable & Sendable, Output: Codable & Sendable>
     private let connectionResult: Result<(connection: ApusConnection, name: String), ClientError>
     private let address: ActorAddress
 
-    fileprivate init(
+    fileprivate init<Actions: Declarations>(
         _ address: ActorAddress, _ connectionResult: Result<ApusConnection, ClientError>,
-        _ name: () throws(ActorError) -> String
+        _ path: KeyPath<Actions, some NamedDeclaration>
     ) {
         self.address = address
         self.connectionResult = connectionResult.flatMap { connection in
-            do throws(ActorError) { return .success((connection, try name())) } catch {
-                return .failure(.actor(error))
-            }
+            Result { () throws(ActorError) in (connection, try DeclarationTable<Actions>.shared.name(path)) }
+                .mapError(ClientError.actor)
         }
     }
 
@@ -295,7 +281,7 @@ public struct BoundAction<Input: Codable & Sendable, Output: Codable & Sendable>
     }
 
     fileprivate func call(_ payload: Payload) async throws -> Output {
-        let output = try await withUnwrappedErrors { () async throws(ClientError) in
+        let output = try await withUnwrappedErrors {
             let (connection, name) = try connectionResult.get()
             return try await connection.call(address, name, payload)
         }
@@ -316,8 +302,8 @@ public struct UndeclaredAction: Sendable {
 }
 
 /// Runs `body`, and rethrows `ClientError.actor` as the underlying `ActorError`.
-func withUnwrappedErrors<Value>(_ body: () async throws(ClientError) -> Value) async throws -> Value {
-    do { return try await body() } catch { throw error.underlyingError }
+func withUnwrappedErrors<Value>(_ body: () async throws -> Value) async throws -> Value {
+    do { return try await body() } catch let error as ClientError { throw error.underlyingError }
 }
 
 extension ClientError {

@@ -128,15 +128,17 @@ extension ApusConnection {
         isUnlimited: Bool = false
     ) async throws(ClientError) -> ActorReply {
         guard !Task.isCancelled else { throw .cancelled }
-        let cancellation = RequestCancellation(connection: self)
+        let requestID: Mutex<UInt64?> = Mutex(nil)
         let result = await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let limit = timeout ?? (isUnlimited ? nil : configuration.timeout)
                 let id = submit(actor, operation, timeout: limit) { continuation.resume(returning: $0) }
-                if let id { cancellation.setRequestID(id) }
+                requestID.withLock { $0 = id }
+                // The task may have been cancelled before the request had an ID.
+                if Task.isCancelled, let id { cancel(id) }
             }
         } onCancel: {
-            cancellation.cancel()
+            if let id = requestID.withLock({ $0 }) { cancel(id) }
         }
         return try result.get()
     }

@@ -130,7 +130,7 @@ extension ActorReference {
     ) async throws -> ClientConnection<Definition> {
         var input = ConnectionInput(number: 0)
         (input.parameters, input.followsPresence) = (Payload(try PayloadCoding.encode(parameters)), presence)
-        let client = try await withUnwrappedErrors { () throws(ClientError) in try connection }
+        let client = try await withUnwrappedErrors { try connection }
         let result = ClientConnection(self, ConnectionFollower(client, address, input))
         try await result.waitUntilOpen()
         return result

@@ -70,7 +70,7 @@ final class ConnectionFollower: Sendable {
         guard let current = number.withLock({ $0 }) else { throw DisconnectReason.left.error }
         var input = ConnectionInput(number: current)
         (input.name, input.payload) = (name, payload)
-        _ = try await withUnwrappedErrors { () async throws(ClientError) in
+        _ = try await withUnwrappedErrors {
             try await client.call(address, ConnectionRequest.Command.signal.action, input.document)
         }
     }

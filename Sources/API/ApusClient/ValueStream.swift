@@ -98,7 +98,8 @@ final class StreamReader: Sendable {
 
     private let connection: ApusConnection
     private let id: UInt64
-    private let buffer = StreamBuffer()
+    /// The values, followed by nil or an error. Flow control bounds the buffer.
+    private let results: AsyncStream<Result<StreamedValue?, ClientError>>
     /// The number of values that were read since flow-control credit was last granted to the node.
     private let pendingCredit = Atomic<UInt64>(0)
 
@@ -111,68 +112,32 @@ final class StreamReader: Sendable {
         self.connection = connection
         let limit = timeout ?? connection.configuration.timeout
         let trace = TraceSpan.outgoingTrace
-        id = try connection.beginRequest { [buffer] core, now, effects in
+        let (results, buffer) = AsyncStream<Result<StreamedValue?, ClientError>>.makeStream()
+        self.results = results
+        id = try connection.beginRequest { core, now, effects in
             core.beginStream(
                 actor, operation, credit: Self.window, after: position, deadline: now + limit, trace: trace,
                 now: now,
-                &effects, receive: { buffer.append(StreamedValue(payload: $0, position: $1)) },
-                reply: { buffer.finish(with: $0.map { _ in }) })
+                &effects, receive: { buffer.yield(.success(StreamedValue(payload: $0, position: $1))) },
+                reply: {
+                    buffer.yield($0.map { _ in nil })
+                    buffer.finish()
+                })
         }.get()
     }
 
     deinit { connection.cancel(id) }
 
     func next() async throws(ClientError) -> StreamedValue? {
-        guard !Task.isCancelled else { throw .cancelled }
-        let result = await withTaskCancellationHandler {
-            await buffer.next()
-        } onCancel: {
+        var iterator = results.makeAsyncIterator()
+        guard !Task.isCancelled, let result = await iterator.next(isolation: #isolation) else {
             connection.cancel(id)
+            throw .cancelled
         }
         if pendingCredit.add(1, ordering: .relaxed).newValue == Self.window / 2 {
             pendingCredit.store(0, ordering: .relaxed)
             connection.updateCore { [id] core, _, effects in core.grant(Self.window / 2, to: id, &effects) }
         }
         return try result.get()
-    }
-}
-
-/// Passes values from the connection's event loop to the one task that reads them.
-private final class StreamBuffer: Sendable {
-    typealias ReadResult = Result<StreamedValue?, ClientError>
-
-    private struct State {
-        var values: ArraySlice<StreamedValue> = []
-        var finalResult: ReadResult?
-        var waiter: CheckedContinuation<ReadResult, Never>?
-    }
-
-    private let state = Mutex(State())
-
-    func append(_ value: StreamedValue) {
-        let waiter = state.withLock { state in
-            if state.waiter == nil { state.values.append(value) }
-            return state.waiter.take()
-        }
-        waiter?.resume(returning: .success(value))
-    }
-
-    func finish(with result: Result<Void, ClientError>) {
-        let end: ReadResult = result.map { nil }
-        state.withLock { state in
-            state.finalResult = end
-            return state.waiter.take()
-        }?.resume(returning: end)
-    }
-
-    func next() async -> ReadResult {
-        await withCheckedContinuation { continuation in
-            let next = state.withLock { state -> ReadResult? in
-                if let value = state.values.popFirst() { return .success(value) }
-                if state.finalResult == nil { state.waiter = continuation }
-                return state.finalResult
-            }
-            if let next { continuation.resume(returning: next) }
-        }
     }
 }
