@@ -142,48 +142,31 @@ extension ClientFrame {
     package func encode(into bytes: inout [UInt8]) {
         switch self {
         case .hello(let version, let session, let token):
-            JSONWriter.append(raw: "{\"type\":\"hello\",\"version\":", to: &bytes)
-            JSONWriter.append(integer: version, to: &bytes)
-            JSONWriter.append(raw: ",\"session\":\"\(session)\"", to: &bytes)
-            if let token {
-                JSONWriter.append(raw: ",\"token\":", to: &bytes)
-                JSONWriter.append(string: token, to: &bytes)
-            }
-            JSONWriter.append(raw: "}", to: &bytes)
-        case .request(let id, let frame): frame.encode(id: id, into: &bytes)
+            bytes.beginFrame("hello", id: nil)
+            bytes.append(.version, version)
+            bytes.append(.session, session.description)
+            bytes.append(.token, token)
+        case .request(let id, let frame): frame.appendMembers(id: id, to: &bytes)
         case .subscribe(let id, let address, let event, let position):
-            JSONWriter.appendHead(type: "subscribe", id: id, to: &bytes)
-            JSONWriter.append(address: address, to: &bytes)
-            JSONWriter.append(raw: ",\"event\":", to: &bytes)
-            JSONWriter.append(string: event, to: &bytes)
-            if let position {
-                JSONWriter.append(raw: ",\"after\":", to: &bytes)
-                JSONWriter.append(string: position, to: &bytes)
-            }
-            JSONWriter.append(raw: "}", to: &bytes)
-        case .unsubscribe(let id): Self.append(type: "unsubscribe", id: id, to: &bytes)
-        case .cancel(let id): Self.append(type: "cancel", id: id, to: &bytes)
+            bytes.beginFrame("subscribe", id: id)
+            bytes.append(address: address)
+            bytes.append(.event, event)
+            bytes.append(.after, position)
+        case .unsubscribe(let id): bytes.beginFrame("unsubscribe", id: id)
+        case .cancel(let id): bytes.beginFrame("cancel", id: id)
         case .credit(let id, let credit):
-            JSONWriter.appendHead(type: "credit", id: id, to: &bytes)
-            RequestFrame.append("credit", credit, to: &bytes)
-            JSONWriter.append(raw: "}", to: &bytes)
+            bytes.beginFrame("credit", id: id)
+            bytes.append(.credit, credit)
         case .map(let id, let after, let waitMillis):
-            JSONWriter.appendHead(type: "map", id: id, to: &bytes)
-            if let after { RequestFrame.append("after", after, to: &bytes) }
-            if waitMillis > 0 { RequestFrame.append("waitMs", waitMillis, to: &bytes) }
-            JSONWriter.append(raw: "}", to: &bytes)
-        case .ping(let id): Self.append(type: "ping", id: id, to: &bytes)
+            bytes.beginFrame("map", id: id)
+            bytes.append(.after, after)
+            if waitMillis > 0 { bytes.append(.waitMs, waitMillis) }
+        case .ping(let id): bytes.beginFrame("ping", id: id)
         case .renewToken(let id, let token):
-            JSONWriter.appendHead(type: "ping", id: id, to: &bytes)
-            JSONWriter.append(raw: ",\"token\":", to: &bytes)
-            JSONWriter.append(string: token, to: &bytes)
-            JSONWriter.append(raw: "}", to: &bytes)
+            bytes.beginFrame("ping", id: id)
+            bytes.append(.token, token)
         }
-    }
-
-    private static func append(type: String, id: UInt64, to bytes: inout [UInt8]) {
-        JSONWriter.appendHead(type: type, id: id, to: &bytes)
-        JSONWriter.append(raw: "}", to: &bytes)
+        bytes.append(UInt8(ascii: "}"))
     }
 }
 
@@ -225,7 +208,7 @@ extension RequestFrame {
         }
     }
 
-    func encode(id: UInt64, into bytes: inout [UInt8]) {
+    fileprivate func appendMembers(id: UInt64, to bytes: inout [UInt8]) {
         let type =
             switch operation {
             case .call: "call"
@@ -236,69 +219,34 @@ extension RequestFrame {
             case .history: "history"
             case .destroy: "destroy"
             }
-        JSONWriter.appendHead(type: type, id: id, to: &bytes)
-        JSONWriter.append(address: target, to: &bytes)
+        bytes.beginFrame(type, id: id)
+        bytes.append(address: target)
         switch operation {
         case .call(let action, let input):
-            Self.append("action", text: action, "input", payload: input, to: &bytes)
-        case .send(let queue, let body, let options):
-            Self.append("queue", text: queue, "body", payload: body, to: &bytes)
-            Self.append(options, to: &bytes)
-        case .request(let queue, let body, let timeoutMillis, let options):
-            Self.append("queue", text: queue, "body", payload: body, to: &bytes)
-            if let timeoutMillis { Self.append("timeoutMs", timeoutMillis, to: &bytes) }
-            Self.append(options, to: &bytes)
-        case .create(let input, let ifAbsent):
-            if let input {
-                JSONWriter.append(raw: ",\"input\":", to: &bytes)
-                bytes.append(contentsOf: input.bytes)
+            bytes.append(.action, action)
+            bytes.append(.input, input)
+        case .send(let queue, let body, let options), .request(let queue, let body, _, let options):
+            bytes.append(.queue, queue)
+            bytes.append(.body, body)
+            if case .request(_, _, let timeoutMillis, _) = operation {
+                bytes.append(.timeoutMs, timeoutMillis)
             }
-            if ifAbsent { JSONWriter.append(raw: ",\"ifAbsent\":true", to: &bytes) }
+            if options.delayMillis > 0 { bytes.append(.delayMs, options.delayMillis) }
+            if options.priority > 0 { bytes.append(.priority, UInt64(options.priority)) }
+            bytes.append(.dedupKey, options.deduplicationKey)
+        case .create(let input, let ifAbsent):
+            bytes.append(.input, input)
+            if ifAbsent { bytes.append(.ifAbsent, true) }
         case .get, .history, .destroy: break
         }
-        if let sequence {
-            JSONWriter.append(raw: ",\"seq\":", to: &bytes)
-            JSONWriter.append(integer: sequence, to: &bytes)
-            JSONWriter.append(raw: ",\"acked\":", to: &bytes)
-            JSONWriter.append(integer: acknowledged, to: &bytes)
-        }
-        if let timeLeftMillis { Self.append("timeLeftMs", timeLeftMillis, to: &bytes) }
-        if let epoch { Self.append("epoch", epoch.rawValue, to: &bytes) }
-        if let credit { Self.append("credit", credit, to: &bytes) }
-        Self.append("after", text: after, to: &bytes)
-        Self.append("traceparent", text: trace?.traceparent, to: &bytes)
-        Self.append("tracestate", text: trace?.tracestate, to: &bytes)
-        JSONWriter.append(raw: "}", to: &bytes)
-    }
-
-    private static func append(_ options: MessageOptions, to bytes: inout [UInt8]) {
-        if options.delayMillis > 0 { append("delayMs", options.delayMillis, to: &bytes) }
-        if options.priority > 0 { append("priority", UInt64(options.priority), to: &bytes) }
-        append("dedupKey", text: options.deduplicationKey, to: &bytes)
-    }
-
-    private static func append(_ name: String, text: String?, to bytes: inout [UInt8]) {
-        guard let text else { return }
-        JSONWriter.append(raw: ",\"\(name)\":", to: &bytes)
-        JSONWriter.append(string: text, to: &bytes)
-    }
-
-    fileprivate static func append(_ name: String, _ number: UInt64, to bytes: inout [UInt8]) {
-        JSONWriter.append(raw: ",\"\(name)\":", to: &bytes)
-        JSONWriter.append(integer: number, to: &bytes)
-    }
-
-    private static func append(
-        _ name: String, text: String, _ payloadName: String, payload: Payload, to bytes: inout [UInt8]
-    ) {
-        JSONWriter.append(raw: ",\"", to: &bytes)
-        JSONWriter.append(raw: name, to: &bytes)
-        JSONWriter.append(raw: "\":", to: &bytes)
-        JSONWriter.append(string: text, to: &bytes)
-        JSONWriter.append(raw: ",\"", to: &bytes)
-        JSONWriter.append(raw: payloadName, to: &bytes)
-        JSONWriter.append(raw: "\":", to: &bytes)
-        bytes.append(contentsOf: payload.bytes)
+        bytes.append(.seq, sequence)
+        if sequence != nil { bytes.append(.acked, acknowledged) }
+        bytes.append(.timeLeftMs, timeLeftMillis)
+        bytes.append(.epoch, epoch?.rawValue)
+        bytes.append(.credit, credit)
+        bytes.append(.after, after)
+        bytes.append(.traceparent, trace?.traceparent)
+        bytes.append(.tracestate, trace?.tracestate)
     }
 
     /// Converts the frame into a request for the `ActorService`.
@@ -322,27 +270,5 @@ extension RequestFrame {
         return ActorRequest(
             target: target, operation: operation, identity: identity, timeLeftMillis: timeLeftMillis,
             assumedEpoch: epoch)
-    }
-}
-
-extension JSONWriter {
-    /// Appends `{"type":"…","id":…`.
-    static func appendHead(type: String, id: UInt64, to bytes: inout [UInt8]) {
-        append(raw: "{\"type\":\"", to: &bytes)
-        append(raw: type, to: &bytes)
-        append(raw: "\",\"id\":", to: &bytes)
-        append(integer: id, to: &bytes)
-    }
-
-    /// Appends `,"kind":"…","key":["…"]`.
-    static func append(address: ActorAddress, to bytes: inout [UInt8]) {
-        append(raw: ",\"kind\":", to: &bytes)
-        append(string: address.kind.name, to: &bytes)
-        append(raw: ",\"key\":[", to: &bytes)
-        for (index, part) in address.key.parts.enumerated() {
-            if index > 0 { bytes.append(UInt8(ascii: ",")) }
-            append(string: part, to: &bytes)
-        }
-        bytes.append(UInt8(ascii: "]"))
     }
 }

@@ -30,56 +30,13 @@ package enum FrameError: Error, Hashable, Sendable, CustomStringConvertible {
 
 /// The byte ranges of a frame's members, found in one pass without decoding their values.
 struct Envelope {
-    enum Field: CaseIterable {
+    /// The members of all frames. A raw value is the JSON member name.
+    enum Field: String {
         case type, id, version, session, node, kind, key, action, queue, event, input, body, payload
         case seq, acked, timeoutMs, ifAbsent, output, document, accepted, completed, timedOut, created
         case destroyed, subscribed, error, delayMs, priority, dedupKey
         case timeLeftMs, epoch, after, waitMs, at, token, credit, value, traceparent, tracestate
 
-        /// The JSON member name, which equals the case name.
-        var name: String {
-            switch self {
-            case .type: "type"
-            case .id: "id"
-            case .version: "version"
-            case .session: "session"
-            case .node: "node"
-            case .kind: "kind"
-            case .key: "key"
-            case .action: "action"
-            case .queue: "queue"
-            case .event: "event"
-            case .input: "input"
-            case .body: "body"
-            case .payload: "payload"
-            case .seq: "seq"
-            case .acked: "acked"
-            case .timeoutMs: "timeoutMs"
-            case .ifAbsent: "ifAbsent"
-            case .output: "output"
-            case .document: "document"
-            case .accepted: "accepted"
-            case .completed: "completed"
-            case .timedOut: "timedOut"
-            case .created: "created"
-            case .destroyed: "destroyed"
-            case .subscribed: "subscribed"
-            case .error: "error"
-            case .delayMs: "delayMs"
-            case .priority: "priority"
-            case .dedupKey: "dedupKey"
-            case .timeLeftMs: "timeLeftMs"
-            case .epoch: "epoch"
-            case .after: "after"
-            case .waitMs: "waitMs"
-            case .at: "at"
-            case .token: "token"
-            case .credit: "credit"
-            case .value: "value"
-            case .traceparent: "traceparent"
-            case .tracestate: "tracestate"
-            }
-        }
     }
 
     private struct Entry {
@@ -121,14 +78,13 @@ struct Envelope {
     private static func field(_ name: Range<Int>, _ bytes: borrowing Span<UInt8>) -> Field? {
         guard !name.isEmpty else { return nil }
         for index in name where bytes[index] == UInt8(ascii: "\\") {
-            guard let text = JSONSlice.text(of: name, in: bytes) else { return nil }
-            return Field.allCases.first { $0.name == text }
+            return JSONSlice.text(of: name, in: bytes).flatMap(Field.init)
         }
         guard let candidate = candidate(count: name.count, first: bytes[name.lowerBound], name, bytes) else {
             return nil
         }
         var index = name.lowerBound
-        for byte in candidate.name.utf8 {
+        for byte in candidate.rawValue.utf8 {
             guard bytes[index] == byte else { return nil }
             index += 1
         }
@@ -199,14 +155,14 @@ struct Envelope {
 
 extension Envelope {
     func integer(_ field: Field, _ bytes: borrowing Span<UInt8>) throws(FrameError) -> UInt64 {
-        guard let value = self[field]?.integer(in: bytes) else { throw .field(field.name) }
+        guard let value = self[field]?.integer(in: bytes) else { throw .field(field.rawValue) }
         return value
     }
 
     /// Returns `nil` if the member is absent or null, and throws if it is not a valid integer.
     func optionalInteger(_ field: Field, _ bytes: borrowing Span<UInt8>) throws(FrameError) -> UInt64? {
         guard let slice = self[field], !slice.isNull(in: bytes) else { return nil }
-        guard let value = slice.integer(in: bytes) else { throw .field(field.name) }
+        guard let value = slice.integer(in: bytes) else { throw .field(field.rawValue) }
         return value
     }
 
@@ -224,12 +180,12 @@ extension Envelope {
         _ field: Field, default value: Bool, _ bytes: borrowing Span<UInt8>
     ) throws(FrameError) -> Bool {
         guard let slice = self[field] else { return value }
-        guard let found = slice.boolean(in: bytes) else { throw .field(field.name) }
+        guard let found = slice.boolean(in: bytes) else { throw .field(field.rawValue) }
         return found
     }
 
     func string(_ field: Field, _ bytes: borrowing Span<UInt8>) throws(FrameError) -> String {
-        guard let text = self[field]?.string(in: bytes) else { throw .field(field.name) }
+        guard let text = self[field]?.string(in: bytes) else { throw .field(field.rawValue) }
         return text
     }
 
@@ -240,7 +196,7 @@ extension Envelope {
     }
 
     func payload(_ field: Field, _ bytes: borrowing Span<UInt8>) throws(FrameError) -> Payload {
-        guard let slice = self[field] else { throw .field(field.name) }
+        guard let slice = self[field] else { throw .field(field.rawValue) }
         return slice.payload(in: bytes)
     }
 

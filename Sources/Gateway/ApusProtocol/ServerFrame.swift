@@ -26,65 +26,45 @@ extension ServerFrame {
     package func encode(into bytes: inout [UInt8]) {
         switch self {
         case .welcome(let version, let node):
-            JSONWriter.append(raw: "{\"type\":\"welcome\",\"version\":", to: &bytes)
-            JSONWriter.append(integer: version, to: &bytes)
-            JSONWriter.append(raw: ",\"node\":", to: &bytes)
-            JSONWriter.append(string: node, to: &bytes)
+            bytes.beginFrame("welcome", id: nil)
+            bytes.append(.version, version)
+            bytes.append(.node, node)
         case .reply(let id, let reply):
-            JSONWriter.appendHead(type: "reply", id: id, to: &bytes)
+            bytes.beginFrame("reply", id: id)
             Self.append(reply, to: &bytes)
         case .subscribed(let id):
-            JSONWriter.appendHead(type: "reply", id: id, to: &bytes)
-            JSONWriter.append(raw: ",\"subscribed\":true", to: &bytes)
+            bytes.beginFrame("reply", id: id)
+            bytes.append(.subscribed, true)
         case .error(let id, let error):
-            JSONWriter.appendHead(type: "error", id: id, to: &bytes)
-            JSONWriter.append(raw: ",\"error\":", to: &bytes)
+            bytes.beginFrame("error", id: id)
+            bytes.beginMember(.error)
             JSONWriter.append(error: error, to: &bytes)
         case .event(let id, let name, let payload, let position):
-            JSONWriter.appendHead(type: "event", id: id, to: &bytes)
-            JSONWriter.append(raw: ",\"event\":", to: &bytes)
-            JSONWriter.append(string: name, to: &bytes)
-            if let position {
-                JSONWriter.append(raw: ",\"at\":", to: &bytes)
-                JSONWriter.append(string: position, to: &bytes)
-            }
-            JSONWriter.append(raw: ",\"payload\":", to: &bytes)
-            bytes.append(contentsOf: payload.bytes)
-        case .opened(let id): JSONWriter.appendHead(type: "opened", id: id, to: &bytes)
+            bytes.beginFrame("event", id: id)
+            bytes.append(.event, name)
+            bytes.append(.at, position)
+            bytes.append(.payload, payload)
+        case .opened(let id): bytes.beginFrame("opened", id: id)
         case .value(let id, let value, let position):
-            JSONWriter.appendHead(type: "value", id: id, to: &bytes)
-            if let position {
-                JSONWriter.append(raw: ",\"at\":", to: &bytes)
-                JSONWriter.append(string: position, to: &bytes)
-            }
-            JSONWriter.append(raw: ",\"value\":", to: &bytes)
-            bytes.append(contentsOf: value.bytes)
-        case .pong(let id):
-            JSONWriter.appendHead(type: "pong", id: id, to: &bytes)
+            bytes.beginFrame("value", id: id)
+            bytes.append(.at, position)
+            bytes.append(.value, value)
+        case .pong(let id): bytes.beginFrame("pong", id: id)
         }
         bytes.append(UInt8(ascii: "}"))
     }
 
     private static func append(_ reply: ActorReply, to bytes: inout [UInt8]) {
         switch reply {
-        case .output(let output):
-            JSONWriter.append(raw: ",\"output\":", to: &bytes)
-            bytes.append(contentsOf: output.bytes)
-        case .accepted(let message):
-            JSONWriter.append(raw: ",\"accepted\":", to: &bytes)
-            JSONWriter.append(integer: message, to: &bytes)
-        case .completed(let response):
-            JSONWriter.append(raw: ",\"completed\":", to: &bytes)
-            bytes.append(contentsOf: response.bytes)
-        case .timedOut: JSONWriter.append(raw: ",\"timedOut\":true", to: &bytes)
+        case .output(let output): bytes.append(.output, output)
+        case .accepted(let message): bytes.append(.accepted, message)
+        case .completed(let response): bytes.append(.completed, response)
+        case .timedOut: bytes.append(.timedOut, true)
         case .created(let isNew, let document):
-            JSONWriter.append(raw: isNew ? ",\"created\":true" : ",\"created\":false", to: &bytes)
-            JSONWriter.append(raw: ",\"document\":", to: &bytes)
-            bytes.append(contentsOf: document.bytes)
-        case .document(let document):
-            JSONWriter.append(raw: ",\"document\":", to: &bytes)
-            bytes.append(contentsOf: document.bytes)
-        case .destroyed: JSONWriter.append(raw: ",\"destroyed\":true", to: &bytes)
+            bytes.append(.created, isNew)
+            bytes.append(.document, document)
+        case .document(let document): bytes.append(.document, document)
+        case .destroyed: bytes.append(.destroyed, true)
         }
     }
 
