@@ -88,20 +88,14 @@ package enum PayloadCoding {
     private static func encodeScalar<Value: Encodable>(_ value: Value) -> [UInt8]? {
         // Each bit cast is safe because the type was just checked. `as?` would add a runtime call to every
         // step.
-        if Value.self == Int.self { return encodeInteger(unsafeBitCast(value, to: Int.self)) }
+        if Value.self == Int.self { return JSONOutput.encode(integer: unsafeBitCast(value, to: Int.self)) }
         if Value.self == String.self { return encodeScalar(unsafeBitCast(value, to: String.self)) }
         if Value.self == Bool.self, let flag = value as? Bool { return Array((flag ? "true" : "false").utf8) }
         if Value.self == NoOutput.self || Value.self == NoInput.self { return Payload.null.bytes }
         if Value.self == NoState.self { return Array("{}".utf8) }
-        if Value.self == Int?.self, let number = value as? Int { return encodeInteger(number) }
+        if Value.self == Int?.self, let number = value as? Int { return JSONOutput.encode(integer: number) }
         if Value.self == String?.self, let text = value as? String { return encodeScalar(text) }
         return nil
-    }
-
-    private static func encodeInteger(_ number: Int) -> [UInt8] {
-        var bytes: [UInt8] = []
-        JSONOutput.append(integer: number, to: &bytes)
-        return bytes
     }
 
     private static func encodeScalar(_ text: String) -> [UInt8]? {

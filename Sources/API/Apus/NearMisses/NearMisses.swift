@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusProtocol
 
 /// Finds "near misses": declarations that compile but that Apus ignores, such as a hook with the wrong
 /// signature. A node logs them as warnings, and they fail the deploy checks.

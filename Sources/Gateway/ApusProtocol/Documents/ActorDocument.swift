@@ -1,7 +1,7 @@
 import ApusBase
 
 /// The JSON description of an actor. If you add a property here or to `RunDocument`, also add it to
-/// `DocumentEncoder.writeActor`.
+/// `JSONOutput.writeActor`.
 package struct ActorDocument: WireDocument {
     package var kind: String = ""
     package var key: [String] = []

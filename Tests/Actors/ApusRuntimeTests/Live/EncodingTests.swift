@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 import Foundation
 import Testing
 

@@ -33,4 +33,18 @@ import Testing
                 Payload(encoding: Synthesized(document: document)).text == Payload(encoding: document).text)
         }
     }
+
+    @Test("A document keeps its member order, and writes what would make a user value fall back")
+    func documentStyle() {
+        let members: JSONMembers = [
+            "z/\n": ["b": 1, "a": 2], "omitted": nil, "a": [1e16, 0.5, -0.0], "texts": [["/"], []],
+            "raw": Payload("[1, 2]").verbatim, "bad": JSONValue.encoded(Array("NaN".utf8)),
+        ]
+        let expected =
+            #"{"z/\n":{"a":2,"b":1},"a":[10000000000000000,0.5,0],"texts":[["/"],[]],"raw":[1, 2],"#
+            + #""bad":"NaN"}"#
+        #expect(Payload.object(members).text == expected)
+        let deep = (0..<70).reduce(JSONValue.null) { inner, _ in [inner] }
+        #expect(Payload(encoding: deep).bytes.count == 2 * 70 + 4)
+    }
 }

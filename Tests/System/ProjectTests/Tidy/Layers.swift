@@ -18,7 +18,7 @@ enum Layers {
 
     /// The modules in each layer. A subfolder is listed only if its layer differs from its module's layer.
     private static let folders: [Layer: [String]] = [
-        .values: ["ApusBase", "ApusIdentifiers"],
+        .values: ["ApusBase", "ApusIdentifiers", "ApusProtocol/Encoding"],
         .core: [
             "ApusActorCore", "ApusClusterCore", "ApusProtocol", "ApusReplicationCore", "ApusWorkflowCore",
             "ApusGateway/Session", "ApusTransport/Routing", "ClientProtocol", "ScheduleCore",

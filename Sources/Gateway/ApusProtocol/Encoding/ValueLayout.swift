@@ -15,7 +15,7 @@ import Foundation
 ///
 /// While the old value is retained, copy-on-write moves any modified string or collection to new storage.
 /// Equal bytes therefore imply equal values, whatever their size. Different bytes do not imply a change.
-struct ValueLayout: Sendable {
+package struct ValueLayout: Sendable {
     /// The byte ranges to compare. They exclude padding, which copying does not preserve.
     private var ranges: [Range<Int>] = []
 
@@ -24,7 +24,7 @@ struct ValueLayout: Sendable {
 
     /// Returns the layout of a type, or nil if the type may contain shared mutable or opaque data: a class, a
     /// pointer, an existential, or an enum with a nontrivial payload.
-    static func of(_ type: Any.Type) -> ValueLayout? {
+    package static func of(_ type: Any.Type) -> ValueLayout? {
         cache.withLock { cache in
             if let layout = cache[ObjectIdentifier(type)] { return layout }
             var (layout, seen) = (ValueLayout(), Set<ObjectIdentifier>())
@@ -34,7 +34,7 @@ struct ValueLayout: Sendable {
         }
     }
 
-    func areIdentical<Value>(_ one: Value, _ other: Value) -> Bool {
+    package func areIdentical<Value>(_ one: Value, _ other: Value) -> Bool {
         withUnsafePointer(to: one) { one in withUnsafePointer(to: other) { areIdentical(at: one, $0) } }
     }
 
@@ -86,7 +86,7 @@ struct ValueLayout: Sendable {
 
     /// Searches `root` and its `Encodable` fields recursively, and returns the first class that has a `var`
     /// property.
-    static func mutableClass(in root: Any.Type) -> Any.Type? {
+    package static func mutableClass(in root: Any.Type) -> Any.Type? {
         var (open, seen) = ([root], Set<ObjectIdentifier>())
         while let type = open.popLast(), seen.count < 1_000 {
             guard seen.insert(ObjectIdentifier(type)).inserted, let encodable = type as? any Encodable.Type,

@@ -24,7 +24,7 @@ struct JSONOutputEncoder: Encoder {
     }
 
     private func triggerFallback() -> any Encoder {
-        output.needsFallback = true
+        output.fallBack()
         return self
     }
 
@@ -81,7 +81,7 @@ struct JSONOutputEncoder: Encoder {
 extension JSONOutputEncoder: SingleValueEncodingContainer {
     /// Returns `output`. Sets `needsFallback` if a value has already been written at this position.
     private var checkedOutput: JSONOutput {
-        if output.bytes.count != position.offset { output.needsFallback = true }
+        if output.bytes.count != position.offset { output.fallBack() }
         return output
     }
 
