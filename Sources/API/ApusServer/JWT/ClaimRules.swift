@@ -18,16 +18,18 @@ struct ClaimRules {
         }
     }
 
-    func accept(_ claims: JSONObject, signedBy key: UInt64, now: Timestamp) throws(ActorError) -> VerifiedJWT
+    func accept(_ token: SignedToken, signedBy key: UInt64, now: Timestamp) throws(ActorError) -> VerifiedJWT
     {
+        let claims: [String: Payload] = token.claims
         try Self.checkPurpose(of: claims)
         try checkAudience(of: claims)
         let (issuedAt, expiresAt) = try Self.validity(of: claims, now: now)
-        guard let subject = claims.string("sub"), 1...VerifiedJWT.subjectBytesMax ~= subject.utf8.count else {
+        guard let subject = claims["sub"]?.string, 1...VerifiedJWT.subjectBytesMax ~= subject.utf8.count
+        else {
             throw .invalidJWT("needs a \"sub\" claim that is a string of 1 to 255 bytes")
         }
         let own = try Self.permissions(in: claims)
-        let identity = Claims(subject: subject, bytes: claims.bytes)
+        let identity = Claims(subject: subject, bytes: token.claimsJSON)
         var grant = AccessGrant(
             digest: [], name: identity.callerName, scopes: try scopes(own["may"]),
             kinds: own["kinds"] ?? issuer.kinds, keys: try keys(own["keys"], claims), createdAt: issuedAt,
@@ -41,25 +43,25 @@ struct ClaimRules {
 
     /// Rejects logout, event, refresh and key-bound tokens by their claims, because not all providers
     /// identify them in the `typ` header.
-    private static func checkPurpose(of claims: JSONObject) throws(ActorError) {
+    private static func checkPurpose(of claims: [String: Payload]) throws(ActorError) {
         // A security event token has URIs as the member names of its `events` claim (RFC 8417). Keycloak
         // identifies logout and refresh tokens in the `typ` claim.
-        let isEvent = claims.object("events")?.names.contains { $0.contains(":") } ?? false
-        guard !isEvent, !["Logout", "Refresh", "Offline"].contains(claims.string("typ") ?? "") else {
+        let isEvent = (try? claims["events"]?.allMembers())?.keys.contains { $0.contains(":") } ?? false
+        guard !isEvent, !["Logout", "Refresh", "Offline"].contains(claims["typ"]?.string ?? "") else {
             throw .invalidJWT("is a logout, event or refresh token; use an access token or an ID token")
         }
         // Clerk issues tokens to users who must still set up MFA, reset a password or choose an organization.
-        guard claims.string("sts") != "pending" else {
+        guard claims["sts"]?.string != "pending" else {
             throw .invalidJWT("belongs to a pending session (sts); the user must finish signing in")
         }
-        guard !claims.contains("cnf") else {
+        guard !claims.has("cnf") else {
             throw .invalidJWT("is bound to a client's key (cnf), which is not supported; use a bearer token")
         }
     }
 
-    private func checkAudience(of claims: JSONObject) throws(ActorError) {
-        guard !issuer.audiences.isEmpty || claims.contains("aud") else { return }
-        let named = issuer.audienceClaims.flatMap { claims.strings($0) ?? [] }
+    private func checkAudience(of claims: [String: Payload]) throws(ActorError) {
+        guard !issuer.audiences.isEmpty || claims.has("aud") else { return }
+        let named = issuer.audienceClaims.flatMap { claims[$0]?.strings ?? [] }
         guard Set(issuer.audiences.map(\.exact)).isDisjoint(with: named.map(\.exact)) else { return }
         guard let first = named.first else {
             let names = issuer.audienceClaims.joined(separator: "\" or \"")
@@ -70,7 +72,7 @@ struct ClaimRules {
     }
 
     private static func validity(
-        of claims: JSONObject, now: Timestamp
+        of claims: [String: Payload], now: Timestamp
     ) throws(ActorError) -> (issuedAt: Timestamp, expiresAt: Timestamp) {
         let seconds = Double(now.rawValue) / 1e6
         guard let expiry = claims.number("exp") else {
@@ -80,7 +82,7 @@ struct ClaimRules {
         guard expiry <= seconds + Double(VerifiedJWT.lifetimeMax.components.seconds) else {
             throw .invalidJWT("expires in more than 31 days; set \"exp\" in seconds since 1970")
         }
-        for name in ["nbf", "iat"] where claims.contains(name) {
+        for name in ["nbf", "iat"] where claims.has(name) {
             guard let start = claims.number(name), start <= seconds + clockSkewSeconds else {
                 throw .invalidJWT("is not valid yet; check its \"\(name)\" claim and the issuer's clock")
             }
@@ -90,18 +92,18 @@ struct ClaimRules {
     }
 
     /// Reads the `apus` claim. A misspelt member is an error, because ignoring it could grant more access.
-    private static func permissions(in claims: JSONObject) throws(ActorError) -> [String: [String]] {
-        guard claims.contains("apus") else { return [:] }
-        guard let claim = claims.object("apus") else {
+    private static func permissions(in claims: [String: Payload]) throws(ActorError) -> [String: [String]] {
+        guard claims.has("apus") else { return [:] }
+        guard let claim = try? claims["apus"]?.allMembers() else {
             throw .invalidJWT("has an \"apus\" claim that is not an object")
         }
         var lists: [String: [String]] = [:]
-        for name in claim.names.sorted() {
+        for name in claim.keys.sorted() {
             guard permissionNames.contains(name) else {
                 let known = permissionNames.joined(separator: ", ")
                 throw .invalidJWT("has the unknown claim apus.\(name.prefix(40)); expected one of: \(known)")
             }
-            guard let list = claim.strings(name) else {
+            guard let list = claim[name]?.strings else {
                 throw .invalidJWT("has a claim apus.\(name) that is not a string or an array of strings")
             }
             lists[name] = list
@@ -125,7 +127,7 @@ struct ClaimRules {
         return scopes
     }
 
-    private func keys(_ own: [String]?, _ claims: JSONObject) throws(ActorError) -> [KeyPattern] {
+    private func keys(_ own: [String]?, _ claims: [String: Payload]) throws(ActorError) -> [KeyPattern] {
         if let own {
             return try own.map { (text) throws(ActorError) -> [KeyPattern] in
                 if let patterns = KeyPattern.parse(text) { return patterns }

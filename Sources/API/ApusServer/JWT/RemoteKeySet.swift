@@ -1,3 +1,4 @@
+import ApusProtocol
 import Logging
 import Synchronization
 
@@ -135,11 +136,11 @@ final class RemoteKeySet: Sendable {
     /// Downloads the key set, either directly or through an OpenID Connect discovery document.
     private func downloadKeySet() async throws -> [UInt8] {
         let document = try await download(url)
-        let discovery: JSONObject? = JSONObject(document)
-        guard let location = discovery?.string("jwks_uri") else { return document }
+        let discovery: [String: Payload] = Payload(document).members ?? [:]
+        guard let location = discovery["jwks_uri"]?.string else { return document }
         // Keep using the keys, because every token's `iss` is still compared with the configured issuer. The
         // document of a provider with several tenants has a placeholder.
-        if let issuer, let named = discovery?.string("issuer"), named != issuer, !named.contains("{") {
+        if let issuer, let named = discovery["issuer"]?.string, named != issuer, !named.contains("{") {
             logger.error(
                 """
                 the discovery document at \(url) has the issuer "\(named.prefix(200))", but the node accepts \

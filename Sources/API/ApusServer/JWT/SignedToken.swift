@@ -10,7 +10,8 @@ import Foundation
 struct SignedToken {
     let algorithm: String
     let keyID: String?
-    let claims: JSONObject
+    let claims: [String: Payload]
+    let claimsJSON: [UInt8]
     let signedBytes: [UInt8]
     let signature: [UInt8]
 
@@ -19,11 +20,12 @@ struct SignedToken {
             throw .invalidJWT("is longer than \(VerifiedJWT.bytesMax) bytes; remove some claims")
         }
         let parts = text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 3, let header = Self.decodeBase64URL(parts[0]).flatMap(JSONObject.init),
-            let claims = Self.decodeBase64URL(parts[1]).flatMap(JSONObject.init),
-            let signature = Self.decodeBase64URL(parts[2]), let algorithm = header.string("alg")
+        guard parts.count == 3,
+            let header = try? Self.decodeBase64URL(parts[0]).map({ Payload($0) })?.allMembers(),
+            let json = Self.decodeBase64URL(parts[1]), let claims = try? Payload(json).allMembers(),
+            let signature = Self.decodeBase64URL(parts[2]), let algorithm = header["alg"]?.string
         else { throw .invalidJWT("is malformed") }
-        guard !header.contains("crit") else { throw .invalidJWT("requires an unsupported extension (crit)") }
+        guard !header.has("crit") else { throw .invalidJWT("requires an unsupported extension (crit)") }
         // Reject other types, such as logout tokens, which are signed with the same keys (RFC 8725 section
         // 3.11).
         let type = (header.nonEmptyString("typ") ?? "jwt").lowercased().trimmingPrefix("application/")
@@ -31,7 +33,7 @@ struct SignedToken {
             throw .invalidJWT("has the type \"\(type.prefix(40))\"; use an access token or an ID token")
         }
         (self.algorithm, keyID) = (SigningKey.canonical(algorithm), header.nonEmptyString("kid"))
-        (self.claims, self.signature) = (claims, signature)
+        (self.claims, claimsJSON, self.signature) = (claims, json, signature)
         signedBytes = Array(text.utf8[..<parts[1].endIndex])
     }
 

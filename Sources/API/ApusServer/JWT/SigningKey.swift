@@ -1,5 +1,6 @@
 import ApusBase
 import ApusCrypto
+import ApusProtocol
 
 /// A verification key that is bound to a single algorithm, which prevents algorithm confusion attacks.
 struct SigningKey: Sendable {
@@ -33,14 +34,15 @@ extension SigningKey {
     static func keys(
         inSet document: [UInt8], algorithms: [String], skipped: (String) -> Void = { _ in }
     ) -> [SigningKey]? {
-        guard let entries = JSONObject(document)?.objects("keys") else { return nil }
+        guard let entries = Payload(document)["keys"]?.elements else { return nil }
         var keys: [SigningKey] = []
-        for entry in entries where entry.nonEmptyString("use") ?? "sig" == "sig" {
-            let operations = entry.strings("key_ops") ?? []
+        for entry in entries.compactMap({ try? $0.allMembers() })
+        where entry.nonEmptyString("use") ?? "sig" == "sig" {
+            let operations = entry["key_ops"]?.strings ?? []
             guard operations.isEmpty || operations.contains("verify") || operations.contains("sign") else {
                 continue
             }
-            let members = ["kid", "n", "e", "x", "y"].map { entry.string($0) ?? "" }
+            let members = ["kid", "n", "e", "x", "y"].map { entry[$0]?.string ?? "" }
             let material = members.joined(separator: " ") + (certificate(of: entry) ?? "")
             let count = keys.count
             defer { if keys.count == count { skipped(entry.nonEmptyString("kid") ?? "(no ID)") } }
@@ -56,15 +58,15 @@ extension SigningKey {
     }
 
     /// Returns the Base64 certificate of a key set entry, or nil if the entry contains its key directly.
-    private static func certificate(of entry: JSONObject) -> String? {
+    private static func certificate(of entry: [String: Payload]) -> String? {
         entry.nonEmptyString("n") == nil && entry.nonEmptyString("x") == nil
-            ? entry.strings("x5c")?.first : nil
+            ? entry["x5c"]?.strings?.first : nil
     }
 
     enum Source {
         case secret(String)
         case pem(String)
-        case webKey(JSONObject)
+        case webKey([String: Payload])
     }
 }
 
@@ -111,13 +113,13 @@ extension SigningKey {
     }
 
     /// Reads the public members of a JSON Web Key (RFC 7518 section 6, and RFC 8037).
-    private static func key(jwk entry: JSONObject, scheme: VerifyingKey.Scheme) -> VerifyingKey? {
+    private static func key(jwk entry: [String: Payload], scheme: VerifyingKey.Scheme) -> VerifyingKey? {
         func bytes(_ name: String) -> [UInt8]? {
-            entry.string(name).flatMap { SignedToken.decodeBase64URL($0[...].utf8) }
+            entry[name]?.string.flatMap { SignedToken.decodeBase64URL($0[...].utf8) }
         }
         let textMembers = ["alg", "kid", "crv", "n", "e", "d", "p", "q", "x", "y"]
         let curves: [String?] = [nil, "P-256", "P-384", "P-521", "Ed25519"]
-        guard textMembers.allSatisfy({ !entry.contains($0) || entry.string($0) != nil }),
+        guard textMembers.allSatisfy({ !entry.has($0) || entry[$0]?.string != nil }),
             curves.contains(entry.nonEmptyString("crv"))
         else { return nil }
         if let certificate = certificate(of: entry) {
@@ -125,14 +127,14 @@ extension SigningKey {
                 VerifyingKey(der: $0, scheme: scheme)
             }
         }
-        switch (entry.string("kty"), scheme) {
+        switch (entry["kty"]?.string, scheme) {
         case ("RSA", .rsaPKCS1), ("RSA", .rsaPSS):
             guard let modulus = bytes("n"), let exponent = bytes("e") else { return nil }
             return VerifyingKey(modulus: modulus, exponent: exponent, scheme: scheme)
         case ("EC", .ecdsa):
             guard let x = bytes("x"), let y = bytes("y") else { return nil }
             return VerifyingKey(raw: [4] + x + y, scheme: scheme)
-        case ("OKP", .ed25519) where entry.string("crv") == "Ed25519":
+        case ("OKP", .ed25519) where entry["crv"]?.string == "Ed25519":
             return bytes("x").flatMap { VerifyingKey(raw: $0, scheme: scheme) }
         default: return nil
         }

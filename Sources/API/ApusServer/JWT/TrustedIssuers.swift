@@ -69,7 +69,7 @@ package struct TrustedIssuers: JWTVerifier {
                 // If the claims are rejected, try the next issuer, which may share the key but accept a
                 // different audience.
                 do throws(ActorError) {
-                    return try issuer.rules.accept(token.claims, signedBy: key.fingerprint, now: now)
+                    return try issuer.rules.accept(token, signedBy: key.fingerprint, now: now)
                 } catch { rejection = rejection ?? error }
             }
             guard keys.isEmpty, let remote = issuer.remoteKeySet else { continue }
@@ -114,7 +114,7 @@ package struct TrustedIssuers: JWTVerifier {
             throw .invalidJWT(
                 "uses the algorithm \"\(token.algorithm.prefix(20))\", which is not accepted")
         }
-        let name = token.claims.string("iss")
+        let name = token.claims["iss"]?.string
         let named = usable.filter {
             $0.rules.issuer.issuer == nil || $0.rules.issuer.issuer?.exact == name?.exact
         }
