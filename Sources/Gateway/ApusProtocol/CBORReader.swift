@@ -85,8 +85,7 @@ package struct CBORReader {
             JSONWriter.append(integer: rest + 1, to: &json)
         case 2: appendBase64URL(try readString(argument, major: 2))
         case 3: try appendText(argument)
-        case 4: try appendElements(argument, depth: depth)
-        case 5: try appendMembers(argument, depth: depth)
+        case 4, 5: try appendContainer(argument, isMap: head >> 5 == 5, depth: depth)
         case 6:
             // Tags can be nested, so they count toward the depth limit.
             guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
@@ -146,32 +145,22 @@ package struct CBORReader {
         guard json.count <= jsonBytesMax else { throw error(.tooLarge) }
     }
 
-    private mutating func appendElements(_ count: UInt64?, depth: Int) throws(CBORError) {
+    private mutating func appendContainer(_ count: UInt64?, isMap: Bool, depth: Int) throws(CBORError) {
         guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
-        json.append(UInt8(ascii: "["))
+        json.append(UInt8(ascii: isMap ? "{" : "["))
         var done: UInt64 = 0
         while try hasMoreElements(done, of: count) {
             if done > 0 { json.append(UInt8(ascii: ",")) }
+            if isMap {
+                let head = try readByte()
+                guard head >> 5 == 3 else { throw error(.unsupported("map with a key that is not a string")) }
+                try appendText(try readArgument(head & 0x1F))
+                json.append(UInt8(ascii: ":"))
+            }
             try appendValue(depth: depth + 1)
             done += 1
         }
-        json.append(UInt8(ascii: "]"))
-    }
-
-    private mutating func appendMembers(_ count: UInt64?, depth: Int) throws(CBORError) {
-        guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
-        json.append(UInt8(ascii: "{"))
-        var done: UInt64 = 0
-        while try hasMoreElements(done, of: count) {
-            if done > 0 { json.append(UInt8(ascii: ",")) }
-            let head = try readByte()
-            guard head >> 5 == 3 else { throw error(.unsupported("map with a key that is not a string")) }
-            try appendText(try readArgument(head & 0x1F))
-            json.append(UInt8(ascii: ":"))
-            try appendValue(depth: depth + 1)
-            done += 1
-        }
-        json.append(UInt8(ascii: "}"))
+        json.append(UInt8(ascii: isMap ? "}" : "]"))
     }
 
     /// Returns whether another element follows. Consumes the break code of an indefinite-length item.

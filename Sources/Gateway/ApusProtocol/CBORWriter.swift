@@ -64,21 +64,11 @@ package struct CBORWriter {
 
     private static func appendHead(major: UInt8, _ argument: UInt64, to cbor: inout [UInt8]) {
         let kind = major << 5
-        switch argument {
-        case 0..<24: cbor.append(kind | UInt8(argument))
-        case 24...0xFF:
-            cbor.append(kind | 24)
-            appendBytes(argument, count: 1, to: &cbor)
-        case 0x100...0xFFFF:
-            cbor.append(kind | 25)
-            appendBytes(argument, count: 2, to: &cbor)
-        case 0x1_0000...0xFFFF_FFFF:
-            cbor.append(kind | 26)
-            appendBytes(argument, count: 4, to: &cbor)
-        default:
-            cbor.append(kind | 27)
-            appendBytes(argument, count: 8, to: &cbor)
-        }
+        guard argument >= 24 else { return cbor.append(kind | UInt8(argument)) }
+        // The values 24 to 27 announce an argument of 1, 2, 4 or 8 bytes.
+        let power: UInt8 = argument <= 0xFF ? 0 : argument <= 0xFFFF ? 1 : argument <= 0xFFFF_FFFF ? 2 : 3
+        cbor.append(kind | (24 + power))
+        appendBytes(argument, count: 1 << power, to: &cbor)
     }
 
     private static func appendBytes(_ value: UInt64, count: Int, to cbor: inout [UInt8]) {

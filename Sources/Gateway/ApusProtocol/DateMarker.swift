@@ -1,3 +1,5 @@
+import ApusBase
+
 /// Marks dates in stored JSON so that HTTP responses can show them as text.
 ///
 /// Foundation encodes a `Date` as seconds since 2001. Actor state, log records and Swift clients use that
@@ -24,7 +26,7 @@ package enum DateMarker {
         let span = json.span
         while index < span.count {
             if span[index] == UInt8(ascii: "\"") {
-                index = end(ofString: index, span)
+                index = JSONScanner.closingQuote(from: index, span) + 1
             } else {
                 if span[index] == UInt8(ascii: "E"), isMarked(index, span) { marks += 1 }
                 index += 1
@@ -40,7 +42,7 @@ package enum DateMarker {
         while index < span.count {
             switch span[index] {
             case UInt8(ascii: "\""):
-                index = end(ofString: index, span)
+                index = JSONScanner.closingQuote(from: index, span) + 1
                 continue
             case UInt8(ascii: ","), UInt8(ascii: ":"), UInt8(ascii: "["), 0x20, 0x0A, 0x0D, 0x09:
                 number = index + 1
@@ -59,14 +61,6 @@ package enum DateMarker {
         guard copied > 0 else { return json }
         text.append(contentsOf: json[copied...])
         return text
-    }
-
-    private static func end(ofString start: Int, _ json: borrowing Span<UInt8>) -> Int {
-        var index = start + 1
-        while index < json.count, json[index] != UInt8(ascii: "\"") {
-            index += json[index] == UInt8(ascii: "\\") ? 2 : 1
-        }
-        return index + 1
     }
 
     private static func isMarked(_ index: Int, _ json: borrowing Span<UInt8>) -> Bool {

@@ -15,10 +15,7 @@ package enum DuplicateMembers {
             switch json[index] {
             case UInt8(ascii: "\""):
                 let start = index + 1
-                index = start
-                while index < json.count, json[index] != UInt8(ascii: "\"") {
-                    index += json[index] == UInt8(ascii: "\\") ? 2 : 1
-                }
+                index = JSONScanner.closingQuote(from: index, json)
                 var next = index + 1
                 JSONScanner.skipSpace(json, &next)
                 if JSONScanner.byte(json, next) == UInt8(ascii: ":") { names.append(start..<index) }
@@ -56,20 +53,11 @@ package enum DuplicateMembers {
             return nil
         }
         for later in names.indices {
-            for earlier in names.startIndex..<later where isEqual(names[earlier], names[later], in: json) {
+            for earlier in names.startIndex..<later
+            where JSONScanner.areEqual(names[earlier], names[later], json) {
                 return names[later]
             }
         }
         return nil
-    }
-
-    private static func isEqual(
-        _ one: Range<Int>, _ other: Range<Int>, in json: borrowing Span<UInt8>
-    ) -> Bool {
-        guard one.count == other.count else { return false }
-        for offset in 0..<one.count where json[one.lowerBound + offset] != json[other.lowerBound + offset] {
-            return false
-        }
-        return true
     }
 }

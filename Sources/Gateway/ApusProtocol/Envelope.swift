@@ -36,7 +36,6 @@ struct Envelope {
         case seq, acked, timeoutMs, ifAbsent, output, document, accepted, completed, timedOut, created
         case destroyed, subscribed, error, delayMs, priority, dedupKey
         case timeLeftMs, epoch, after, waitMs, at, token, credit, value, traceparent, tracestate
-
     }
 
     private struct Entry {
@@ -56,7 +55,8 @@ struct Envelope {
         try JSONScanner.forEachMember(bytes, wrap: FrameError.malformed) { (name, value) throws(FrameError) in
             let field = Self.field(name, bytes)
             for entry in found {
-                let isSame = field == nil ? Self.areEqual(entry.name, name, bytes) : entry.field == field
+                let isSame =
+                    field == nil ? JSONScanner.areEqual(entry.name, name, bytes) : entry.field == field
                 guard !isSame else {
                     throw .malformed(JSONError(reason: .duplicateMember, offset: name.lowerBound))
                 }
@@ -142,14 +142,6 @@ struct Envelope {
         case UInt8(ascii: "p"): .epoch
         default: .error
         }
-    }
-
-    private static func areEqual(_ a: Range<Int>, _ b: Range<Int>, _ bytes: borrowing Span<UInt8>) -> Bool {
-        guard a.count == b.count else { return false }
-        for offset in 0..<a.count where bytes[a.lowerBound + offset] != bytes[b.lowerBound + offset] {
-            return false
-        }
-        return true
     }
 }
 

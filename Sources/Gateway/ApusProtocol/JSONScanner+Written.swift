@@ -14,10 +14,7 @@ extension JSONScanner {
         while index < end {
             let byte = bytes[index]
             if byte == UInt8(ascii: "\"") {
-                index += 1
-                while index < end, bytes[index] != UInt8(ascii: "\"") {
-                    index += bytes[index] == UInt8(ascii: "\\") ? 2 : 1
-                }
+                index = closingQuote(from: index, bytes)
             } else if byte > UInt8(ascii: "9") {
                 switch byte {
                 case UInt8(ascii: "["), UInt8(ascii: "{"):

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A JSON parsing error and its position.
 package struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
     package enum Reason: Hashable, Sendable {
@@ -127,6 +129,24 @@ package enum JSONScanner {
             default: return
             }
         }
+    }
+
+    /// Returns the index of the closing quote of the string that opens at `start`, without validating it.
+    @inline(__always)
+    static func closingQuote(from start: Int, _ bytes: borrowing Span<UInt8>) -> Int {
+        var index = start + 1
+        while index < bytes.count, bytes[index] != UInt8(ascii: "\"") {
+            index += bytes[index] == UInt8(ascii: "\\") ? 2 : 1
+        }
+        return index
+    }
+
+    static func areEqual(_ a: Range<Int>, _ b: Range<Int>, _ bytes: borrowing Span<UInt8>) -> Bool {
+        guard a.count == b.count else { return false }
+        for offset in 0..<a.count where bytes[a.lowerBound + offset] != bytes[b.lowerBound + offset] {
+            return false
+        }
+        return true
     }
 
     static func expect(_ wanted: UInt8, _ bytes: borrowing Span<UInt8>, _ index: inout Int) throws(JSONError)
@@ -270,7 +290,7 @@ extension JSONScanner {
             index += 2
         case UInt8(ascii: "u"):
             guard index + 6 <= bytes.count else { throw JSONError(reason: .truncated, offset: index) }
-            for place in (index + 2)..<(index + 6) where hexValue(bytes[place]) == nil {
+            for place in (index + 2)..<(index + 6) where bytes[place].hexValue == nil {
                 throw JSONError(reason: .syntax, offset: place)
             }
             index += 6
@@ -300,15 +320,5 @@ extension JSONScanner {
             throw JSONError(reason: .notUTF8, offset: place)
         }
         index += count
-    }
-
-    @inline(__always)
-    static func hexValue(_ byte: UInt8) -> UInt32? {
-        switch byte {
-        case 0x30...0x39: UInt32(byte - 0x30)
-        case 0x41...0x46: UInt32(byte - 0x41 + 10)
-        case 0x61...0x66: UInt32(byte - 0x61 + 10)
-        default: nil
-        }
     }
 }

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// The location of a value in validated JSON text. The accessors decode the value on demand.
 package struct JSONSlice: Hashable, Sendable {
     /// The value's byte range, without surrounding whitespace.
@@ -151,6 +153,6 @@ package struct JSONSlice: Hashable, Sendable {
     }
 
     private static func hexCodeUnit(at index: Int, _ bytes: borrowing Span<UInt8>) -> UInt32 {
-        (index..<(index + 4)).reduce(0) { $0 << 4 | (JSONScanner.hexValue(bytes[$1]) ?? 0) }
+        (index..<(index + 4)).reduce(0) { $0 << 4 | UInt32(bytes[$1].hexValue ?? 0) }
     }
 }

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// An HTTP request that an actor's `onRequest` handles.
 package struct RawRequest: Hashable, Sendable {
     package var method: String
@@ -24,18 +26,6 @@ extension Substring {
     /// The percent-decoded string, or `nil` if it contains an invalid escape or decodes to invalid UTF-8.
     package var percentDecoded: String? {
         let hasEscapes = utf8.withContiguousStorageIfAvailable { $0.contains(UInt8(ascii: "%")) }
-        if hasEscapes == false { return String(self) }
-        var bytes: [UInt8] = []
-        var rest = utf8.makeIterator()
-        func digit() -> Int? { rest.next().flatMap { Character(Unicode.Scalar($0)).hexDigitValue } }
-        while let byte = rest.next() {
-            if byte == UInt8(ascii: "%") {
-                guard let high = digit(), let low = digit() else { return nil }
-                bytes.append(UInt8(high << 4 | low))
-            } else {
-                bytes.append(byte)
-            }
-        }
-        return String(validating: bytes, as: UTF8.self)
+        return hasEscapes == false ? String(self) : ActorKey.percentDecoded(utf8)
     }
 }

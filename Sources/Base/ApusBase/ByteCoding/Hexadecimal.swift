@@ -10,3 +10,15 @@ extension UInt64 {
         return String(repeating: "0", count: Swift.max(0, digits - text.utf8.count)) + text
     }
 }
+
+extension UInt8 {
+    /// The value of an ASCII hexadecimal digit in either case, or nil for any other byte.
+    package var hexValue: UInt8? {
+        switch self {
+        case UInt8(ascii: "0")...UInt8(ascii: "9"): self - UInt8(ascii: "0")
+        case UInt8(ascii: "A")...UInt8(ascii: "F"): self - UInt8(ascii: "A") + 10
+        case UInt8(ascii: "a")...UInt8(ascii: "f"): self - UInt8(ascii: "a") + 10
+        default: nil
+        }
+    }
+}

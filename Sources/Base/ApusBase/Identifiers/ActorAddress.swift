@@ -150,29 +150,18 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
         }
     }
 
-    static func percentDecoded(_ piece: some Sequence<UInt8>) -> String? {
-        var bytes: [UInt8] = []
-        var pending = Array(piece)[...]
-        while let byte = pending.popFirst() {
+    /// Returns nil if an escape is invalid or the result is not valid UTF-8.
+    package static func percentDecoded(_ piece: some Sequence<UInt8>) -> String? {
+        var (bytes, rest) = ([UInt8](), piece.makeIterator())
+        while let byte = rest.next() {
             guard byte == UInt8(ascii: "%") else {
                 bytes.append(byte)
                 continue
             }
-            guard let high = pending.popFirst().flatMap(hexValue),
-                let low = pending.popFirst().flatMap(hexValue)
-            else { return nil }
+            guard let high = rest.next()?.hexValue, let low = rest.next()?.hexValue else { return nil }
             bytes.append(high << 4 | low)
         }
         return String(validating: bytes, as: UTF8.self)
-    }
-
-    private static func hexValue(_ digit: UInt8) -> UInt8? {
-        switch digit {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): digit - UInt8(ascii: "0")
-        case UInt8(ascii: "A")...UInt8(ascii: "F"): digit - UInt8(ascii: "A") + 10
-        case UInt8(ascii: "a")...UInt8(ascii: "f"): digit - UInt8(ascii: "a") + 10
-        default: nil
-        }
     }
 }
 

@@ -9,16 +9,11 @@ import Foundation
 package enum SQLDate {
     /// Formats a date. Returns nil outside the years 0 to 9999, which the format cannot represent.
     static func text(of date: Date) -> String? {
-        let milliseconds = (date.timeIntervalSince1970 * 1000).rounded()
-        // The range runs from the first millisecond of year 0 through the last millisecond of year 9999.
-        guard (-62_167_219_200_000...253_402_300_799_999).contains(milliseconds) else { return nil }
-        let total = Int(milliseconds)
-        let days = (total - ((total % 86_400_000) + 86_400_000) % 86_400_000) / 86_400_000
-        let rest = total - days * 86_400_000
-        let date = GregorianDay(days: days)
-        return padded(date.year, 4) + "-" + padded(date.month, 2) + "-" + padded(date.day, 2) + " "
-            + padded(rest / 3_600_000, 2) + ":" + padded(rest / 60_000 % 60, 2) + ":"
-            + padded(rest / 1000 % 60, 2) + "." + padded(rest % 1000, 3)
+        let millis: Int? = Int(exactly: (date.timeIntervalSince1970 * 1000).rounded())
+        guard let text = millis.flatMap({ DateText.text(millis: $0, alwaysWithMillis: true) }) else {
+            return nil
+        }
+        return "\(text.prefix(10)) \(text.dropFirst(11).dropLast())"
     }
 
     /// Explains why a stored number is unlikely to be a Unix time in seconds; nil if it is plausible.
@@ -101,11 +96,6 @@ package enum SQLDate {
     }
 
     private static func skipSpaces(_ rest: inout Substring) { rest = rest.drop { $0 == " " } }
-
-    private static func padded(_ number: Int, _ width: Int) -> String {
-        let digits = String(number)
-        return String(repeating: "0", count: max(0, width - digits.count)) + digits
-    }
 
     private static func skip(_ character: Character, _ rest: inout Substring) -> Bool {
         guard rest.first == character else { return false }

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A timestamp in a JSON document. It is encoded as RFC 3339 text in UTC with milliseconds. Times beyond the
 /// year 9999 are encoded as microseconds since 1970 instead.
 package struct Instant: Hashable, Comparable, Sendable, Codable {

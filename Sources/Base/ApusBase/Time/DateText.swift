@@ -1,10 +1,8 @@
-import ApusBase
-
 /// Formats times as RFC 3339 text in UTC.
-enum DateText {
+package enum DateText {
     /// Formats milliseconds since 1970 as `2026-07-01T09:00:00Z` or `2026-07-01T09:00:00.250Z`. Returns `nil`
     /// outside the years 0 to 9999.
-    static func text(millis: Int, alwaysWithMillis: Bool = false) -> String? {
+    package static func text(millis: Int, alwaysWithMillis: Bool = false) -> String? {
         // The bounds are the first millisecond of the year 0 and the last millisecond of the year 9999.
         guard -62_167_219_200_000...253_402_300_799_999 ~= millis else { return nil }
         let rest = ((millis % 86_400_000) + 86_400_000) % 86_400_000
