@@ -59,7 +59,7 @@ extension SQLRow {
             let text = "decoding \(type) requires one column, but the result has \(values.count)"
             throw DecodingError.typeMismatch(type, .init(codingPath: [], debugDescription: text))
         }
-        return try values[0].decode(type, path: [ColumnKey(stringValue: columns[0])])
+        return try values[0].decode(type, path: [columns[0].codingKey])
     }
 }
 
@@ -77,14 +77,6 @@ private final class ColumnUse {
 /// Accepts any JSON value, so that the member names of an object can be read.
 private struct AnyMember: Decodable {
     init(from decoder: any Decoder) {}
-}
-
-private struct ColumnKey: CodingKey {
-    let stringValue: String
-    var intValue: Int? { nil }
-
-    init(stringValue: String) { self.stringValue = stringValue }
-    init?(intValue: Int) { nil }
 }
 
 private struct RowDecoder: Decoder, SingleValueDecodingContainer {

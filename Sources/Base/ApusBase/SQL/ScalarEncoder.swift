@@ -2,6 +2,7 @@
 /// sets `isDocument`, and the caller retries with `JSONEncoder`.
 final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
     private struct DocumentDetected: Error {}
+    private enum NoKey: CodingKey {}
 
     let codingPath: [any CodingKey] = []
     let userInfo: [CodingUserInfoKey: Any] = [:]
@@ -14,12 +15,12 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
         isDocument = true
-        return KeyedEncodingContainer(Fields(encoder: self))
+        return KeyedEncodingContainer(Container(encoder: self))
     }
 
     func unkeyedContainer() -> any UnkeyedEncodingContainer {
         isDocument = true
-        return Elements(encoder: self)
+        return Container<NoKey>(encoder: self)
     }
 
     func encodeNil() { value = .null }
@@ -27,29 +28,20 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
         (self.value, document) = try SQLValue.encode(value)
     }
 
-    /// A keyed container that throws on the first field, because the caller will use `JSONEncoder` instead.
-    private struct Fields<Key: CodingKey>: KeyedEncodingContainerProtocol {
+    /// A container that throws on its first value, because the caller will use `JSONEncoder` instead.
+    private struct Container<Key: CodingKey>: KeyedEncodingContainerProtocol, UnkeyedEncodingContainer {
         let encoder: ScalarEncoder
         var codingPath: [any CodingKey] { [] }
+        var count: Int { 0 }
 
         func encodeNil(forKey key: Key) throws { throw DocumentDetected() }
         func encode<Value: Encodable>(_ value: Value, forKey key: Key) throws { throw DocumentDetected() }
         func nestedContainer<Other: CodingKey>(
             keyedBy type: Other.Type, forKey key: Key
         ) -> KeyedEncodingContainer<Other> { encoder.container(keyedBy: type) }
-        func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
-            encoder.unkeyedContainer()
-        }
+        func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer { self }
         func superEncoder() -> any Encoder { encoder }
         func superEncoder(forKey key: Key) -> any Encoder { encoder }
-    }
-
-    /// An unkeyed container that throws on the first element, because the caller will use `JSONEncoder`
-    /// instead.
-    private struct Elements: UnkeyedEncodingContainer {
-        let encoder: ScalarEncoder
-        var codingPath: [any CodingKey] { [] }
-        var count: Int { 0 }
 
         func encodeNil() throws { throw DocumentDetected() }
         func encode<Value: Encodable>(_ value: Value) throws { throw DocumentDetected() }
@@ -57,6 +49,5 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
             keyedBy type: Other.Type
         ) -> KeyedEncodingContainer<Other> { encoder.container(keyedBy: type) }
         func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { self }
-        func superEncoder() -> any Encoder { encoder }
     }
 }
