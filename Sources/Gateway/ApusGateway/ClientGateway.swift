@@ -163,13 +163,7 @@ package final class ClientGateway: Sendable {
 
     /// Rejects a connection over the limit with an HTTP 503 response, and closes it.
     private static func reject(_ channel: any Channel, linger: Duration) -> EventLoopFuture<Void> {
-        let body =
-            Array("{\"error\":".utf8)
-            + {
-                var bytes: [UInt8] = []
-                JSONWriter.append(error: .overloaded, to: &bytes)
-                return bytes
-            }() + Array("}".utf8)
+        let body: [UInt8] = GatewayResponse(.overloaded).body
         var answer = ByteBuffer(
             string: "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\n"
                 + "connection: close\r\ncontent-length: \(body.count)\r\n\r\n")

@@ -88,10 +88,9 @@ package enum LimitRoute: Hashable, Sendable {
     ) async throws(ActorError) -> Payload {
         let request = ActorRequest(
             target: address, operation: operation, identity: identity, timeLeftMillis: timeoutMillis)
-        let result = await withUnsafeContinuation { continuation in
-            service.submit(request) { continuation.resume(returning: $0) }
+        guard case .document(let document) = try await request.reply(from: service.submit) else {
+            throw .internalError
         }
-        guard case .document(let document) = try result.get() else { throw .internalError }
         return document
     }
 }
