@@ -75,7 +75,7 @@ enum { futex_owner_mask = 0x3FFFFFFF, thread_id_limit = 1 << 22 };
 
 /// One bit for each thread ID. Trapped threads never exit, so their IDs are not reused.
 static atomic_uchar trapped_ids[thread_id_limit / 8];
-static sem_t first_trap;
+static sem_t first_fault;
 static atomic_bool is_monitored;
 
 static bool has_trapped(uint32_t id) {
@@ -128,12 +128,14 @@ static uint32_t lock_owner(const struct blocked_call *call, int memory) {
     }
 }
 
-static bool finds_deadlock(void) {
+/// Adjusts the priority of each thread, and returns whether any waits for a trapped thread's lock.
+static bool examine_threads(void) {
     DIR *threads = opendir("/proc/self/task");
     int memory = open("/proc/self/mem", O_RDONLY | O_CLOEXEC);
     bool is_found = false;
     for (struct dirent *entry; !is_found && threads != NULL && (entry = readdir(threads)) != NULL;) {
         long id = atol(entry->d_name);
+        if (id > 0) apus_adjust_priority((int)id);
         struct blocked_call call;
         is_found = id > 0 && !has_trapped((uint32_t)id) && read_call(id, &call) && has_no_timeout(&call) &&
                    has_trapped(lock_owner(&call, memory));
@@ -146,16 +148,18 @@ static bool finds_deadlock(void) {
 static void *monitor(void *unused) {
     (void)unused;
     pthread_setname_np(pthread_self(), "apus-deadlock");
-    while (sem_wait(&first_trap) != 0) {}
-    while (!apus_guests_are_deadlocked() && !finds_deadlock()) sleep(1);
+    while (sem_wait(&first_fault) != 0) {}
+    while (!apus_guests_are_deadlocked() && !examine_threads()) sleep(1);
     apus_guests_declare_deadlock();
     apus_process_await_deadline();
 }
 
+bool apus_monitor_wake(void) { return atomic_load(&is_monitored) && sem_post(&first_fault) == 0; }
+
 void apus_guests_monitor(void) {
     static atomic_flag is_started = ATOMIC_FLAG_INIT;
     if (atomic_flag_test_and_set(&is_started)) return;
-    sem_init(&first_trap, 0, 0);
+    sem_init(&first_fault, 0, 0);
     atomic_store(&is_monitored, true);
     pthread_t thread;
     if (pthread_create(&thread, NULL, monitor, NULL) == 0) pthread_detach(thread);
@@ -188,6 +192,6 @@ void apus_guest_note_trap(const struct apus_guest_thread *thread) {
 #if defined(__linux__)
     int32_t id = thread->system_id;
     if (id > 0 && id < thread_id_limit) atomic_fetch_or(&trapped_ids[id / 8], (unsigned char)(1 << id % 8));
-    if (atomic_load(&is_monitored)) sem_post(&first_trap);
+    apus_monitor_wake();
 #endif
 }

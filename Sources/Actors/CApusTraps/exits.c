@@ -48,13 +48,18 @@ __attribute__((weak)) void _exit(int status) {
 __attribute__((weak)) void _Exit(int status) { _exit(status); }
 #endif
 
-struct apus_memory_use apus_memory_use_of(const struct apus_guest_thread *thread) {
-    char text[1024] = "/proc/self/stat";
-    if (thread != NULL) snprintf(text, sizeof text, "/proc/self/task/%d/stat", thread->system_id);
-    int file = open(text, O_RDONLY | O_CLOEXEC);
-    ssize_t count = file < 0 ? 0 : read(file, text, sizeof text - 1);
+bool apus_read_stat(int thread_id, char text[stat_bytes]) {
+    snprintf(text, stat_bytes, "/proc/self/task/%d/stat", thread_id);
+    int file = open(thread_id == 0 ? "/proc/self/stat" : text, O_RDONLY | O_CLOEXEC);
+    ssize_t count = file < 0 ? 0 : read(file, text, stat_bytes - 1);
     if (file >= 0) close(file);
     text[count > 0 ? count : 0] = 0;
+    return count > 0;
+}
+
+struct apus_memory_use apus_memory_use_of(const struct apus_guest_thread *thread) {
+    char text[stat_bytes];
+    apus_read_stat(thread == NULL ? 0 : thread->system_id, text);
     // Fields 10 and 24 of proc_pid_stat(5). Field 2 is a name in parentheses, which can contain spaces.
     const char *fields = strrchr(text, ')');
     const char *format = ") %*s %*s %*s %*s %*s %*s %*s %llu %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s "

@@ -8,3 +8,15 @@ void apus_guest_note_trap(const struct apus_guest_thread *thread);
 
 /// Records that a thread that runs no known user code has trapped. Safe to call in a signal handler.
 void apus_ledger_note_foreign_trap(void);
+
+enum { stat_bytes = 1024 };
+/// Reads proc_pid_stat(5) of a thread, or of the process for ID 0. Returns false if it is unavailable.
+bool apus_read_stat(int thread_id, char text[stat_bytes]);
+
+/// Makes the monitor examine all threads once a second from now on. Returns false if there is no monitor.
+/// Safe to call in a signal handler.
+bool apus_monitor_wake(void);
+
+/// Lowers a thread's priority if it is abandoned and running. Gives it the caller's priority, if permitted,
+/// if an abandoned thread started it.
+void apus_adjust_priority(int thread_id);

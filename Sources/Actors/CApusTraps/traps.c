@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/resource.h>
 #include <unistd.h>
 #if defined(__linux__)
 #include <sys/syscall.h>
@@ -322,14 +321,6 @@ void apus_guest_retire(struct apus_guest_thread *thread) {
 
 void apus_guest_free(struct apus_guest_thread *thread) {
     free(thread);
-}
-
-void apus_guest_yield_processor(const struct apus_guest_thread *thread) {
-#if defined(__linux__)
-    if (thread->system_id > 0) setpriority(PRIO_PROCESS, (id_t)thread->system_id, 19);
-#else
-    (void)thread;
-#endif
 }
 
 void apus_guest_release_stack(const struct apus_guest_thread *thread) {

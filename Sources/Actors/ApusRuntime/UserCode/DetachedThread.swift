@@ -17,7 +17,7 @@ struct DetachedThread: @unchecked Sendable {
     var memoryGrowth: MemoryGrowth = MemoryGrowth()
     var deadlockCheck = SuspectedDeadlock()
 
-    /// Abandons the code, and gives its thread the lowest priority. The thread never runs other code (D57).
+    /// Abandons the code, whose thread loses its priority if it computes, and never runs other code (D57).
     mutating func abandon() {
         guard !wasAbandoned else { return }
         wasAbandoned = true

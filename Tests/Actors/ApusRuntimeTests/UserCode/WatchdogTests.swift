@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusStorage
+import CApusTraps
 import Foundation
 import Synchronization
 import TestSupport
@@ -105,23 +106,63 @@ struct WatchdogTests {
     }
 
     #if os(Linux)
+    /// Returns the result of `body` on a new thread.
+    private static func onNewThread(_ body: @escaping @Sendable () -> Int32) -> Int32 {
+        let result = Atomic<Int32>(0)
+        let done = DispatchSemaphore(value: 0)
+        Foundation.Thread.detachNewThread {
+            result.store(body(), ordering: .relaxed)
+            done.signal()
+        }
+        done.wait()
+        return result.load(ordering: .relaxed)
+    }
+
+    /// Computes until the condition holds, or for 20 seconds.
+    private static func compute(until condition: () -> Bool) {
+        let end = ContinuousClock.now + .seconds(20)
+        while !condition(), ContinuousClock.now < end {}
+    }
+
     @Test(
-        "D57: only an abandoned step loses its priority, and its thread never runs the shard again",
+        "D57: only an abandoned step that computes loses its priority, and its new threads recover",
         arguments: [true, false])
-    func onlyAbandonedThreadsLosePriority(isAbandoned: Bool) async {
-        let (code, gate, normal) = (Code(), DispatchSemaphore(value: 0), nice(0))
+    func onlyAbandonedThreadsLosePriority(isAbandoned: Bool) async throws {
+        let (code, gate) = (Code(), DispatchSemaphore(value: 0))
+        let (normal, policy) = await code.executor.run { (nice(0), sched_getscheduler(0)) }
+        // Without the privilege to raise a priority, only the policy is restored.
+        let restored = Self.onNewThread {
+            _ = (nice(40), nice(normal - 19))
+            return nice(0)
+        }
         code.executor.post {
-            let (priority, ownsExecutor) = code.executor.runFirstJob(of: code) {
+            let (priorities, ownsExecutor) = code.executor.runFirstJob(of: code) {
                 gate.wait()
-                return nice(0)
+                guard isAbandoned else { return [nice(0)] }
+                Self.compute { nice(0) == 19 }
+                let inherited = Self.onNewThread {
+                    for _ in 0..<2_000 where sched_getscheduler(0) != policy { usleep(10_000) }
+                    return nice(0)
+                }
+                return [nice(0), inherited]
             }
-            code.log.note("\(priority) \(ownsExecutor)")
+            code.log.note("\(priorities) \(ownsExecutor)")
         }
         #expect(await eventually { code.log.all == ["detached"] })
-        if isAbandoned { #expect(code.executor.abandonThreads(code) == 1) }
+        if isAbandoned {
+            let id = try #require(
+                code.executor.detachedThreads.withLock { $0.values.first?.thread.pointee.system_id })
+            func stat() -> String {
+                (try? String(contentsOfFile: "/proc/self/task/\(id)/stat", encoding: .utf8)) ?? ""
+            }
+            #expect(await eventually { stat().contains(") S ") })
+            #expect(code.executor.abandonThreads(code) == 1)
+            try await Task.sleep(for: .milliseconds(1_100))
+            #expect(stat().split(separator: " ").dropFirst(18).first == "\(normal)")
+        }
         gate.signal()
-        #expect(await eventually { code.log.all.count == 2 })
-        #expect(code.log.all.last == (isAbandoned ? "19 false" : "\(normal) true"))
+        while code.log.all.count < 2 { try await Task.sleep(for: .milliseconds(20)) }
+        #expect(code.log.all.last == (isAbandoned ? "[19, \(restored)] false" : "[\(normal)] true"))
         #expect(await code.executor.run { nice(0) } == normal)
         // A thread that has returned no longer counts toward the quarantine.
         #expect(await eventually { code.executor.detachedThreads.withLock { $0.isEmpty } })
