@@ -2,6 +2,7 @@ import ApusBase
 import ApusClusterCore
 import ApusMesh
 import ApusProtocol
+import ApusStorage
 import Logging
 import Synchronization
 
@@ -116,9 +117,12 @@ package final class ClusterService: ActorService {
     /// Retries the waiting requests and subscriptions. Called on the mesh event loop after a map change or a
     /// tick.
     func retry() {
-        let now = EventLoop.now
+        let (now, pauses) = (EventLoop.now, Self.pauses)
         for stripe in routers.indices {
-            updateRouter(stripe) { $0.retry(now: now, owner: maps.owner(of:), &$1) }
+            updateRouter(stripe) {
+                $0.discountPauses(total: pauses, now: now)
+                $0.retry(now: now, owner: maps.owner(of:), &$1)
+            }
         }
         retrySubscriptions()
     }
@@ -130,6 +134,8 @@ package final class ClusterService: ActorService {
     }
 
     // MARK: Driving the routers
+
+    private static var pauses: Duration { .microseconds(RunningClock.shared.pausedMicros(since: 0)) }
 
     /// Passes an event to a router, then performs its effects outside the lock.
     private func updateRouter(_ stripe: Int, _ event: (inout Router, inout [Router.Effect]) -> Void) {
@@ -187,6 +193,8 @@ package final class ClusterService: ActorService {
     ) {
         let progress = stream?.progress ?? .none
         updateRouter(stripe) {
+            // A failure can arrive before the first tick after a pause.
+            if !outcome.isSuccess { $0.discountPauses(total: Self.pauses, now: EventLoop.now) }
             $0.attemptEnded(attempt, outcome, progress: progress, now: EventLoop.now, &$1)
         }
     }

@@ -143,7 +143,8 @@ actor ReplicaLoop {
         replication?.replicas[partition]?.commitPosition ?? .zero
     }
 
-    var now: UInt64 { UInt64(max(0, EventLoop.now.wholeMicroseconds)) }
+    /// The replicas' time. It omits pauses of this process, so that a paused owner drops no follower (D56).
+    var now: UInt64 { RunningClock.shared.micros }
 
     // MARK: Events
 

@@ -1,7 +1,7 @@
 import ApusBase
 import Synchronization
 
-/// Measures the time in which the process ran, for the time limits of user code and SQL (D56).
+/// Measures the time in which the process ran, for the time limits of user code, SQL and peers (D56).
 ///
 /// The watchdog announces when it will tick next. Any time beyond that is a pause, as with SIGSTOP or a
 /// frozen virtual machine. A thread that reads the clock before the late tick already sees the pause.

@@ -1,5 +1,6 @@
 import ApusBase
 import ApusClusterCore
+import ApusStorage
 import CApusLibUV
 import Synchronization
 
@@ -188,7 +189,7 @@ package actor MeshTransport {
     // MARK: Effects
 
     func handle(_ input: MeshInput) {
-        perform(core.handle(input, now: EventLoop.now, random: &random))
+        perform(core.handle(input, now: linkTime, random: &random))
         armDeadlineTimer()
     }
 
@@ -260,13 +261,16 @@ package actor MeshTransport {
         let size = context == nil ? buffers.outgoing.count : SharedBuffers.encryptionBatchBytes
         let space = UnsafeMutableRawBufferPointer(rebasing: buffers.outgoing[..<size])
         while connection.canWrite {
-            let now = EventLoop.now
+            let now = linkTime
             let count = core.fill(space, for: id, now: now)
             guard count > 0 else { return }
             guard connection.write(UnsafeRawBufferPointer(rebasing: space[..<count])) else { return }
             perform(core.handle(.wrote(id, count), now: now, random: &random))
         }
     }
+
+    /// The clock of the links' deadlines. It omits pauses of this process, which are no peer's fault (D56).
+    private var linkTime: Duration { .microseconds(RunningClock.shared.micros) }
 
     /// Sets the deadline timer to the core's next deadline.
     private func armDeadlineTimer() {
@@ -284,7 +288,7 @@ package actor MeshTransport {
                 }
             }
         deadlineTimer = timer
-        timer.start(after: max(.zero, deadline - EventLoop.now))
+        timer.start(after: max(.zero, deadline - linkTime))
     }
 
     private func closeIfDone() {
@@ -299,7 +303,7 @@ package actor MeshTransport {
     // MARK: Socket events
 
     func handleRead(_ id: LinkID, _ bytes: UnsafeRawBufferPointer) {
-        perform(core.receive(bytes, on: id, now: EventLoop.now, random: &random))
+        perform(core.receive(bytes, on: id, now: linkTime, random: &random))
         armDeadlineTimer()
     }
 
@@ -321,7 +325,7 @@ package actor MeshTransport {
     func acceptConnection(on stream: UnsafeMutablePointer<uv_stream_t>) {
         guard case .success(let connection) = makeConnection(isDialler: false) else { return }
         guard connection.accept(from: stream),
-            let id = core.accept(from: connection.peerAddress, now: EventLoop.now)
+            let id = core.accept(from: connection.peerAddress, now: linkTime)
         else { return connection.close() }
         connection.id = id
         connections[id] = connection

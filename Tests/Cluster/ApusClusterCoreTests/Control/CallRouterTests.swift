@@ -41,9 +41,10 @@ import Testing
             handle { [now] in $0.attemptEnded(attempt, .answered(result), now: now, &$1) }
         }
 
-        mutating func begin(_ name: String, _ operation: ActorRequest.Operation) throws {
+        mutating func begin(_ name: String, _ operation: ActorRequest.Operation, millis: UInt64? = nil) throws
+        {
             let target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey([name]))
-            let request = ActorRequest(target: target, operation: operation)
+            let request = ActorRequest(target: target, operation: operation, timeLeftMillis: millis)
             handle { [now, owner] in
                 _ = $0.begin(request, in: PartitionID(0), ownedBy: owner, for: name, now: now, &$1)
             }
@@ -69,6 +70,22 @@ import Testing
         #expect(harness.abandonedCount == 3 && harness.router.isEmpty)
         harness.end(harness.attempts[1], .success(.destroyed))
         #expect(harness.replies["change"] == .failure(.uncommitted))
+    }
+
+    @Test("D56: a pause of the process extends the timeouts for an owner, but not a client's deadline")
+    func pauseBlamesNoOwner() throws {
+        var harness = CallRouterHarness(owner: 2)
+        try harness.begin("silent", .history)
+        try harness.begin("redirected", .history)
+        try harness.begin("hurried", .history, millis: 5_000)
+        harness.advance(seconds: 2)
+        harness.now += .seconds(40)
+        for _ in 0..<2 { harness.router.discountPauses(total: .seconds(40), now: harness.now) }
+        for attempt in harness.attempts[1...] { harness.end(attempt, .failure(.notOwner)) }
+        harness.advance(seconds: 6)
+        #expect(harness.replies == ["hurried": .failure(.deadlineExceeded)] && harness.attempts.count == 4)
+        harness.advance(seconds: 2)
+        #expect(harness.replies["silent"] == .failure(.ownerUnavailable))
     }
 
     @Test("Long waits continue while the owner responds, and share one probe per partition")

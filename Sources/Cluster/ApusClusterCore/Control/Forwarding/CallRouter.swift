@@ -42,6 +42,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     private var abandonedAttempts: Set<CallAttempt> = []
     private var lastID: UInt64 = 0
     private var nextSweep = Duration.zero
+    private var knownPauses: Duration = .zero
     private var isStopped = false
     /// The number of calls that wait in other routers. All routers share the `waitingMax` limit.
     package var otherWaitingCount = 0
@@ -152,6 +153,19 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         guard now >= nextSweep, !isStopped else { return }
         nextSweep = now + timeout / 20
         sweep(now, &effects)
+    }
+
+    /// Extends the timeouts for owners by any new pauses of this process (D56). `total` is the sum of all
+    /// pauses so far. A client's deadline is not extended, because the client was not paused.
+    package mutating func discountPauses(total: Duration, now: Duration) {
+        guard case let pause = total - knownPauses, pause > .zero else { return }
+        knownPauses = total
+        for (id, call) in calls {
+            calls[id]?.routingDeadline = min(call.routingDeadline + pause, now + timeout)
+        }
+        for (route, state) in probeStates {
+            probeStates[route]?.silentSince = state.silentSince.map { min($0 + pause, now) }
+        }
     }
 
     /// Fails all calls that are waiting for an owner. Later calls fail instead of waiting.

@@ -79,6 +79,8 @@ package enum CallOutcome: Sendable {
     case notSent
     /// The connection ended, and the outcome is unknown.
     case lost
+
+    package var isSuccess: Bool { if case .answered(.success) = self { true } else { false } }
 }
 
 extension ActorError {

@@ -33,6 +33,6 @@ package final class EventLoop: SerialExecutor, Sendable {
 
     package func isIsolatingCurrentContext() -> Bool? { thread.isCurrent }
 
-    /// The monotonic time since an arbitrary origin. All mesh deadlines use this clock.
+    /// The monotonic time since an arbitrary origin. It includes pauses of the process.
     package static var now: Duration { .nanoseconds(Int64(bitPattern: uv_hrtime())) }
 }
