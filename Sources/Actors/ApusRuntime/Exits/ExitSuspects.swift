@@ -80,7 +80,7 @@ package struct ExitSuspects: Codable, Equatable {
 
     /// The number of strikes that quarantine an actor. The other replica may end once more meanwhile.
     static let strikesMax: Int = 2
-    /// The number of consecutive unexplained exits during short calls of one actor that quarantine it.
+    /// The number of consecutive exits during one actor's short calls or retries that quarantine it.
     static let unexplainedExitsMax: Int = 10
     private static let retentionMicros: UInt64 = 3_600_000_000
 
@@ -111,16 +111,24 @@ package struct ExitSuspects: Codable, Equatable {
         case .foreignThread, .lowMemory:
             suspects = earlier.suspects.filter { recent ~= $0.value }
             addSuspects(of: exit, unconfirmed: earlier.unconfirmed.filter { recent ~= $0.value.time })
+            // On a busy node, other actors are equally active during every retry, but not the same ones.
+            for mark in unconfirmed.keys { countExit(of: mark, at: exit.time, after: earlier) }
         case .unknown:
             // Code can kill its own process. But an outside signal does not keep hitting the same short call.
             for (mark, activity) in exit.actors where activity.isOnThread {
-                let count = min(earlier.unexplainedExits[mark, default: 0], Self.unexplainedExitsMax) + 1
-                unexplainedExits[mark] = activity == .running ? count : min(count, 2)
-                if activity == .running, count > Self.unexplainedExitsMax - Self.strikesMax {
-                    add(Strike(time: exit.time, reason: "its code ran during \(count) exits"), to: mark)
-                }
+                countExit(of: mark, at: exit.time, after: earlier, limit: activity == .running ? .max : 2)
             }
         }
+    }
+
+    /// Extends an actor's series of exits, up to `limit`. The last exits of a complete series are strikes.
+    private mutating func countExit(
+        of mark: ExitMark, at time: UInt64, after earlier: Self, limit: Int = .max
+    ) {
+        let count = min(min(earlier.unexplainedExits[mark, default: 0], Self.unexplainedExitsMax) + 1, limit)
+        unexplainedExits[mark] = count
+        guard count > Self.unexplainedExitsMax - Self.strikesMax else { return }
+        add(Strike(time: time, reason: "its code ran during \(count) exits"), to: mark)
     }
 
     private mutating func addSuspects(of exit: ExitEvidence, unconfirmed earlier: [ExitMark: Strike]) {

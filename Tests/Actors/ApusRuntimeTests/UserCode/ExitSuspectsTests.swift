@@ -72,6 +72,32 @@ struct ExitSuspectsTests {
         #expect(counts == [0, 0, 0, 0, 0, 0, 0, 0, 1, 2])
     }
 
+    @Test("D55: on a busy node, ten exits in a row during one suspect's retries quarantine only that suspect")
+    func culpritIsFoundBesideNewActors() {
+        for seed in 0..<50 as Range<UInt64> {
+            var (random, history, now) = (SplitMix64(seed: seed), ExitSuspects(), Self.second)
+            var (actors, exits) = ([4, 8, 12] as [ExitMark], 0)
+            while history.strikes[4]?.count != ExitSuspects.strikesMax, exits < 30 {
+                var (queue, active) = (SuspectQueue(history), [ExitMark: ExitEvidence.Activity]())
+                while active[4] == nil {
+                    now += Self.second
+                    for mark in actors.shuffled(using: &random)
+                    where queue.admit(mark, now: now, isOnThread: { _ in false }) {
+                        active[mark] = .suspended
+                    }
+                }
+                // An actor that has never been a suspect is in a step at every exit.
+                actors.append(ExitMark(actors.count + 1) << 2)
+                active[ExitMark(actors.count) << 2] = .suspended
+                history.add(
+                    ExitEvidence(cause: .foreignThread, time: now, actors: active, trial: queue.trial),
+                    now: now)
+                exits += 1
+            }
+            #expect(Array(history.strikes.keys) == [4] && exits == 11, "seed \(seed): \(exits) exits")
+        }
+    }
+
     @Test("After two unexplained exits in one long call, --pause applies, but the actor gets no strike")
     func repeatedKillsEnablePause() {
         var history = ExitSuspects()
