@@ -9,6 +9,8 @@ package struct ChaosReport: Sendable {
     package let loadsWithoutResults: [String]
     package let faults: [FaultLine]
     package let outages: [Outages]
+    /// The calls that ended before the first fault, which show the slowness that the load alone causes.
+    package let callsBeforeFaults: Outages.SlowShare
     package let probeCount: Int
     package let unansweredProbeCount: Int
     package let linearizability: Verdict
@@ -25,6 +27,9 @@ package struct ChaosReport: Sendable {
         self.loadsWithoutResults = loadsWithoutResults
         self.faults = faults
         outages = Outages.all(faults, calls)
+        let firstFault: Int64 = faults.first.map { $0.at * 1_000 } ?? .max
+        callsBeforeFaults = calls.filter { $0.ended < firstFault }
+            .reduce(into: Outages.SlowShare()) { $0.add($1) }
         probeCount = calls.count
         unansweredProbeCount = calls.count { $0.total == nil }
         linearizability = CounterModel.checkLinearizability(calls)
@@ -173,7 +178,8 @@ package struct ChaosReport: Sendable {
     private var slowCallTable: [String] {
         [
             "", "## Slow calls", "",
-            "The share of the probe's calls that took more than \(Outages.slowCallMicros / 1_000) ms.", "",
+            "The share of the probe's calls that took more than \(Outages.slowCallMicros / 1_000) ms.",
+            "Before the first fault, it was \(callsBeforeFaults).", "",
             "| Fault | During the fault | After its first \(Outages.settlingMicros / 1_000_000) s | "
                 + "Of these, sent to other nodes |", "|---|---:|---:|---:|",
         ] + outages.map { "| \($0.fault) | \($0.calls) | \($0.settledCalls) | \($0.settledCallsElsewhere) |" }

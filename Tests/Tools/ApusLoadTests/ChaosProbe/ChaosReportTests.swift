@@ -147,7 +147,9 @@ struct ChaosReportTests {
             return made
         }
         let faults = [fault(10, "stutter", "inject", "node2"), fault(60, "stutter", "heal", "node2")]
-        #expect(report(faults: faults, calls: calls).markdown.contains("| stutter | 40.0% | 33.3% | 0.0% |"))
+        let text = report(faults: faults, calls: calls).markdown
+        #expect(text.contains("| stutter | 40.0% | 33.3% | 0.0% |"))
+        #expect(text.contains("Before the first fault, it was 100.0%."))
     }
 
     @Test("A fault starts when it takes effect")
