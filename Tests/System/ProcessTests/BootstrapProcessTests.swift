@@ -23,6 +23,8 @@ extension ProcessTests {
                         && waiting["bootstrapping"] as? Bool == true)
                 #expect(try await client.send(.GET, "/readyz", port: first.port).status == 503)
                 for member in members.dropFirst() { try await fixture.join(client, member, with: token) }
+                // A repeated join succeeds, and changes nothing.
+                try await fixture.join(client, members[1], with: token)
                 for member in members {
                     while try await client.send(.GET, "/cluster", port: member.port)
                         .json["survivesNodeLoss"] as? Bool != true

@@ -28,7 +28,7 @@ package final class ClusterAdministrator: ClusterAdministration {
     }
 
     /// Creates an administrator. `mapTimeout` limits how long a bootstrap or join request waits for the
-    /// node's first partition map before it responds. The wait lets the operator's next command succeed.
+    /// node's first partition map, and after the last join for the bootstrap, so that the next command works.
     package init(
         directory: MemberDirectory, profile: NodeProfile, caller: some SeedCaller,
         mapTimeout: Duration = .seconds(5), clock: @escaping @Sendable () -> Timestamp
@@ -146,7 +146,9 @@ package final class ClusterAdministrator: ClusterAdministration {
     private func waitForFirstMap() async {
         let deadline = ContinuousClock.now + mapTimeout
         while ContinuousClock.now < deadline, !Task.isCancelled {
-            if let control = state.withLock({ $0.control }), await control.currentMap() != nil { return }
+            if let control = state.withLock({ $0.control }), let map = await control.currentMap() {
+                if await !control.isBootstrapping() && map.bootstrap == nil || map.awaitsJoins { return }
+            }
             try? await Task.sleep(for: .milliseconds(20))
         }
     }
@@ -215,7 +217,9 @@ package final class ClusterAdministrator: ClusterAdministration {
             let token = try mappingCertificateError { () throws(CertificateError) in
                 try JoinToken(text: request.token)
             }
-            _ = try await join(request.seed, with: token)
+            let authorities: [Certificate] = directory.membership?.credentials.authorities ?? []
+            let isRepeated: Bool = authorities.contains { $0.fingerprint == token.authorityDigest }
+            if !isRepeated { _ = try await join(request.seed, with: token) }
         } catch { throw ActorError(error) }
     }
 

@@ -25,15 +25,17 @@ extension ClusterDocument {
 }
 
 extension ClusterMap {
+    var awaitsJoins: Bool { if case .awaitingNodes(let n, _)? = bootstrap { nodes.count < n } else { false } }
+
     /// Explains what the bootstrap is waiting for, or is nil after the bootstrap.
     var bootstrapAdvice: String? {
         switch bootstrap {
-        case .awaitingNodes(let count, _)?:
+        case .awaitingNodes(let count, _)? where awaitsJoins:
             """
             the cluster serves no requests until its \(count) nodes have joined; \(nodes.count) \
             joined so far, add the others with `apus cluster join`
             """
-        case .replicating?: "the cluster is new; each partition serves requests once it has all its replicas"
+        case .some: "the cluster is new; each partition serves requests once it has all its replicas"
         case nil: nil
         }
     }
