@@ -12,8 +12,8 @@ package protocol ActorInstance: AnyObject, Sendable {
     /// Decodes the stored state. If decoding migrates the state or erases a property, `encodedState` then
     /// differs from `state`.
     func restore(state: [UInt8]?) throws
-    /// Describes the members in the stored JSON that the state type does not decode.
-    var unreadFindings: [DeployFinding] { get }
+    /// The paths of the members in the stored JSON that the state type does not decode.
+    var unreadPaths: [String] { get }
     func wake(now: Timestamp) throws -> TurnEffects
     func sleep(now: Timestamp) throws -> TurnEffects
     /// Runs the turn for an external request to destroy the actor.
@@ -49,6 +49,8 @@ package protocol ActorKindDefinition: Sendable {
     var otherStoredTypes: [String: any (Codable & Sendable).Type] { get }
     /// Returns the input type of the action with this stored name, or of the actor if `action` is nil.
     func inputType(of action: String?) -> (any Codable.Type)?
+    /// Returns the payload type of an event.
+    func payloadType(of event: String) -> (any Codable.Type)?
     /// Throws if the kind's renames or state migrations are inconsistent.
     func checkEvolution() throws
     var options: ActorOptions { get }
@@ -349,9 +351,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         }
     }
 
-    package var unreadFindings: [DeployFinding] {
-        liveState.withLock { $0.unreadValues }?.findings(reader: "State", type: "State") ?? []
-    }
+    package var unreadPaths: [String] { liveState.withLock { $0.unreadValues }?.paths ?? [] }
 
     private static func checkSize(of encoded: [UInt8]) throws(ActorError) {
         guard DateMarker.unmarkedByteCount(of: encoded, ifOver: stateBytesMax) > stateBytesMax else { return }
@@ -437,8 +437,9 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         if turn.discardsUnreadValues { (before.unreadValues, before.collections) = (nil, nil) }
         // A destroyed actor's state is not stored, so it need not be encodable or within the size limit.
         if !effects.destroysActor { effects.state = try storeState(turn.state, after: before) }
-        if let stored = effects.state {
-            effects.attributes = kind.attributeTable.record(of: turn.state)
+        if effects.state != nil { effects.attributes = kind.attributeTable.record(of: turn.state) }
+        // Skip the scan if both states are the type's own encoding.
+        if let stored = effects.state, before.unreadValues != nil || before.collections == nil {
             let exist = SetAsideValues.exist(in: stored)
             if exist != SetAsideValues.exist(in: before.encoded) { effects.hasSetAsideValues = exist }
         }

@@ -28,7 +28,9 @@ extension KindDefinition {
         if Definition.RunOutput.self != NoOutput.self, Definition.RunOutput.self != Never.self {
             types["run output"] = Definition.RunOutput.self as? any (Codable & Sendable).Type
         }
-        if connectionRules != nil { types["connection state"] = Definition.PerConnectionState.self }
+        guard connectionRules != nil else { return types }
+        types["connection state"] = Definition.PerConnectionState.self
+        types["connection presence"] = Definition.ConnectionPresence.self
         return types
     }
 
@@ -39,6 +41,14 @@ extension KindDefinition {
         guard let action else { return Definition.Input.self }
         let member = DeclarationTable<Definition.Actions>.shared.members.first { $0.name == action }
         return (member?.declared as? any TypedDeclaration).map { input(of: $0) }
+    }
+
+    func payloadType(of event: String) -> (any Codable.Type)? {
+        func output<Declaration: TypedDeclaration>(of _: Declaration) -> any Codable.Type {
+            Declaration.Output.self
+        }
+        let member = DeclarationTable<Definition.Events>.shared.members.first { $0.name == event }
+        return (member?.declared as? any TypedDeclaration).map { output(of: $0) }
     }
 
     func declaration(_ inferShape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind {

@@ -129,12 +129,16 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let trace: DecodingTrace?
 
     var codingPath: [any CodingKey] { base.codingPath }
-    var allKeys: [Key] { base.allKeys }
     func decodeNil(forKey key: Key) throws -> Bool { try base.decodeNil(forKey: key) }
+
+    var allKeys: [Key] {
+        trace?.listsKeys = true
+        return base.allKeys
+    }
 
     func contains(_ key: Key) -> Bool {
         if base.contains(key) { return true }
-        trace?.lacksMember = true
+        trace?.missingNames.insert(key.stringValue)
         return false
     }
 
@@ -202,7 +206,9 @@ private struct OverlayElements: UnkeyedDecodingContainer {
     mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
         guard !OverlayDecoding.bypassesOverlay(type) else {
             let place = IndexKey(intValue: currentIndex)
-            return try withCodingPath(type, codingPath + [place]) { try base.decode(type) }
+            let value = try withCodingPath(type, codingPath + [place]) { try base.decode(type) }
+            lastTrace?.value = value
+            return value
         }
         return try OverlayDecoding.decode(
             type, from: try base.superDecoder(), inherited: [], trace: lastTrace)

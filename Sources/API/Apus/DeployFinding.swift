@@ -1,24 +1,25 @@
-import ApusProtocol
-
 /// A difference between a stored value and the code, which a deploy check reports (W83).
 package struct DeployFinding: Hashable, Sendable {
-    package enum Severity: Sendable {
+    package enum Severity: Hashable, Sendable {
         /// The stored work would stop, or continue with other values.
         case problem
-        /// A stored property is not read and may have been renamed. It is a problem, except in a rollback,
-        /// where the newer release added the property.
-        case unread
+        /// The stored data cannot show whether the change is harmless. The check fails unless the operator
+        /// accepts this name.
+        case undecided(String)
         /// The stored work continues with the same values.
         case warning
     }
 
-    package var reason: String
-    package var severity: Severity
-    /// The text to report instead of `reason` in a rollback.
-    package var rollbackReason: String?
+    package let reason: String
+    package let severity: Severity
+    private var rollbackReason: String?
+    private var rollbackSeverity: Severity?
 
-    package init(_ reason: String, _ severity: Severity = .problem, inRollback: String? = nil) {
-        (self.reason, self.severity, rollbackReason) = (reason, severity, inRollback)
+    /// The finding to report if the code is an earlier release.
+    package var inRollback: DeployFinding { Self(rollbackReason ?? reason, rollbackSeverity ?? severity) }
+
+    package init(_ reason: String, _ severity: Severity = .problem) {
+        (self.reason, self.severity) = (reason, severity)
     }
 
     /// Returns advice for a stored property that a state type does not decode.
@@ -29,67 +30,58 @@ package struct DeployFinding: Hashable, Sendable {
         """
     }
 
-    /// Checks a value that is never rewritten, such as a step's result or a message. Runs user code.
+    /// Checks that `type` decodes a stored value, reads all of it, and does not change it. Runs user code.
+    /// - Parameter state: The coding of a state; nil for a value that is never rewritten, such as a message.
     package static func findings<Value: Codable>(
-        in stored: [UInt8], as type: Value.Type, subject: String
+        in stored: [UInt8], as type: Value.Type, subject: String, state: StateCoding? = nil
     ) -> [DeployFinding] {
-        guard let trace = try? PayloadCoding.trace(type, in: stored),
-            let tree = try? ValueTree(stored, trace, removed: removals(in: trace))
-        else { return [] }
-        var (unread, setAside): (UnreadValues, [String]) = (UnreadValues(tree: tree), [])
+        do { return try compare(state?.withCurrentNames(stored) ?? stored, with: type, subject, state) } catch
+        {
+            return [Self("\(subject) cannot be decoded as \(type): \(PayloadCoding.explain(error))")]
+        }
+    }
+
+    private static func compare<Value: Codable>(
+        _ json: [UInt8], with type: Value.Type, _ subject: String, _ state: StateCoding?
+    ) throws -> [DeployFinding] {
+        let value = try PayloadCoding.decodeWithPaths(type, from: json)
+        if (try? PayloadCoding.encode(value)) == json || value is NoInput || value is NoOutput { return [] }
+        let trace = try PayloadCoding.trace(type, in: json)
+        var unread = try UnreadValues(in: json, trace, removed: state?.removals ?? [])
         // Ignore the members that the type encodes without decoding them.
-        if let value = trace.value as? Value, let plain = try? PayloadCoding.encode(value) {
-            setAside = (try? unread.reattach(to: plain, of: type, isTurn: false)) ?? []
+        let plain = try? PayloadCoding.encode(trace.value as? Value ?? value)
+        let lost = plain.flatMap { try? unread.reattach(to: $0, of: type, isTurn: false) } ?? []
+        let unidentified = Set(lost + (unread.tree?.unidentifiedPaths ?? []).map(\.dotted))
+        var found = unidentified.union(unread.paths).sorted().map { path in
+            let finding = Self(unread: path, in: subject, missing: Set(trace.all.flatMap(\.missingNames)))
+            return state == nil ? finding : finding.inState(type, path, isKept: !unidentified.contains(path))
         }
-        return Set(unread.paths + setAside).sorted().map { path in
-            let text = "the code does not read \"\(path)\" in \(subject)"
-            // Without a missing member, the code receives every value that it requests.
-            guard trace.lacksMemberAtAnyDepth else { return DeployFinding(text, .warning) }
-            return DeployFinding(
-                """
-                \(text); if you renamed it, keep its stored name with CodingKeys; otherwise conform its type \
-                to DurableState and declare it as `.removed` in `propertyChanges`
-                """, .unread, inRollback: "\(text); this is harmless if the newer release added the property")
+        for path in Set(trace.changedPaths(in: json).map { $0.isEmpty ? "value" : $0.dotted }).sorted() {
+            let reason = "the code may read \"\(path)\" in \(subject) as another value than was stored"
+            found.append(Self(reason, .undecided(path)))
         }
+        // A missing property is new, except in a rollback, where the later release may have erased it.
+        for name in Set(trace.all.flatMap { $0.missingNames.intersection($0.children.keys) }).sorted() {
+            found.append(Self("\(subject) lacks \"\(name)\", so the code reads its default", .warning))
+            found[found.count - 1].rollbackSeverity = .undecided(name)
+        }
+        return found
     }
 
-    /// Returns the removals that the types in a value declare, with paths from the value's root.
-    private static func removals(in trace: DecodingTrace) -> [PropertyChange] {
-        let own = (trace.value as? any DurableState).map { StateCoding.shared(for: type(of: $0)).removals }
-        var paths = Set((own ?? []).map(\.path))
-        for (name, child) in trace.children {
-            let component = trace.form == .plain && Int(name) == nil ? name : "*"
-            paths.formUnion(removals(in: child).map { [component] + $0.path })
-        }
-        return paths.map { PropertyChange(path: $0, formerName: nil) }
+    /// Judges a stored property that the code does not read. If the code also requests `missing` members, the
+    /// data cannot distinguish a rename from an unrelated nil or default.
+    private init(unread path: String, in subject: String, missing: Set<String>) {
+        let text = "the code does not read \"\(path)\" in \(subject)"
+        let doubt = ", and finds no \(missing.sorted()); if that is a rename, the code reads nil or a default"
+        self = missing.isEmpty ? Self(text, .warning) : Self(text + doubt, .undecided(path))
     }
 
-    /// Checks the state of a connection, which reads as `init()` if it cannot be decoded. Runs user code.
-    package static func findings<Value: Codable>(
-        inConnectionState stored: [UInt8], as type: Value.Type
-    ) -> [Self] {
-        var coding = EvolvingValue<Value>()
-        do { _ = try coding.load(stored) } catch {
-            return [Self("the state of a connection would be reset: \(PayloadCoding.explain(error))")]
-        }
-        return coding.unreadValues?.findings(reader: "PerConnectionState", type: "\(type)") ?? []
-    }
-}
-
-extension UnreadValues {
-    /// Reports each unread member of a state, and predicts whether a turn can set it aside.
-    func findings(reader: String, type: String) -> [DeployFinding] {
-        let unidentified = Set((tree?.unidentifiedPaths ?? []).map(\.dotted))
-        return paths.map { path in
-            let fate =
-                unidentified.contains(path)
-                ? "will be set aside if its object changes, because that object has no `id` or key"
-                : "is kept"
-            let text = "\(reader) does not read \"\(path)\", whose value \(fate)"
-            return DeployFinding(
-                "\(text); unless this is a rollback, \(DeployFinding.remedy(forUnread: path, in: type))",
-                .unread,
-                inRollback: text)
-        }
+    /// Turns an unread property into a problem, because a state must declare its removals. A rollback cannot.
+    private func inState(_ type: Any.Type, _ path: String, isKept: Bool) -> DeployFinding {
+        let name = type is any DurableState.Type ? "\(type)" : "\(type), which must be a DurableState"
+        let fate = isKept ? "is kept" : "is set aside if its object changes, because that has no `id` or key"
+        var finding = Self("\(reason); unless this is a rollback, \(Self.remedy(forUnread: path, in: name))")
+        (finding.rollbackReason, finding.rollbackSeverity) = ("\(reason); the stored value \(fate)", severity)
+        return finding
     }
 }

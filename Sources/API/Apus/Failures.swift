@@ -31,17 +31,22 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     /// }
     /// ```
     public func error<Failure: Error & Codable>(as type: Failure.Type) -> Failure? {
-        // Compare type names without the module, so that renaming a module does not change a replay.
-        guard let value,
-            value.type.drop(while: { $0 != "." }) == String(reflecting: type).drop(while: { $0 != "." })
-        else { return nil }
-        let error = try? PayloadCoding.decode(type, from: value.json)
-        if let reportFinding {
-            let subject = "the recorded error of \"\(step)\""
-            if error == nil { reportFinding(DeployFinding("\(subject) cannot be decoded as \(type)")) }
-            DeployFinding.findings(in: value.json, as: type, subject: subject).forEach(reportFinding)
+        guard let value else { return nil }
+        let (recorded, asked) = (TypeName(value.type), TypeName(String(reflecting: type)))
+        guard recorded.path == asked.path else {
+            guard let reportFinding, !recorded.exists(alsoIn: asked.module) else { return nil }
+            let reason = """
+                a step failed with the error type \(recorded), which is private or no longer exists; if you \
+                renamed or moved it, `error(as:)` returns nil, so keep the old type and request it too
+                """
+            reportFinding(DeployFinding(reason, .undecided("\(recorded)")))
+            return nil
         }
-        return error
+        if let reportFinding {
+            DeployFinding.findings(in: value.json, as: type, subject: "the recorded error of \"\(step)\"")
+                .forEach(reportFinding)
+        }
+        return try? PayloadCoding.decode(type, from: value.json)
     }
 
     package init(

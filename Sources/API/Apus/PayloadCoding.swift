@@ -149,6 +149,16 @@ package enum PayloadCoding {
         try decoder.decode(TracedDecoding<Value>.self, from: Data(bytes)).trace
     }
 
+    /// Compares two JSON scalars by value, because clients write numbers, dates and UUIDs in several forms.
+    static func isSameScalar(_ stored: [UInt8], _ new: [UInt8]) -> Bool {
+        func isSame<Value: Decodable & Equatable>(_ type: Value.Type) -> Bool {
+            (try? decode(type, from: stored) == decode(type, from: new)) == true
+        }
+        let (wasDate, isDate) = (DateMarker.asText(stored) != stored, DateMarker.asText(new) != new)
+        guard stored.first == UInt8(ascii: "\"") else { return wasDate == isDate && isSame(Decimal.self) }
+        return isSame(String.self) || isSame(UUID.self) || isDate && isSame(Date.self)
+    }
+
     /// Decodes a value, and adds the coding path to the error for an out-of-range number.
     static func decodeWithPaths<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
         do { return try decode(type, from: bytes) } catch DecodingError.dataCorrupted(let context)

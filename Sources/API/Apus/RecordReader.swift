@@ -25,11 +25,16 @@ struct RecordReader: Sendable {
         _ type: Value.Type, from bytes: [UInt8], message: TakenMessage? = nil
     ) throws -> Value {
         let value = try read(type, message: message) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
-        if let report = driver.reportFinding, let type = type as? any Codable.Type {
-            DeployFinding.findings(in: bytes, as: type, subject: "the recorded value of \"\(name)\"")
-                .forEach(report)
-        }
+        if driver.reportFinding != nil, let type = type as? any Codable.Type { check(bytes, as: type) }
         return value
+    }
+
+    /// Reports the findings of a recorded value, if a deploy check is replaying the run.
+    func check<Value: Codable>(_ bytes: [UInt8], as type: Value.Type, isLoopState: Bool = false) {
+        guard let report = driver.reportFinding else { return }
+        let subject = "\(isLoopState ? "the state of the loop" : "the recorded value of") \"\(name)\""
+        let coding: StateCoding? = isLoopState ? .shared(for: type) : nil
+        DeployFinding.findings(in: bytes, as: type, subject: subject, state: coding).forEach(report)
     }
 
     /// Returns the result of `decode`. If decoding fails, stalls the run and throws.
@@ -46,32 +51,17 @@ struct RecordReader: Sendable {
                 "the recorded value of \"\(place)\"\(origin ?? "")", expectedType: type, error, in: scope)
         }
     }
-}
-
-extension Workflow {
-    /// Reports a problem to the deploy check that is replaying this run. It is nil in normal execution.
-    package var reportDeployProblem: (@Sendable (String) -> Void)? {
-        driver.reportFinding.map { report in { @Sendable in report(DeployFinding($0)) } }
-    }
-}
-
-extension RecordReader {
-    /// Decodes a loop's state, and preserves any stored members that `Value` does not decode. During a deploy
-    /// check, reports each such member.
-    func load<Value>(_ stored: [UInt8], with coding: inout EvolvingValue<Value>) throws -> Value {
-        let value = try read(Value.self) { try coding.load(stored) }
-        guard let report = driver.reportFinding else { return value }
-        coding.unreadValues?.findings(
-            reader: "the loop \"\(name)\"", type: "\(Value.self), which must be a DurableState"
-        ).forEach(report)
-        return value
-    }
 
     /// Stalls the run because its history is incompatible with the code. Returns the error to throw.
     func stallOnMismatch(_ what: String) -> any Error {
         driver.stall("at \"\(HistoryPath(path.components + [.name(name)]))\" \(what)", in: scope)
         return RunClosed()
     }
+}
+
+extension Workflow {
+    /// Reports to the deploy check that is replaying this run. It is nil in normal execution.
+    package var reportFinding: (@Sendable (DeployFinding) -> Void)? { driver.reportFinding }
 }
 
 extension RunDriver {

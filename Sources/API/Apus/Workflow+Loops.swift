@@ -50,7 +50,8 @@ extension Workflow {
         var place = try await driver.enterLoop(name, in: scope, state: try coding.encode(state))
         let record = recordReader(for: name)
         if let result = place.result { return try record.read(Result.self, from: result) }
-        var state = try record.load(place.state, with: &coding)
+        var state = try record.read(LoopState.self) { try coding.load(place.state) }
+        record.check(place.state, as: LoopState.self, isLoopState: true)
         while true {
             var iteration = iteration(place.iteration, of: name, scope: place.scope)
             let step: LoopStep<Result>

@@ -8,22 +8,30 @@ import Testing
 
 @testable import ApusTesting
 
-private struct Cashier: ChatAgent {
+private struct Order: Codable { var cents: Int, discount: Int? }
+private struct RenamedOrder: Codable { var cents: Int, rebate: Int? }
+
+/// Awaits approval for a tool call, after a structured response.
+private struct Cashier<Input: Codable & Sendable>: ChatAgent {
     var toolName: String = "pay"
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        let tool: Tool<Self> = .turn(toolName, "", needsApproval: true) { (_, _: NoInput) in "paid" }
-        try await workflow.chat(model: ScriptedModel(.call("pay"), .text("Done.")), tools: [tool])
+        let order = #"{"cents":9,"discount":2}"#
+        _ = try await workflow.generate(
+            "quote", model: ScriptedModel(.text(order)), messages: [.user("Quote")], output: Input.self)
+        let tool: Tool<Self> = .turn(toolName, "", needsApproval: true) { (_, _: Input) in "paid" }
+        try await workflow.chat(
+            model: ScriptedModel(.call("pay", ["cents": 9, "discount": 2]), .text("Done.")), tools: [tool])
     }
 }
 
-private struct Bank: Registry { var cashier: Cashier = Cashier() }
+private struct Bank<Input: Codable & Sendable>: Registry { var cashier = Cashier<Input>() }
 
-@Suite("Pending tool calls in the deploy check")
+@Suite("Agents in the deploy check")
 struct PendingToolCheckTests {
-    @Test("The check reports a renamed tool whose call awaits approval")
-    func reportsRenamedTool() async throws {
-        let node = try await TestNode(Bank(), timeout: .seconds(60))
+    @Test("The check reports a renamed tool or argument of a pending call, and a renamed part of a response")
+    func reportsRenames() async throws {
+        let node = try await TestNode(Bank<Order>(), timeout: .seconds(60))
         try await node.client.cashier("a").prompt(Prompt("Pay"))
         try await node.settle()
         let request = ActorRequest(
@@ -31,11 +39,14 @@ struct PendingToolCheckTests {
         guard case .document(let line) = try await node.restartableHost.instance.host.perform(request) else {
             throw ActorError.internalError
         }
-        let run = try SavedRun(line: line.text)
-        #expect(try await ReplayChecker.mismatch(of: run, for: RegistryReader.kinds(of: Bank())) == nil)
-        let renamed = try RegistryReader.kinds(of: Bank(cashier: Cashier(toolName: "transfer")))
-        #expect(
-            try await ReplayChecker.mismatch(of: run, for: renamed)?.contains(#"no tool named "pay""#) == true
-        )
+        func mismatch(_ registry: some Registry) async throws -> String {
+            try await ReplayChecker.mismatch(
+                of: SavedRun(line: line.text), for: RegistryReader.kinds(of: registry)) ?? ""
+        }
+        #expect(try await mismatch(Bank<Order>()) == "")
+        let renamedTool = try await mismatch(Bank<Order>(cashier: Cashier(toolName: "transfer")))
+        #expect(renamedTool.contains(#"no tool named "pay""#))
+        let renamed = try await mismatch(Bank<RenamedOrder>())
+        #expect(renamed.contains("Invalid arguments") && renamed.contains(#"part of "quote""#), "\(renamed)")
     }
 }

@@ -17,6 +17,7 @@ private struct Cursor: Defaulted { var page: Int = 1 }
 private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop: Defaulted>: DurableActor {
     struct State: DurableState { var value: Value? }
     struct Queues: Declarations { let unread = Queue<Value>(), stop = Queue<Bool>() }
+    struct Events: Declarations { let noted = Event<Value>(retained: 1) }
     struct Actions: Declarations { let remind = Action<Value, NoOutput> { _, _ in } }
 
     var migrations: [SQL] = ["CREATE TABLE books (title)"]
@@ -29,10 +30,13 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
         case "schedule": turn.schedule(after: .days(1)) { $0.remind(value) }
         // Send a message that ends the first iteration, so that the loop stores its state.
         case "loop": turn.send(false, to: \.stop)
+        case "event": turn.broadcast(\.noted, value)
         case "rows": try turn.db.execute("INSERT INTO books VALUES (1), (1)")
         default: break
         }
     }
+
+    func onWake(_ turn: inout Turn<Self>) throws { try turn.db.execute("UPDATE books SET title = title") }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         if workflow.key.parts == ["loop"] {
@@ -46,6 +50,10 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
 
 private struct Original: Registry { var shelf = Shelf<String, Cursor>() }
 private struct Earlier: Registry { var shelf = Shelf<String, NoState>() }
+private struct Renamed: Registry {
+    struct Cursor: Defaulted { var leaf: Int? }
+    var shelf = Shelf<String, Cursor>()
+}
 private struct ChangedRegistry: Registry { var shelf = Shelf<Int, NoState>() }
 
 @Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
@@ -62,6 +70,7 @@ struct DeployCheckTests {
         let expected: [String: String] = [
             "state": #""value" must be an integer"#, "message": #"queue "unread""#,
             "schedule": #"action "remind""#, "rows": "migration 2 of 2", "loop": #"not read "page""#,
+            "event": #"event "noted""#,
         ]
         for key in expected.keys + ["healthy"] {
             try await client.shelf(key).create()
@@ -81,11 +90,13 @@ struct DeployCheckTests {
         umask(mask)
         try await node.stop()
 
-        func check(_ registry: some Registry, isRollback: Bool = false) async throws -> DeployCheck {
+        func check(
+            _ registry: some Registry, isRollback: Bool = false, accept: [String] = []
+        ) async throws -> DeployCheck {
             var check = DeployCheck(cluster: "\(ClusterID(high: 1, low: 2))", kinds: [])
             check.files = try FileManager.default.subpathsOfDirectory(atPath: copy)
                 .filter { $0.hasSuffix(".db") }.map { "\(copy)/\($0)" }
-            check.isRollback = isRollback
+            (check.isRollback, check.accepted) = (isRollback, accept)
             try await check.run(with: registry)
             return check
         }
@@ -101,10 +112,15 @@ struct DeployCheckTests {
         #expect(try await check(edited).hasPassed)
         let rollback = try await check(Earlier(), isRollback: true)
         #expect(rollback.hasPassed && rollback.warnings?.map(\.examples) == [["shelf/loop"]])
+        let renamed = try await check(Renamed(), isRollback: true, accept: ["leaf"])
+        #expect(renamed.problems.map { $0.reason.hasSuffix("--accept 'page'") } == [true])
+        #expect(try await check(Renamed(), isRollback: true, accept: ["page"]).hasPassed)
+        edited.shelf.migrations = Original().shelf.migrations + ["ALTER TABLE books RENAME title TO name"]
+        #expect(try await check(edited).problems.map { $0.reason.contains("`onWake` throws") } == [true])
         var changed = ChangedRegistry()
         changed.shelf.migrations.append("CREATE UNIQUE INDEX titles ON books (title)")
         let result = try await check(changed)
-        #expect(result.actorCount == 6 && result.incompatibleCount == 5)
+        #expect(result.actorCount == 7 && result.incompatibleCount == 6)
         for (key, text) in expected {
             let reason = result.problems.first { $0.examples == ["shelf/\(key)"] }?.reason
             #expect(reason?.contains(text) == true, "\(key): \(result.problems)")

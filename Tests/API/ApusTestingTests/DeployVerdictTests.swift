@@ -3,6 +3,7 @@ import ApusBase
 import ApusClient
 import ApusProtocol
 import ApusRuntime
+import ApusWorkflowCore
 import Foundation
 import Testing
 
@@ -46,7 +47,7 @@ private struct Retyped: Priced { var cents: Int, discount: Int?, plan: Plan, not
 private struct Removed: Priced, DurableState {
     static let erased = ["note"]
     static let propertyChanges: [PropertyChange] = [.removed("note")]
-    var cents = 0, discount: Int?, plan = Plan.free, tax: Int?
+    var cents = 0, discount: Int?, plan = Plan.free
 }
 
 private struct Renamed: Priced {
@@ -68,6 +69,22 @@ private struct AddedCase: Priced {
 private struct RemovedCase: Priced {
     enum Plan: String, Codable { case free }
     var cents: Int, discount: Int?, plan: Plan, note: String
+}
+
+private struct Moved: Priced {
+    struct Terms: Codable { var discount: Int? }
+    var cents: Int, terms: Terms?, plan: Plan, note: String
+    var discount: Int? { terms?.discount }
+}
+
+/// Reads a removed enum case as a fallback, instead of failing.
+private struct FallbackCase: Quote {
+    enum Plan: String, Codable {
+        case free
+        init(from decoder: any Decoder) throws { self = Plan(rawValue: try String(from: decoder)) ?? .free }
+    }
+    var cents: Int, discount: Int?, plan: Plan, note: String
+    var meaning: String { "\(cents - (discount ?? 0)) \(plan)" }
 }
 
 private enum Place: String, CaseIterable {
@@ -170,6 +187,11 @@ private struct Declined: Error, Codable {
     }
 }
 
+private struct Expired: Error, Codable {}
+
+/// A namespace that the runtime can find by name, because it is not private.
+enum Cards { struct Expired: Error, Codable {} }
+
 extension TestNode {
     /// Returns the deploy check's findings for one actor.
     fileprivate func check(_ path: String, with registry: some Registry) async throws -> [DeployFinding] {
@@ -188,10 +210,11 @@ extension TestNode {
 struct DeployVerdictTests {
     private static let versions: [any Quote.Type] = [
         Original.self, AddedOptional.self, AddedDefault.self, AddedRequired.self, Dropped.self, Removed.self,
-        Renamed.self, RenamedWithKeys.self, Retyped.self, AddedCase.self, RemovedCase.self,
+        Renamed.self, RenamedWithKeys.self, Retyped.self, AddedCase.self, RemovedCase.self, Moved.self,
+        FallbackCase.self,
     ]
 
-    @Test("W83: a changed type passes exactly if its stored values keep their meaning", arguments: 0..<11)
+    @Test("W83: a changed type passes exactly if its stored values keep their meaning", arguments: 0..<13)
     func verdictsOfChangedTypesAreTrue(index: Int) async throws { try await deploy(Self.versions[index]) }
 
     private func deploy<Value: Quote>(_: Value.Type) async throws {
@@ -218,7 +241,8 @@ struct DeployVerdictTests {
         let key = ConnectionKey(id: ConnectionID(rawValue: 1), number: 1, subject: "ada")
         var record = ConnectionRecord(key, user: "ada", since: Timestamp(rawValue: 0))
         record.state = try PayloadCoding.encode(Keeper<Original>.Box(value: Original()))
-        let found = DeployFinding.findings(inConnectionState: record.state, as: Keeper<Value>.Box.self)
+        let box = Keeper<Value>.Box.self
+        let found = DeployFinding.findings(in: record.state, as: box, subject: "", state: .shared(for: box))
         compare(
             found, ActorConnection<Keeper<Value>>(record).state.value?.meaning, Value.self, isState: true,
             "connection")
@@ -233,9 +257,44 @@ struct DeployVerdictTests {
         // A state must declare a removal, because it looks like a rename once the defaults are stored.
         let needsDeclaration = isState && type == Dropped.self
         #expect(found.allSatisfy { $0.severity == .warning } == (isUnchanged && !needsDeclaration), comment)
-        #expect(found.isEmpty == (isUnchanged && type != Dropped.self), comment)
-        // Dropping a property is how a rollback looks, and `--rollback` fails only for problems.
-        if isUnchanged { #expect(!found.contains { $0.severity == .problem }, comment) }
+        let warns = type == Dropped.self || type == AddedDefault.self || type == Removed.self && !isState
+        #expect(found.isEmpty == (isUnchanged && !warns), comment)
+        // The same pair of types is also a rollback. A property that only the earlier release has is then lost.
+        let passesRollback = found.allSatisfy { $0.inRollback.severity == .warning }
+        #expect(passesRollback == (isUnchanged && type != AddedDefault.self), comment)
+    }
+
+    @Test("W83: a value that decodes as another value is undecided, and another spelling is not")
+    func changedValuesAreUndecided() {
+        struct Fixed: Codable {
+            var rate: Int { 5 }
+            init(from decoder: any Decoder) {}
+            func encode(to encoder: any Encoder) throws { try ["rate": rate].encode(to: encoder) }
+        }
+        struct Lenient: Codable {
+            var count: Int?
+            init(from decoder: any Decoder) throws {
+                count = try? decoder.container(keyedBy: CodingKeys.self).decode(Int.self, forKey: .count)
+            }
+        }
+        let id = "0a1b2c3d-0000-4000-8000-00000000000f"
+        let cells: [(json: String, type: any Codable.Type, path: String?)] = [
+            ("123456.789", Float.self, "value"), ("1.50", Float.self, nil), ("7", Double.self, nil),
+            ("[1,9007199254740993]", [Double].self, "*"), ("19.99", Decimal.self, nil),
+            (#"{"a":0.1234567890123456789}"#, [String: Double].self, "*"),
+            (#"["\#(id)",16777217]"#, [UUID: Float].self, "*"),
+            (#"[ "\#(id)", 1e2 ]"#, [UUID: Int].self, nil),
+            ("1700000000", Date.self, "value"), ("[804589200E+000]", [Double].self, "*"),
+            ("[804589200E+000]", [Timestamp].self, nil), (#"["2026-07-01T09:00:00Z"]"#, [Date].self, nil),
+            ("[1,2,1]", Set<Int>.self, "value"), ("[5,4,3,2,1]", Set<Int>.self, nil),
+            (#"{"rate":4}"#, Fixed.self, "rate"), (#"{ "rate": 5 }"#, Fixed.self, nil),
+            (#"{"count":"7"}"#, Lenient.self, "count"), (#"{"count":null}"#, Lenient.self, nil),
+            (" [\"\\u0061\"]\n", [String].self, nil), ("{}", NoInput.self, nil),
+        ]
+        for (json, type, path) in cells {
+            let found = DeployFinding.findings(in: Array(json.utf8), as: type, subject: "it").map(\.severity)
+            #expect(found == (path.map { [.undecided($0)] } ?? []), "\(json) as \(type)")
+        }
     }
 
     /// Runs operations such as `a`, `b<a` for a renamed step and `-a` for a removed one. `|` waits.
@@ -306,7 +365,7 @@ struct DeployVerdictTests {
         let parent = try await old.deploy(switchingTo: next).client.parent("a")
         try await parent.send(true, to: \.go)
         #expect(await (try? parent.awaitRun()) == (added == 0 ? 7 : nil))
-        #expect(found.map(\.severity) == (added == 0 ? [] : [.problem]))
+        #expect(found.map(\.severity) == (added == 0 ? [] : [.undecided("start")]))
     }
 
     @Test("W83: a changed error type passes exactly if a caught error keeps its value", arguments: 0..<6)
@@ -325,6 +384,71 @@ struct DeployVerdictTests {
         let isUnchanged = try await node.settledSnapshot().state.notes == [Original().meaning]
         #expect(isUnchanged == (Value.self == AddedOptional.self))
         #expect(found.allSatisfy { $0.severity == .warning } == isUnchanged, "\(found)")
+    }
+
+    @Test("W83: a renamed or moved error type is reported, and an unrelated one is not", arguments: 0..<3)
+    func renamedErrorIsReported(index: Int) async throws {
+        @Sendable func workflow<Thrown: Error, Caught: Error & Codable>(
+            _ error: Thrown, _: Caught.Type
+        ) -> ClosureActor.Body {
+            { workflow in
+                do {
+                    try await workflow.step("charge", retry: .never) { () -> Void in throw error }
+                } catch let failure as StepFailure {
+                    let seen = failure.error(as: Caught.self) == nil ? "other" : "declined"
+                    _ = try await workflow.next("wait", from: \.go)
+                    try await workflow.turn("note") { $0.state.notes = [seen] }
+                }
+            }
+        }
+        // The check cannot find a private type, so it stands for one that the new program lacks.
+        let (old, new, before) = [
+            (workflow(Expired(), Expired.self), workflow(Expired(), Cards.Expired.self), "declined"),
+            (workflow(Cards.Expired(), Expired.self), workflow(Cards.Expired(), Expired.self), "other"),
+            (workflow(Expired(), Expired.self), workflow(Expired(), Expired.self), "declined"),
+        ][index]
+        let node = try await TestNode.running(old)
+        try await node.advance(by: .minutes(1))
+        let next = ClosureRegistry<Bool>(new)
+        let found = try await node.check("job/a", with: next)
+        try await node.deploy(switchingTo: next).client.job("a").send(true, to: \.go)
+        #expect(try await (node.settledSnapshot().state.notes == [before]) == (index > 0))
+        #expect(found.map(\.severity) == (index > 0 ? [] : [.undecided("Expired")]))
+    }
+
+    @Test("A private error type is recognized in another process, and after its module is renamed")
+    func privateErrorSurvivesRestart() {
+        let value = ErrorValue(type: "Old.(unknown context at $55d7dafea368).Expired", json: Array("{}".utf8))
+        let failure = StepFailure(
+            step: "", type: "", message: "", attempts: 1, timedOut: false, history: [], value: value)
+        #expect(failure.error(as: Expired.self) != nil && failure.error(as: Cards.Expired.self) == nil)
+    }
+
+    @Test("W83: a change passes exactly if a pending compensation keeps its closure", arguments: 0..<3)
+    func removedCompensationIsReported(index: Int) async throws {
+        @Sendable func workflow(_ release: Int) -> ClosureActor.Body {
+            { workflow in
+                switch release {
+                case 0:
+                    try await workflow.step("reserve") {
+                        1
+                    } rollback: { _ in
+                    }
+                case 1: try await workflow.step("reserve") { 1 }
+                default: try await workflow.removed("reserve", was: .step)
+                }
+                _ = try await workflow.next("wait", from: \.go)
+                throw Expired()
+            }
+        }
+        let node = try await TestNode.running(workflow(0))
+        try await node.advance(by: .minutes(1))
+        let next = ClosureRegistry<Bool>(workflow(index))
+        let found = try await node.check("job/a", with: next)
+        try await node.deploy(switchingTo: next).client.job("a").send(true, to: \.go)
+        #expect(try await node.settledSnapshot().run?.status == (index == 0 ? "failed" : "stalled"))
+        #expect(
+            found.map(\.severity).filter { $0 != .warning } == (index == 0 ? [] : [.undecided("reserve")]))
     }
 
     @Test("Contradictory declarations are reported at startup")

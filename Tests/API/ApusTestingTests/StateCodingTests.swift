@@ -100,6 +100,16 @@ struct StateCodingTests {
         _ = try coding.load(Array(#"[{"count":0,"name":"a","tag":1}]"#.utf8))
         let stored = try coding.encode([Item(name: "b")])
         #expect(try SetAsideValues.exist(in: stored) && coding.load(stored) == [Item(name: "b")])
+        // Earlier releases decode the JSON directly.
+        #expect(try JSONDecoder().decode([Item].self, from: Data(stored)) == [Item(name: "b")])
+        #expect(try SetAsideValues.exist(in: coding.encode([Item(name: "c"), Item(name: "d")])))
+        #expect(try coding.encode([]) == Array("[]".utf8))
+
+        var byName = EvolvingValue<[String: Item]>()
+        _ = try byName.load(Array(#"{"a":{"count":0,"name":"a","tag":1}}"#.utf8))
+        let entries = ["$apusSetAside": Item(name: "b")]
+        let moved = try byName.encode(entries)
+        #expect(try SetAsideValues.exist(in: moved) && byName.load(moved) == entries)
     }
 
     @Test("Unread properties survive in dictionaries, sets and enums, with their exact text")

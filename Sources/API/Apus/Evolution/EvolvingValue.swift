@@ -4,13 +4,13 @@ import Synchronization
 /// read. If the type is a `DurableState`, its `propertyChanges` apply.
 struct EvolvingValue<Value: Codable> {
     private let coding: StateCoding = .shared(for: Value.self)
-    private(set) var unreadValues: UnreadValues?
+    private var unreadValues: UnreadValues?
 
     /// Decodes a stored value and collects its unread members, which `encode` then adds to each new value.
     mutating func load(_ stored: [UInt8]) throws -> Value {
         guard stored.contains(UInt8(ascii: "{")) else { return try decode(stored) }
         if !coding.renames.isEmpty { try coding.validate(kind: "\(Value.self)") }
-        let loaded = try coding.read(Value.self, from: stored, coding.removals)
+        let loaded = try coding.read(Value.self, from: stored)
         unreadValues = loaded.unreadValues
         return loaded.state
     }
@@ -29,7 +29,7 @@ struct EvolvingValue<Value: Codable> {
 extension StateCoding {
     private static let byType: Mutex<[ObjectIdentifier: StateCoding]> = Mutex([:])
 
-    static func shared(for type: Any.Type) -> StateCoding {
+    package static func shared(for type: Any.Type) -> StateCoding {
         if let coding = byType.withLock({ $0[ObjectIdentifier(type)] }) { return coding }
         // `propertyChanges` is user code and may trap, so it must not run under the lock.
         let coding = StateCoding(type as? any DurableState.Type ?? NoState.self, migrates: false)

@@ -27,12 +27,12 @@ package final class StateCoding: Sendable {
     package let removals: [PropertyChange]
     private let reportedPaths: Mutex<Set<String>> = Mutex([])
 
-    package init(_ type: any DurableState.Type, migrates: Bool = true) {
+    package init(_ type: any DurableState.Type, migrates: Bool = true, removing: [PropertyChange] = []) {
         self.type = type
         migrations = migrates ? type.stateMigrations : []
         let changes = type.propertyChanges
         renames = changes.filter { $0.formerName != nil }.sorted { $0.path.count < $1.path.count }
-        removals = changes.filter { $0.formerName == nil }
+        removals = changes.filter { $0.formerName == nil } + removing
     }
 
     /// Whether the state's `Codable` encoding can be stored without renaming properties or adding a version.
@@ -91,18 +91,24 @@ package final class StateCoding: Sendable {
         _: State.Type, in description: [UInt8]
     ) throws -> [UInt8] {
         let coding = StateCoding(State.self)
-        guard var document = JSONContainer(description), let stored = document["state"],
-            !coding.storesNativeJSON || SetAsideValues.exist(in: stored)
+        guard !coding.storesNativeJSON, var document = JSONContainer(description),
+            let stored = document["state"]
         else { return description }
         document["state"] = try PayloadCoding.encode(coding.decode(State.self, from: stored))
         return document.json
+    }
+
+    /// Returns the coding that decodes `stored`: that of its first pending migration's source, or this one.
+    package func reader(of stored: [UInt8]) -> StateCoding {
+        guard let pending = migrations.dropFirst(Self.version(of: stored)).first else { return self }
+        return StateCoding(pending.source, removing: removals)
     }
 
     /// Decodes and migrates a stored state, and collects the members that `State` does not decode so that
     /// they can be preserved.
     func load<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
         let version = Self.version(of: stored)
-        guard version != migrations.count else { return try read(State.self, from: stored, removals) }
+        guard version != migrations.count else { return try read(State.self, from: stored) }
         guard version < migrations.count else {
             throw EvolutionError(
                 """
@@ -111,8 +117,7 @@ package final class StateCoding: Sendable {
                 """)
         }
         func readSource<Source: DurableState>(_: Source.Type) throws -> (any DurableState, UnreadValues?) {
-            let coding = StateCoding(Source.self)
-            let loaded = try coding.read(Source.self, from: stored, coding.removals + removals)
+            let loaded = try reader(of: stored).read(Source.self, from: stored)
             return (loaded.state, loaded.unreadValues)
         }
         let source = migrations[version].source
@@ -134,10 +139,8 @@ package final class StateCoding: Sendable {
         return LoadedState(state: state, nativeJSON: plain, unreadValues: unread)
     }
 
-    func read<State: Codable>(
-        _: State.Type, from stored: [UInt8], _ removed: [PropertyChange]
-    ) throws -> LoadedState<State> {
-        let (json, setAside) = parts(of: stored, removed: removed)
+    func read<State: Codable>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
+        let json = withCurrentNames(stored)
         var loaded = LoadedState(
             state: try PayloadCoding.decodeWithPaths(State.self, from: json), nativeJSON: json)
         loaded.collections = EncodedCollections()
@@ -146,12 +149,10 @@ package final class StateCoding: Sendable {
                 try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections) ?? json
         } catch { (loaded.nativeJSON, loaded.collections) = ([], nil) }
         // If encoding reproduces the stored bytes, the type decoded every member, so skip the slow trace.
-        let isComplete =
-            loaded.nativeJSON == json
-            || Self.unorderedHash(of: loaded.nativeJSON) == Self.unorderedHash(of: json)
-        if isComplete, setAside.isEmpty { return loaded }
+        let plain = loaded.nativeJSON
+        if plain == json || Self.unorderedHash(of: plain) == Self.unorderedHash(of: json) { return loaded }
         let trace = try PayloadCoding.trace(State.self, in: json)
-        var unread = UnreadValues(tree: try ValueTree(json, trace, removed: removed), setAside: setAside)
+        var unread = try UnreadValues(in: json, trace, removed: removals)
         guard !unread.isEmpty else { return loaded }
         // Continue with the traced value, because each decoding can generate other defaults, such as an `id`.
         if let state = trace.value as? State, let plain = try? PayloadCoding.encode(state) {
@@ -176,18 +177,13 @@ package final class StateCoding: Sendable {
         return Int(String(decoding: digits, as: UTF8.self)) ?? .max
     }
 
-    func withCurrentNames(_ stored: [UInt8]) -> [UInt8] { parts(of: stored, removed: []).json }
-
     // Converts stored JSON to the current property names. If an earlier release renamed a property without
     // declaring it, both names can have a value. Swap the two members so that neither value is lost.
-    private func parts(
-        of stored: [UInt8], removed: [PropertyChange]
-    ) -> (json: [UInt8], setAside: SetAsideValues) {
+    func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
         var json = stored
         if Self.version(of: stored) > 0 {
             json = JSONContainer.editing(json, at: []) { $0[Self.versionName] = nil }
         }
-        let setAside = SetAsideValues(takingFrom: &json, removed: removed)
         for rename in renames {
             guard let name = rename.path.last, let former = rename.formerName else { continue }
             json = JSONContainer.editing(json, at: rename.path.dropLast()) { object in
@@ -196,7 +192,7 @@ package final class StateCoding: Sendable {
                 object[name] = value
             }
         }
-        return (json, setAside)
+        return json
     }
 
     /// Whether a stored state has a pending migration or a removed property. Runs no user code.
@@ -215,8 +211,7 @@ package final class StateCoding: Sendable {
     // MARK: Writing
 
     /// Converts a state's JSON for storage: restores former property names and adds the migration version.
-    /// - Parameter extend: Adds members to the renamed JSON.
-    func storedForm(_ json: [UInt8], extend: ([UInt8]) -> [UInt8] = { $0 }) throws -> [UInt8] {
+    func storedForm(_ json: [UInt8]) throws -> [UInt8] {
         var json = json
         for rename in renames.reversed() {
             guard let name = rename.path.last, let former = rename.formerName else { continue }
@@ -226,7 +221,6 @@ package final class StateCoding: Sendable {
                 object[name] = other
             }
         }
-        json = extend(json)
         guard !migrations.isEmpty else { return json }
         guard json.first == UInt8(ascii: "{") else {
             throw EvolutionError("a state with migrations must be encoded as a JSON object")

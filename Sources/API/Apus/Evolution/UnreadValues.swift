@@ -4,8 +4,13 @@
 /// A member stays with its object, is deleted with it, or is set aside. It never moves to another (W82).
 struct UnreadValues: Sendable {
     /// The current value, or nil if it is a scalar.
-    var tree: ValueTree?
-    var setAside: SetAsideValues = SetAsideValues()
+    private(set) var tree: ValueTree?
+    private var setAside: SetAsideValues
+
+    init(in json: [UInt8], _ trace: DecodingTrace, removed: [PropertyChange]) throws {
+        tree = try ValueTree(json, trace, removed: removed)
+        setAside = SetAsideValues(tree?.all.compactMap(\.setAsideMember) ?? [], removed: removed)
+    }
 
     var isEmpty: Bool { paths.isEmpty && setAside.isEmpty }
     var paths: [String] { Set(tree?.unreadPaths ?? []).map(\.dotted).sorted() }
@@ -19,7 +24,7 @@ struct UnreadValues: Sendable {
     ) throws -> [String] {
         // Tracing is slow, and only nested members need it.
         if isTurn, let old = tree, old.children.values.allSatisfy(\.unreadPaths.isEmpty),
-            tree?.replace(by: new) == true
+            old.ignoresUnknownMembers || setAside.isEmpty, tree?.replace(by: new) == true
         {
             return []
         }
@@ -38,10 +43,13 @@ struct UnreadValues: Sendable {
 
     /// Returns `plain`, the value's JSON, in its stored form with the unread and set-aside members.
     mutating func storedForm(of plain: [UInt8], _ coding: StateCoding, limit: Int) throws -> [UInt8] {
-        let wraps = tree?.isCollection ?? true
-        return try coding.storedForm(tree?.mergedJSON ?? plain) {
-            setAside.adding(to: $0, wraps: wraps, limit: limit)
+        let stored = try coding.storedForm(tree?.mergedJSON ?? plain)
+        if var tree, let member = setAside.member(within: limit - stored.count), tree.attach(member) {
+            return try coding.storedForm(tree.mergedJSON)
         }
+        // If a collection has no object left, the owners of its set-aside values were deleted too.
+        setAside = SetAsideValues()
+        return stored
     }
 }
 

@@ -8,7 +8,9 @@ struct ValueTree: Sendable {
     let path: [String]
     let form: DecodingTrace.Form
     let type: ObjectIdentifier?
+    let ignoresUnknownMembers: Bool
     private(set) var unread: [String: [UInt8]] = [:]
+    private(set) var setAsideMember: [UInt8]?
     /// The nested objects and arrays, keyed by their position in `container`.
     private(set) var children: [Int: ValueTree] = [:]
     private(set) var id: [UInt8]?
@@ -49,6 +51,7 @@ struct ValueTree: Sendable {
     ) throws {
         guard let parsed = JSONContainer(json) else { return nil }
         (container, self.path, form, type) = (parsed, path, trace?.form ?? .plain, trace?.type ?? outer)
+        ignoresUnknownMembers = parsed.names != nil && trace?.listsKeys == false
         if parsed.names == nil, trace?.entryCount ?? .max < parsed.values.count / 2 {
             throw EvolutionError("this code decodes several keys of \"\(path.dotted)\" as the same key")
         }
@@ -58,6 +61,7 @@ struct ValueTree: Sendable {
             let isErased = value == Payload.null.bytes || removed.contains { $0.matches(path + [name]) }
             if !isErased { unread[name] = value }
         }
+        setAsideMember = unread.removeValue(forKey: SetAsideValues.name)
         var sorted = container
         for (index, value) in container.values.enumerated() {
             let name = container.names?[index]
@@ -84,6 +88,13 @@ struct ValueTree: Sendable {
             let tree = try? ValueTree(encoded: json, by: Value.self)
         else { return }
         (content, id) = (tree.content, tree.id)
+    }
+
+    /// Adds the set-aside values to the first object that ignores them. Returns false if there is none.
+    mutating func attach(_ member: [UInt8]) -> Bool {
+        if ignoresUnknownMembers { unread[SetAsideValues.name] = member }
+        return ignoresUnknownMembers
+            || children.keys.sorted().contains { children[$0]?.attach(member) == true }
     }
 
     /// Replaces a value whose children have no unread members. Returns false if `json` has another form.

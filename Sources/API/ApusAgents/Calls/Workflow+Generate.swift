@@ -47,7 +47,12 @@ extension Workflow {
             try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
         }
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)
-        return try await loop.run(name, request, in: &self)
+        let generation = try await loop.run(name, request, in: &self)
+        guard let reportFinding, let response = generation.messages.last else { return generation }
+        do { try schema.validate(response.text) } catch {
+            reportFinding(DeployFinding("\(output) ignores part of \"\(name)\": \(error)", .undecided(name)))
+        }
+        return generation
     }
 }
 

@@ -26,10 +26,9 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         do { try await perform(pending, delegations: delegations, in: &workflow) } catch {
             // In a deploy check, the replay of an unfinished call throws. Report the call if the new code
             // could not run it.
-            if let report = workflow.reportDeployProblem, let problem = toolbox.rejection(of: pending.call) {
-                report(
-                    "a call of the tool \"\(pending.call.name)\" in an unfinished answer "
-                        + "cannot run: \(problem)")
+            if let report = workflow.reportFinding, let problem = toolbox.rejection(of: pending.call) {
+                let call = "a call of the tool \"\(pending.call.name)\" in an unfinished answer"
+                report(DeployFinding("\(call) cannot run: \(problem)"))
             }
             throw error
         }

@@ -189,7 +189,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
 
     /// Explains why the current tools cannot run a stored call; nil if they can.
     func rejection(of call: ToolCall) -> String? {
-        do { _ = try bind(call, isNew: false) } catch { return "\(error)" }
+        do { _ = try bind(call, isNew: true) } catch { return "\(error)" }
         return nil
     }
 

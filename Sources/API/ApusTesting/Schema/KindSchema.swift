@@ -59,7 +59,6 @@ struct KindSchema {
             table.add(event.payload, at: "event \(Table.escaped(event.name))")
         }
         table.add(declared.connections?.parameters, at: "connection parameters")
-        table.add(declared.connections?.presence, at: "connection presence")
     }
 }
 

@@ -1,4 +1,3 @@
-import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
@@ -40,12 +39,6 @@ struct RecordAdmission {
     /// Throws `cluster.upgrade_pending` unless the feature may be written.
     func require(_ feature: Feature, for subject: String) throws(ActorError) {
         guard allows(feature) else { throw .upgradePending(subject, needs: .v2) }
-    }
-
-    /// Throws `cluster.upgrade_pending` unless every node can decode this actor, loop or connection state.
-    func check(state: [UInt8]) throws(ActorError) {
-        guard version < .v5, SetAsideValues.isWrapped(state) else { return }
-        throw .upgradePending("setting aside unread values of a state that is a collection", needs: .v5)
     }
 
     /// Checks a finished record, and removes deletions that older nodes do not understand. An oversized

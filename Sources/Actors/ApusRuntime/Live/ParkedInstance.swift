@@ -9,7 +9,7 @@ final class ParkedInstance: ActorInstance {
     static let uncreated: ParkedInstance = ParkedInstance(state: [], refusal: .codeTrapped)
 
     let encodedState: [UInt8]
-    let unreadFindings: [DeployFinding] = []
+    let unreadPaths: [String] = []
     /// The error for operations that need user code.
     private let rejection: ActorError
 

@@ -82,8 +82,6 @@ struct TurnRunner {
             var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others + (change?.count ?? 0)
             var turn = RecordableTurn(destroysActor: effects.destroysActor)
             if let state = effects.state { turn.operations = [.set(.state, state)] }
-            try host.admission.check(state: effects.state ?? [])
-            for case .put(let record) in effects.connections { try host.admission.check(state: record.state) }
             if effects.concernsParts {
                 parts.visit { bytes += $0.byteCount(of: effects, host) }
                 try checkSize(bytes, returning: value)

@@ -113,7 +113,7 @@ struct Activation: ActorProcedure {
         if isUpdated { actor.addToCommit([.set(.state, actor.instance.encodedState)]) }
         parts.attributes.refresh(actor, hasNewState: isUpdated)
         try parts.attributes.reviewSetAsideValues(actor)
-        actor.compatibility.reportUnreadState()
+        actor.compatibility.reviewState(stored.state)
         let checksums = try actor.compatibility.reviewMigrations(isNewActor: false)
         migrate(isInterrupted: hasStagedChange) { failure in
             if failure == nil {
@@ -157,7 +157,6 @@ struct Activation: ActorProcedure {
                 try instance.restore(state: stored.state)
                 return instance
             }
-            try actor.admission.check(state: actor.instance.encodedState)
         } catch let error as ActorError where error.awaitedVersion != nil {
             actor.deferUntilUpgrade(after: error)
             installParkedInstance(error, state: stored.state)
@@ -230,6 +229,7 @@ struct Activation: ActorProcedure {
     private func performWakeHook() {
         let failed = { (error: any Error) in
             actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true }
+            actor.replayCheck?.report(DeployFinding("`onWake` throws: \(error)", .undecided("onWake")))
         }
         let turn = parts.schedules.keepingDueTimes(actor) {
             actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: actor.now) }

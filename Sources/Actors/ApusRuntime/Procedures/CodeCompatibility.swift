@@ -91,11 +91,19 @@ enum PendingWork {
 struct CodeCompatibility: ActorProcedure {
     let actor: LiveActor
 
-    func reportUnreadState() {
-        for finding in actor.instance.unreadFindings {
-            actor.replayCheck?.report(finding)
-            guard actor.kind.stateCoding.markReported(path: finding.reason) else { continue }
-            shard.logger.warning("\(address): \(finding.reason)")
+    /// Logs the unread properties of the loaded state. In a replay check, reports all findings of `stored`.
+    func reviewState(_ stored: [UInt8]?) {
+        if let check = actor.replayCheck, let stored {
+            actor.runUserCode(.state) {
+                let coding = actor.kind.stateCoding.reader(of: stored)
+                DeployFinding.findings(in: stored, as: coding.type, subject: "the state", state: coding)
+                    .forEach(check.report)
+            }
+        }
+        for path in actor.instance.unreadPaths where actor.kind.stateCoding.markReported(path: path) {
+            let remedy = DeployFinding.remedy(forUnread: path)
+            shard.logger.warning(
+                "\(address): State does not read \"\(path)\"; unless this is a rollback, \(remedy)")
         }
     }
 
@@ -152,9 +160,8 @@ struct CodeCompatibility: ActorProcedure {
         let mailbox = parts.queues.mailbox
         let messages = actor.hasRunEnded ? [] : mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
         let (invocations, kind) = (parts.schedules.table.pendingInvocations, actor.kind)
-        let connections = (parts.connections?.table.openRecords.values.map(\.state) ?? []).filter {
-            !$0.isEmpty
-        }
+        let connections = parts.connections.map { Array($0.table.openRecords.values) } ?? []
+        let events = parts.events.retainedEvents
         let (input, output) = (actor.hasRunEnded ? nil : run.input, run.record.output)
         actor.runUserCode(.value) {
             var findings = invocations.flatMap {
@@ -170,30 +177,29 @@ struct CodeCompatibility: ActorProcedure {
                 findings += PendingWork.creation(input: input).findings(
                     in: kind, failure: "the run cannot read its input")
             }
-            if let type = kind.otherStoredTypes["connection state"] {
-                for state in connections {
-                    findings += DeployFinding.findings(inConnectionState: state, as: type)
-                }
+            func review(
+                _ value: [UInt8]?, as type: (any Codable.Type)?, _ subject: String, isState: Bool = false
+            ) {
+                guard let value, !value.isEmpty, let type else { return }
+                findings += DeployFinding.findings(
+                    in: value, as: type, subject: subject, state: isState ? .shared(for: type) : nil)
             }
-            if let output, let type = kind.otherStoredTypes["run output"] {
-                findings += Self.findings(inOutput: output, as: type)
+            let types = kind.otherStoredTypes
+            review(output, as: types["run output"], "the run's result")
+            for connection in connections {
+                review(connection.state, as: types["connection state"], "a connection's state", isState: true)
+                review(connection.presence, as: types["connection presence"], "a connection's presence")
+            }
+            for (name, count) in kind.retainedEventCounts {
+                for event in events.last(name, count: count) {
+                    review(event.payload, as: kind.payloadType(of: name), "the retained event \"\(name)\"")
+                }
             }
             findings.forEach(check.report)
         }
         // Remove the messages from memory. If the replay took one, it would wait for a commit that never
         // happens.
         for message in messages { parts.queues.remove(message) }
-    }
-
-    private static func findings<Value: Codable>(
-        inOutput output: [UInt8], as type: Value.Type
-    ) -> [DeployFinding] {
-        do { _ = try PayloadCoding.decode(type, from: output) } catch {
-            return [
-                DeployFinding("`awaitRun` cannot decode the run's result: \(PayloadCoding.explain(error))")
-            ]
-        }
-        return DeployFinding.findings(in: output, as: type, subject: "the run's result")
     }
 }
 

@@ -62,11 +62,12 @@ extension DeployCheck {
 
     private mutating func add(_ findings: [DeployFinding], of actor: ActorAddress) {
         var (problems, warnings): ([String], [String]) = ([], [])
-        for finding in findings {
-            if finding.severity == .warning || finding.severity == .unread && isRollback == true {
-                warnings.append(finding.rollbackReason ?? finding.reason)
-            } else {
-                problems.append(finding.reason)
+        for finding in isRollback == true ? findings.map(\.inRollback) : findings {
+            switch finding.severity {
+            case .problem: problems.append(finding.reason)
+            case .undecided(let name) where accepted?.contains(name) != true:
+                problems.append("undecided: \(finding.reason); if this is harmless, pass --accept '\(name)'")
+            default: warnings.append(finding.reason)
             }
         }
         add(problems: problems, warnings: warnings, of: actor)

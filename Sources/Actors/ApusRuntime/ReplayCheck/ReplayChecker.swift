@@ -50,7 +50,9 @@ package final class ReplayChecker {
     }
 
     package func problems(of run: SavedRun) async throws -> [String] {
-        try await findings(of: run).filter { $0.severity != .warning }.map(\.reason)
+        // A saved run lacks the database and the blobs that `onWake` may read.
+        let ignored: [DeployFinding.Severity] = [.warning, .undecided("onWake")]
+        return try await findings(of: run).filter { !ignored.contains($0.severity) }.map(\.reason)
     }
 
     package func findings(of run: SavedRun) async throws -> [DeployFinding] {

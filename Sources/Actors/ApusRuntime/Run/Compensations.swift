@@ -76,14 +76,14 @@ struct Compensations {
         register(request, at: node, result)
     }
 
+    /// Returns the pending compensations in a scope whose closures this execution has not registered.
+    func unregistered(under scope: WorkflowCore.Node) -> [WorkflowCore.Node] {
+        run.state.core.history.rollbacks(under: scope).filter { run.state.compensations.handlers[$0] == nil }
+    }
+
     /// Sets `isIncomplete` if a join or race ends before all of its compensation closures are registered.
     func markIfIncomplete(fork node: WorkflowCore.Node) {
-        if run.state.core.history.rollbacks(under: node).contains(where: {
-            run.state.compensations.handlers[$0] == nil
-        }
-        ) {
-            run.state.compensations.isIncomplete = true
-        }
+        if !unregistered(under: node).isEmpty { run.state.compensations.isIncomplete = true }
     }
 
     /// Drops the compensations of all earlier steps (W50).

@@ -12,6 +12,7 @@ struct RunCalls {
 
     func send(_ name: String, in scope: Node, _ post: OutgoingPost, _ call: OpenOperation<Void>) throws {
         let (node, recorded) = try run.visit(name, .send, in: scope)
+        if case .send(let sent)? = recorded { checkTarget(post.target, of: name, against: sent) }
         guard recorded == nil else { return call.succeed() }
         var post = post
         post.trace = run.traces.trace(at: node)
@@ -39,17 +40,7 @@ struct RunCalls {
         _ call: OpenOperation<[UInt8]?>
     ) throws {
         let (node, recorded) = try run.visit(name, .call, in: scope)
-        if let report = run.host.replayCheck?.report, case .call(let sent, _, _)? = recorded,
-            sent.target != "\(outgoing.target)"
-        {
-            // Later operations normally address a child by the same key, and would miss it.
-            let isStart = outgoing.action == OperationDefinition.getOrCreate.action
-            let reason = """
-                "\(name)" now addresses another actor than in the history; an added or removed `uuid()` or \
-                `random()` changes later values; guard the change with `version`
-                """
-            report(DeployFinding(reason, isStart ? .problem : .warning))
-        }
+        if case .call(let sent, _, _)? = recorded { checkTarget(outgoing.target, of: name, against: sent) }
         let needsRun =
             outgoing.action == OperationDefinition.awaitRun.action
             || OutgoingCall.queue(requestedBy: outgoing.action) != nil
@@ -85,6 +76,16 @@ struct RunCalls {
                 awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
             }
         }
+    }
+
+    /// Reports a changed target to a deploy check, because later operations may need the same actor.
+    private func checkTarget(_ target: ActorAddress, of name: String, against sent: SentMessage) {
+        guard let check = run.host.replayCheck, sent.target != "\(target)" else { return }
+        let reason = """
+            "\(name)" now addresses another actor than in the history, for example because an added or \
+            removed `uuid()` or `random()` changes later values; guard the change with `version`
+            """
+        check.report(DeployFinding(reason, .undecided(name)))
     }
 
     /// Adds a message to the outbox. While the outbox is full, tries again every 250 ms.

@@ -151,7 +151,15 @@ struct RunExecution {
                     """
                 check.report(DeployFinding(text, .warning))
             }
-            return check.finish(incompatibility(of: result))
+            if let problem = incompatibility(of: result) { return check.finish(problem) }
+            let isRollingBack = run.state.core.rollbackCause != nil
+            for node in run.compensations.unregistered(under: .root) {
+                let path = run.state.core.history.path(of: node)
+                let step = path.components.dropLast().last?.description ?? ""
+                let text = "the run stalls if it must compensate \"\(step)\", which has no `rollback:` now"
+                check.report(DeployFinding(text, isRollingBack ? .problem : .undecided(step)))
+            }
+            return check.finish(nil)
         }
         guard !run.state.core.isClosed else { return }
         if let failure = run.state.core.rollbackCause { return unwind(because: failure) }

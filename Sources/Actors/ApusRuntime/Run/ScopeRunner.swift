@@ -45,9 +45,6 @@ struct ScopeRunner {
             run.publishPosition(at: loop)
             return call.resume(.success(next.scope))
         }
-        do { try run.host.admission.check(state: state) } catch {
-            throw run.stall(error.stallReason, cause: error)
-        }
         if SetAsideValues.exist(in: state),
             run.host.kind.stateCoding.markReported(path: "loop of \(run.host.address)")
         {

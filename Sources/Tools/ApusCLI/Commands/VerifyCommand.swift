@@ -15,7 +15,7 @@ struct VerifyCommand: AsyncParsableCommand {
             The check covers kinds, states, state and database migrations, histories, open attempts, \
             messages, schedules, pending tool calls and ignored declarations. It changes no data and runs no \
             steps. Without --from, it first copies the cluster's data to the temporary directory (TMPDIR). \
-            The command exits with status 1 if it finds a problem.
+            The command exits with status 1 if it finds a problem or cannot decide.
             """)
 
     private static let partitionsPerBatch: Int = 64
@@ -28,8 +28,12 @@ struct VerifyCommand: AsyncParsableCommand {
         completion: .file())
     var with: String
 
-    @Flag(help: "Check an earlier release. Stored properties that it does not read are warnings.")
+    @Flag(help: "Check an earlier release, which may ignore the properties that a later one added.")
     var rollback: Bool = false
+
+    @Option(
+        help: ArgumentHelp("Accept the undecided findings with this name. Repeatable.", valueName: "name"))
+    var accept: [String] = []
 
     @Option(help: "Check only this kind. Repeat the option for several kinds.")
     var kind: [String] = []
@@ -59,7 +63,7 @@ struct VerifyCommand: AsyncParsableCommand {
             // Run the program on an empty batch first, to detect an unusable program before any data is
             // copied.
             var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
-            check.isRollback = rollback
+            (check.isRollback, check.accepted) = (rollback, accept)
             try perform(&check, on: [], in: scratch)
             if rollback, check.isRollback == nil {
                 Console.printError(
@@ -92,6 +96,8 @@ struct VerifyCommand: AsyncParsableCommand {
                 Console.printError(
                     "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
             }
+            Console.printError(
+                "not checked: logic, defaults, exchanged names or raw values, streams, clients")
             try report(check)
         }
     }
@@ -139,10 +145,11 @@ struct VerifyCommand: AsyncParsableCommand {
                 lines(check.problems), lines(check.warnings ?? []).map { "warning: \($0)" }
             )
             let ignored = check.ignoredDeclarations
+            let verdict = check.problems.contains { $0.reason.hasPrefix("undecided") } ? " or undecided" : ""
             let summary =
                 check.hasPassed
                 ? warnings.isEmpty ? "all compatible" : "compatible, with warnings"
-                : "\(check.incompatibleCount) incompatible"
+                : "\(check.incompatibleCount) incompatible\(verdict)"
                     + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
             Console.print(warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
         }

@@ -116,17 +116,17 @@ private struct Shelves<Box: Defaulted>: Registry { let shelf = Shelf<Box>() }
         }
     }
 
-    @Test("A collection state is wrapped with its set-aside values only from version 5")
-    func collectionStateIsWrappedOnlyFromVersion5() async throws {
+    @Test("A collection state sets values aside at version 4, and remains a collection")
+    func collectionStateSetsValuesAsideAtVersion4() async throws {
         try await inWarehouse(at: .v4) { node in
-            func wrappedCount() -> Int {
+            func setAsideCount() -> Int {
                 let store = node.store
                 return (0..<store.identity.ring.partitionCount).map { PartitionID($0) }.flatMap { partition in
                     store.actors(in: partition, kind: nil, limit: .max, after: nil).map { actor in
                         (actor.state ?? [])
                             + store.items(of: actor.id, in: partition, space: .history).flatMap(\.body)
                     }
-                }.count { String(decoding: $0, as: UTF8.self).contains("$apusValue") }
+                }.count { String(decoding: $0, as: UTF8.self).contains(#"[{"$apusSetAside":"#) }
             }
             try node.deploy(Shelves<LabeledBox>())
             _ = try await node.call("shelf", "state", "replace")
@@ -136,16 +136,12 @@ private struct Shelves<Box: Defaulted>: Registry { let shelf = Shelf<Box>() }
             }
             try node.deploy(Shelves<PlainBox>())
             let replace = ActorRequest.Operation.action("replace", input: .null)
-            #expect(try await node.errorCode("shelf", "state", replace) == Self.upgradePendingCode)
-            try await node.send("shelf", "loop", "go", "true")
-            let stalled = try await node.pollUntilStatus("stalled", "shelf", "loop")
-            #expect(stalled.reason.contains("format version 5") && wrappedCount() == 0)
-
-            node.store.formatVersion = .v5
             #expect(try await node.errorCode("shelf", "state", replace) == nil)
-            try await node.pollUntilStatus("waiting", "shelf", "loop")
-            #expect(try await node.call("shelf", "loop", "count") == "2")
-            try await node.waitFor("both states are wrapped") { wrappedCount() == 2 }
+            try await node.send("shelf", "loop", "go", "true")
+            try await node.waitFor("the loop continues") {
+                try await node.call("shelf", "loop", "count") == "2"
+            }
+            try await node.waitFor("both states have the values") { setAsideCount() == 2 }
         }
     }
 

@@ -27,10 +27,12 @@ package struct DeployCheck: Codable, Sendable {
     package private(set) var problems: [Problem] = []
     package var ignoredDeclarations: [String] = []
     /// Whether the program is an earlier release. A program built with release 0.4 omits this member and
-    /// `warnings`.
+    /// the following ones.
     package var isRollback: Bool?
     /// The findings that do not fail the check.
     package private(set) var warnings: [Problem]?
+    /// The names of the undecided findings that the operator has accepted.
+    package var accepted: [String]?
 
     package init(cluster: String, kinds: [String]) { (self.cluster, self.kinds) = (cluster, kinds) }
 
