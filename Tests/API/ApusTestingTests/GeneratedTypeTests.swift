@@ -1,4 +1,5 @@
 import ApusBase
+import ApusGateway
 import ApusModels
 import Foundation
 import Testing

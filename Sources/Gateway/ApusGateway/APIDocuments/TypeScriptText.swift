@@ -1,3 +1,5 @@
+import ApusBase
+
 /// Generates the TypeScript type argument for `createClient` in the `apus` package.
 package enum TypeScriptText {
     package static func render(_ kinds: [DeclaredKind]) -> String {
