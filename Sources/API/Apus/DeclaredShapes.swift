@@ -62,14 +62,13 @@ extension KindDefinition {
                 }
             }
         }
-        let notifications = members(Definition.Events.self).map {
-            DeclaredKind.Event(name: $0.name, payload: $0.output ?? .unknown)
-        }
+        let notifications = members(Definition.Events.self)
         var kind = DeclaredKind(
             name: name, state: stateCoding.storedShape(inferShape(Definition.State.self)),
             input: shape(Definition.Input.self),
             actions: members(Definition.Actions.self), queues: members(Definition.Queues.self),
             events: notifications.filter { events.contains($0.name) })
+        kind.output = (Definition.RunOutput.self as? any (Codable & Sendable).Type).flatMap(shape)
         if connectionRules != nil {
             kind.connections = DeclaredKind.Connections(
                 parameters: shape(Definition.OnConnectParameters.self),
@@ -91,6 +90,7 @@ extension StateCoding {
                 shape: storedShape(field.shape, at: inner), isOptional: field.isOptional)
         }
         return switch shape {
+        case .named(let shape, let name): .named(storedShape(shape, at: path), name)
         case .optional(let wrapped): .optional(storedShape(wrapped, at: path))
         case .array(let element): .array(storedShape(element, at: path + ["*"]))
         case .map(let element): .map(storedShape(element, at: path + ["*"]))

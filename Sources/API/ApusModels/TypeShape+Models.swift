@@ -33,6 +33,7 @@ extension TypeShape {
                 required: fields.filter { !$0.isOptional }.map(\.name), isOpen: !isWhole)
         case .reference(let number): ["$ref": "#/$defs/type\(number)"]
         case .described(let shape, let text): shape.modelSchema.merging(["description": .string(text)])
+        case .named(let shape, _): shape.modelSchema
         case .custom(let schema): RawJSON(bytes: schema) ?? [:]
         }
     }

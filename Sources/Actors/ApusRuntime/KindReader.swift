@@ -7,20 +7,18 @@ package enum KindReader {
     /// Infers each declared type's shape by running its decoder with `TypeProbe`. If a decoder traps or
     /// hangs, its shape is unknown.
     package static func read(_ kinds: [any ActorKindDefinition]) async -> [DeclaredKind] {
+        let sorted: [any ActorKindDefinition] = kinds.sorted { $0.name < $1.name }
         // Without trap handling, a decoder that traps would end the process.
-        guard apus_guests_install() else {
-            return kinds.sorted { $0.name < $1.name }.map { $0.clientDeclaration { _ in .unknown } }
-        }
+        guard apus_guests_install() else { return sorted.map { $0.clientDeclaration { _ in .unknown } } }
         return await withCheckedContinuation { continuation in
             Thread.start(name: "apus-types") {
-                continuation.resume(
-                    returning: kinds.sorted { $0.name < $1.name }.map { kind in
-                        kind.clientDeclaration { type in
-                            GuardedCall.run(within: .seconds(1)) { TypeProbe.shape(of: type) } ?? .unknown
-                        }
-                    })
+                continuation.resume(returning: sorted.map { $0.clientDeclaration(guardedShape) })
             }
         }
+    }
+
+    private static func guardedShape(of type: any (Codable & Sendable).Type) -> TypeShape {
+        GuardedCall.run(within: .seconds(1)) { TypeProbe(recordsNames: true).shape(of: type) } ?? .unknown
     }
 
     /// Runs `body` on a dedicated thread, and passes it a function that infers the stored shape of a type.

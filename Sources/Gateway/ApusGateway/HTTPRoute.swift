@@ -82,6 +82,11 @@ package enum HTTPRoute: Hashable, Sendable {
         case ("v2", 4...) where segments[1] == "actors":
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV2Path(kind: segments[2], key: segments[3], segments[4...])
+        // Generated clients escape every comma of a path parameter, so this form decodes the key once more.
+        case ("v2", 4...) where segments[1] == "kinds":
+            guard let key = segments[3][...].percentDecoded else { throw Self.notFoundRejection }
+            self = try ActorRouteParser(method: method, query: query)
+                .parseV2Path(kind: segments[2], key: key, segments[4...])
         case ("access", 2):
             guard let name = segments[1][...].percentDecoded?.nonEmpty else { throw Self.notFoundRejection }
             self = try Self.choose(["DELETE": .access(.revoke(name))], method)

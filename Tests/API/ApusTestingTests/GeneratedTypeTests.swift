@@ -81,10 +81,8 @@ struct GeneratedTypeTests {
         typealias Input = Arguments<Value>
         let tool = TypedSchema(Input.self)
         #expect(tool.problem == nil, label)
-        let schemas = try [tool.json.bytes, OpenAPIText.write(schemaOf: TypeProbe.shape(of: Input.self))].map
-        {
-            try JSONValue($0)
-        }
+        let named = TypeProbe(recordsNames: true).shape(of: Input.self)
+        let schemas = try [tool.json.bytes, OpenAPIText.write(schemaOf: named)].map { try JSONValue($0) }
         let input = Input(choice: Choice(&generator), value: Value(&generator), last: 1)
         let json = try JSONValue(Array(JSONEncoder().encode(input)))
         var rejections = 0

@@ -61,6 +61,8 @@ struct SteeredShop {
     static func main() async throws {
         if release == "showroom" {
             try await ApusNode.run(Showroom())
+        } else if release == "library" {
+            try await ApusNode.run(Library())
         } else {
             try await ApusNode.run(Shop())
         }

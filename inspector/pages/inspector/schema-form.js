@@ -31,9 +31,10 @@ import { format, parse } from "./apus/json.js"
 /** @param {any} document @param {string} kind @returns {Types | undefined} undefined if it does not say */
 export function typesOf(document, kind) {
   const paths = document?.paths ?? {}
-  const actor = `/actors/${kind}/{key}`
+  const actor = `/v2/kinds/${kind}/{key}`
   if (!paths[actor]) return undefined
-  const taken = request => request?.requestBody?.content["application/json"].schema ?? null
+  const taken = request =>
+    inlined(request?.requestBody?.content["application/json"].schema ?? null, document.components?.schemas)
   const members = (group, pick) => {
     const start = `${actor}/${group}/`
     const own = Object.keys(paths).filter(path => path.startsWith(start))
@@ -44,6 +45,20 @@ export function typesOf(document, kind) {
     input: taken(paths[actor].put), actions: members("actions", schema => schema),
     queues: members("queues", schema => schema?.properties?.body ?? {}),
   }
+}
+
+/**
+ * Replaces each reference in a schema with its component. A node's components are never recursive.
+ * @param {any} schema
+ * @param {Record<string, any>} components
+ * @returns {any}
+ */
+function inlined(schema, components) {
+  if (typeof schema !== "object" || schema === null) return schema
+  if (Array.isArray(schema)) return schema.map(item => inlined(item, components))
+  // A property can also have the name `$ref`, but its value is then an object.
+  if (typeof schema.$ref === "string") return inlined(components[schema.$ref.split("/").pop()], components)
+  return Object.fromEntries(Object.entries(schema).map(([name, value]) => [name, inlined(value, components)]))
 }
 
 /**

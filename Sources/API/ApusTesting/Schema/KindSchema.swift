@@ -56,7 +56,7 @@ struct KindSchema {
             table.entries["schedule \(Table.escaped(name))"] = "renamed"
         }
         for event in declared.events + (declared.connections?.signals ?? []) {
-            table.add(event.payload, at: "event \(Table.escaped(event.name))")
+            table.add(event.output ?? .unknown, at: "event \(Table.escaped(event.name))")
         }
         table.add(declared.connections?.parameters, at: "connection parameters")
         table.add(declared.connections?.presence, at: "connection presence")

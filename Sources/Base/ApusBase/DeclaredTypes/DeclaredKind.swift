@@ -5,7 +5,7 @@ package struct DeclaredKind: Hashable, Sendable {
         package var name: String
         /// The action's input or the message's body, or nil if there is none.
         package var input: TypeShape?
-        /// The result type, or nil if there is none.
+        /// The result type or the payload of an event or signal, or nil if there is none.
         package var output: TypeShape?
         /// Whether the action returns a stream of `output` values instead of a single value.
         package var isStream: Bool
@@ -15,20 +15,13 @@ package struct DeclaredKind: Hashable, Sendable {
         }
     }
 
-    package struct Event: Hashable, Sendable {
-        package var name: String
-        package var payload: TypeShape
-
-        package init(name: String, payload: TypeShape) { (self.name, self.payload) = (name, payload) }
-    }
-
     package struct Connections: Hashable, Sendable {
         /// The parameters of `onConnect`; nil if it takes none.
         package var parameters: TypeShape?
         package var presence: TypeShape
-        package var signals: [Event]
+        package var signals: [Member]
 
-        package init(parameters: TypeShape?, presence: TypeShape, signals: [Event]) {
+        package init(parameters: TypeShape?, presence: TypeShape, signals: [Member]) {
             (self.parameters, self.presence, self.signals) = (parameters, presence, signals)
         }
     }
@@ -37,15 +30,17 @@ package struct DeclaredKind: Hashable, Sendable {
     package var state: TypeShape
     /// The creation input, or nil if there is none.
     package var input: TypeShape?
+    /// The run's output, or nil if there is none.
+    package var output: TypeShape?
     package var actions: [Member]
     package var queues: [Member]
-    package var events: [Event]
+    package var events: [Member]
     /// The connection types, or nil if the kind accepts no connections.
     package var connections: Connections?
 
     package init(
         name: String, state: TypeShape, input: TypeShape?, actions: [Member], queues: [Member],
-        events: [Event]
+        events: [Member]
     ) {
         (self.name, self.state, self.input) = (name, state, input)
         (self.actions, self.queues, self.events) = (actions, queues, events)

@@ -46,8 +46,11 @@ package final class TypeProbe {
     private let hints: (any Any.Type) -> TypeHints?
     /// Whether a type provides defaults for its missing fields. It is set only for `storedShape`.
     private var hasDefaults: ((any Any.Type) -> Bool)?
+    private let recordsNames: Bool
 
-    package init(hints: @escaping (any Any.Type) -> TypeHints? = { _ in nil }) { self.hints = hints }
+    package init(recordsNames: Bool = false, hints: @escaping (any Any.Type) -> TypeHints? = { _ in nil }) {
+        (self.recordsNames, self.hints) = (recordsNames, hints)
+    }
 
     /// Returns the shape that is used to detect incompatible changes to a stored type.
     ///
@@ -98,6 +101,9 @@ package final class TypeProbe {
         }
         result.value = result.value ?? hints?.example([], type).flatMap { $0 as? Value }
         if let schema = hints?.schema { (result.shape, incompleteTypes) = (.custom(schema), earlier) }
+        if recordsNames, result.shape != .unknown {
+            result.shape = .named(result.shape, String(reflecting: type))
+        }
         if let number = referenceNumbers[id] { definitions[number] = result.shape }
         if references == referenceCount, incompleteTypes == earlier { completeResults[id] = result }
         return result

@@ -46,16 +46,18 @@ package indirect enum TypeShape: Hashable, Sendable {
     case reference(Int)
     /// A shape with a description for people and models.
     case described(TypeShape, String)
+    /// A shape with the qualified name of its Swift type. A probe produces it only with `recordsNames`.
+    case named(TypeShape, String)
     /// A JSON Schema that the type declares itself.
     case custom([UInt8])
 
     /// Whether the value matches this shape.
-    func matches(_ json: JSONValue) -> Bool {
+    package func matches(_ json: JSONValue) -> Bool {
         switch (self, json) {
         case (.unknown, _), (.optional, .null), (.boolean, .boolean), (.number, .number), (.string, .string):
             true
         case (.formatted, .string), (.reference, _), (.custom, _): true
-        case (.described(let shape, _), _): shape.matches(json)
+        case (.described(let shape, _), _), (.named(let shape, _), _): shape.matches(json)
         case (.numbers(let constants), _): constants.contains { $0.value == json }
         case (.cases(let cases), _): cases.contains { TypeShape.object([$0], isWhole: true).matches(json) }
         case (.pairs(let key, let value), .array(let elements)):

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -6,180 +7,122 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Generates an OpenAPI 3.1 document for a program's actor kinds.
-package enum OpenAPIText {
+/// Generates an OpenAPI 3.1 document for the `/v2` routes of a program's actor kinds.
+package struct OpenAPIText {
+    private var paths: [String: [String: JSONValue]] = [:]
+    private var schemas: IdentifierTable<JSONValue> = IdentifierTable()
+    private var operationIDs: IdentifierTable<String> = IdentifierTable()
+
     package static func write(_ kinds: [DeclaredKind]) -> [UInt8] {
-        var paths: [String: JSONValue] = [:]
-        for kind in kinds {
-            let actor = "/actors/\(kind.name)/{key}"
-            paths[actor] = actorPathItem(kind)
-            for action in kind.actions {
-                paths["\(actor)/actions/\(ActorKey.percentEncoded(action.name))"] = actionPathItem(
-                    action, of: kind)
-            }
-            for queue in kind.queues {
-                paths["\(actor)/queues/\(ActorKey.percentEncoded(queue.name))"] = queuePathItem(
-                    queue, of: kind)
-            }
-            for event in kind.events {
-                paths["\(actor)/events/\(ActorKey.percentEncoded(event.name))"] = eventPathItem(
-                    event, of: kind)
-            }
+        var text: OpenAPIText = OpenAPIText()
+        let error: JSONValue = text.content(
+            .json(.members(["error": .document(ActorError.self)])), "error response")
+        for endpoint in APIEndpoint.builtIn where !endpoint.isListedForEachKind {
+            text.add(endpoint, of: nil)
         }
+        for kind in kinds { for endpoint in APIEndpoint.all(of: kind) { text.add(endpoint, of: kind.name) } }
         let document: JSONValue = [
-            "openapi": "3.1.0", "info": ["title": "Actors", "version": "1"], "paths": .object(paths),
-            "components": ["schemas": ["Error": errorSchema]],
-        ]
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .prettyPrinted, .withoutEscapingSlashes]
-        // Encoding cannot fail, because every number in the document is finite.
-        return (try? encoder.encode(document)).map(Array.init) ?? []
-    }
-
-    /// The JSON Schema of one type.
-    package static func write(schemaOf shape: TypeShape) -> [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return (try? encoder.encode(schema(shape))).map(Array.init) ?? Array("{}".utf8)
-    }
-
-    // MARK: Requests
-
-    private static let keyParameter: JSONValue = [
-        [
-            "name": "key", "in": "path", "required": true, "schema": ["type": "string"],
-            "description": "The parts of the actor's key, percent-encoded and separated by /",
-        ]
-    ]
-
-    private static func actorPathItem(_ kind: DeclaredKind) -> JSONValue {
-        let actor: JSONValue = object([
-            ("kind", ["const": .string(kind.name)]), ("key", ["type": "array", "items": ["type": "string"]]),
-            ("state", schema(kind.state)),
-        ])
-        var make = operation("Create the actor if it does not exist", of: kind, response: actor)
-        make["responses", "201"] = response("The actor was created", actor)
-        if let input = kind.input { make["requestBody"] = requestBody(schema(input)) }
-        return [
-            "parameters": keyParameter, "get": operation("Describe the actor", of: kind, response: actor),
-            "put": make,
-            "delete": operation(
-                "Destroy the actor and delete its data", of: kind, response: ["type": "object"]),
-        ]
-    }
-
-    private static func actionPathItem(_ action: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
-        let output = object([("output", action.output.map(schema) ?? ["type": "null"])])
-        var call = operation("Call \(action.name)", of: kind, response: output)
-        if action.isStream { call["responses", "200"] = eventStream(action.output.map(schema) ?? [:]) }
-        if let input = action.input { call["requestBody"] = requestBody(schema(input), isRequired: true) }
-        return ["parameters": keyParameter, "post": call]
-    }
-
-    private static func queuePathItem(_ queue: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
-        let body = object(
-            [
-                ("body", queue.input.map(schema) ?? [:]), ("wait", ["type": "boolean"]),
-                ("timeoutMs", ["type": "integer"]), ("delayMs", ["type": "integer"]),
-                ("priority", ["type": "integer"]), ("dedupKey", ["type": "string"]),
-            ], required: ["body"])
-        let response = object(
-            [
-                ("id", ["type": "integer"]), ("status", ["type": "string"]),
-                ("response", queue.output.map(schema) ?? [:]),
-            ], required: [])
-        var send = operation("Send a message to \(queue.name)", of: kind, response: response)
-        send["requestBody"] = requestBody(body, isRequired: true)
-        return ["parameters": keyParameter, "post": send]
-    }
-
-    private static func eventPathItem(_ event: DeclaredKind.Event, of kind: DeclaredKind) -> JSONValue {
-        var follow = operation("Subscribe to \(event.name)", of: kind, response: [:])
-        follow["responses", "200"] = eventStream(schema(event.payload))
-        return ["parameters": keyParameter, "get": follow]
-    }
-
-    private static func eventStream(_ schema: JSONValue) -> JSONValue {
-        [
-            "description": "A stream of server-sent events",
-            "content": ["text/event-stream": ["schema": schema]],
-        ]
-    }
-
-    private static func operation(_ summary: String, of kind: DeclaredKind, response: JSONValue) -> JSONValue
-    {
-        [
-            "summary": .string(summary), "tags": [.string(kind.name)],
-            "responses": [
-                "200": Self.response("done", response),
-                "default": Self.response(
-                    "The request was rejected or failed", ["$ref": "#/components/schemas/Error"]),
+            "openapi": "3.1.0", "info": ["title": "Actors", "version": "2"],
+            // The empty alternative is for nodes without authentication.
+            "security": [["token": []], [:]], "paths": .object(text.paths.mapValues(JSONValue.object)),
+            "components": [
+                "schemas": .object(Dictionary(text.schemas.entries.map { ($0, $1) }) { $1 }),
+                "responses": ["Error": ["description": "The request failed", "content": error]],
+                "securitySchemes": ["token": ["type": "http", "scheme": "bearer"]],
             ],
         ]
+        return encode(document, .prettyPrinted)
     }
 
-    private static func response(_ description: String, _ schema: JSONValue) -> JSONValue {
-        ["description": .string(description), "content": ["application/json": ["schema": schema]]]
+    /// The JSON Schema of one type, without references.
+    package static func write(schemaOf shape: TypeShape) -> [UInt8] {
+        encode(shape.render(named: "") { node, _ in schema(node) }, [])
     }
 
-    private static func requestBody(_ schema: JSONValue, isRequired: Bool = false) -> JSONValue {
-        ["required": .boolean(isRequired), "content": ["application/json": ["schema": schema]]]
+    private static func encode(_ json: JSONValue, _ formatting: JSONEncoder.OutputFormatting) -> [UInt8] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = formatting.union([.sortedKeys, .withoutEscapingSlashes])
+        // Encoding cannot fail, because every number in the document is finite.
+        return (try? encoder.encode(json)).map(Array.init) ?? []
     }
 
-    // MARK: Schemas
+    private mutating func parameter(_ name: String, in place: String, _ type: TypeShape) -> JSONValue {
+        var result: JSONValue = ["name": .string(name), "in": .string(place), "schema": schema(type, name)]
+        result["required"] = .boolean(place == "path")
+        // A key is not an array, because many generators silently serialize an array in a path incorrectly.
+        if name == "key" { result["description"] = "Comma-separated parts. Write % as %25 and , as %2C." }
+        return result
+    }
 
-    private static let errorSchema = object([
-        (
-            "error",
-            object([
-                ("group", ["type": "string"]), ("code", ["type": "string"]), ("message", ["type": "string"]),
-                ("metadata", ["type": "object"]),
-            ])
-        )
-    ])
-
-    /// Returns an object schema. If `required` is nil, all members are required.
-    private static func object(_ members: [(String, JSONValue)], required: [String]? = nil) -> JSONValue {
-        [
-            "type": "object", "properties": .object(Dictionary(members, uniquingKeysWith: { $1 })),
-            "required": .array((required ?? members.map(\.0)).map { .string($0) }),
+    /// Adds the endpoint for one kind, or with the kind as a parameter if `kind` is nil.
+    private mutating func add(_ endpoint: APIEndpoint, of kind: String?) {
+        let path: String = "/v2/kinds/\(kind ?? "{kind}")/{key}" + endpoint.path
+        let (method, name) = (endpoint.method.lowercased(), "\(kind ?? "actor") \(endpoint.name)")
+        // Reading and writing SQL are two operations with one route.
+        guard paths[path]?[method] == nil else { return }
+        let id: String = operationIDs.identifier(name, for: method + path, isType: false)
+        var parameters: [JSONValue] = path.split(separator: "{").dropFirst().map {
+            parameter(String($0.prefix { $0 != "}" }), in: "path", .string)
+        }
+        parameters += endpoint.query.sorted { $0.key < $1.key }.map { parameter($0, in: "query", $1) }
+        if method != "get" { parameters.append(parameter("Idempotency-Key", in: "header", .string)) }
+        var responses: JSONValue = ["default": ["$ref": "#/components/responses/Error"]]
+        responses["200"] = [
+            "description": "Success", "content": content(endpoint.response, id + " response"),
         ]
+        if method == "put" || endpoint.name == "upload" { responses["201"] = responses["200"] }
+        if case .events = endpoint.response {
+            parameters.append(parameter("Last-Event-ID", in: "header", .string))
+            responses["204"] = ["description": "The stream has no further events"]
+        }
+        var operation: JSONValue = [
+            "operationId": .string(id), "tags": [.string(kind ?? "actors")], "parameters": .array(parameters),
+            "summary": .string(endpoint.summary ?? endpoint.name), "responses": responses,
+            "description": .string("A token needs the scope `\(endpoint.scope.names.joined())`."),
+        ]
+        operation["requestBody"] = endpoint.request.map {
+            ["required": .boolean(endpoint.isRequestRequired), "content": content($0, id + " request")]
+        }
+        paths[path, default: [:]][method] = operation
     }
 
-    private static func object(_ fields: [TypeShape.Field], isWhole: Bool) -> JSONValue {
-        var found = object(
-            fields.map { ($0.name, schema($0.isOptional ? .optional($0.shape) : $0.shape)) },
-            required: fields.filter { !$0.isOptional }.map(\.name))
-        // JSON Schema allows additional properties by default, but an explicit value helps form generators.
-        if !isWhole { found["additionalProperties"] = true }
-        return found
-    }
-
-    private static func schema(_ shape: TypeShape) -> JSONValue {
-        switch shape {
-        case .unknown, .reference, .custom: [:]
-        case .described(let shape, _): schema(shape)
-        case .boolean: ["type": "boolean"]
-        case .integer: ["type": "integer"]
-        case .number: ["type": "number"]
-        case .string: ["type": "string"]
-        case .formatted(let format): ["type": "string", "format": .string(format)]
-        case .literals(let texts): ["enum": .array(texts.map { .string($0) })]
-        case .array(let element): ["type": "array", "items": schema(element)]
-        case .numbers(let constants): ["type": "number", "enum": .array(constants.map(\.value))]
-        case .cases(let cases): ["anyOf": .array(cases.map { object([$0], isWhole: true) })]
-        case .pairs(let key, let value): ["type": "array", "items": ["anyOf": [schema(key), schema(value)]]]
-        case .map(let value): ["type": "object", "additionalProperties": schema(value)]
-        case .optional(let wrapped): ["anyOf": [schema(wrapped), ["type": "null"]]]
-        case .object(let fields, let isWhole):
-            object(fields, isWhole: isWhole)
+    private mutating func content(_ content: APIEndpoint.Content, _ name: String) -> JSONValue {
+        switch content {
+        case .json(let shape): ["application/json": ["schema": schema(shape, name)]]
+        case .bytes: ["application/octet-stream": ["schema": ["type": "string", "format": "binary"]]]
+        // Generators would decode the whole stream with `schema`, so an extension describes each event.
+        case .events(let shape):
+            ["text/event-stream": ["schema": ["type": "string"], "x-event-data": schema(shape, name)]]
         }
     }
-}
 
-extension JSONValue {
-    fileprivate subscript(outer: String, inner: String) -> JSONValue? {
-        get { self[outer]?[inner] }
-        set { self[outer]?[inner] = newValue }
+    /// Returns the schema, in which each named type is a reference to a component.
+    private mutating func schema(_ shape: TypeShape, _ name: String) -> JSONValue {
+        shape.render(named: name) { node, name in
+            let schema: JSONValue = Self.schema(node)
+            let component: String? = name.map { schemas.identifier($0, for: schema, isType: true) }
+            return component.map { ["$ref": .string("#/components/schemas/" + $0)] } ?? schema
+        }
+    }
+
+    private static func schema(_ node: TypeNode<JSONValue>) -> JSONValue {
+        switch node {
+        case .unknown: return [:]
+        case .schema(let schema): return .encoded(schema)
+        case .scalar(let type, nil): return ["type": .string(type)]
+        case .scalar(let type, let format?): return ["type": .string(type), "format": .string(format)]
+        case .strings(let texts): return ["enum": .array(texts.map(JSONValue.string))]
+        case .numbers(let constants): return ["type": "number", "enum": .array(constants.map(\.value))]
+        case .union(let schemas): return ["anyOf": .array(schemas)]
+        case .array(let element): return ["type": "array", "items": element]
+        case .map(let value): return ["type": "object", "additionalProperties": value]
+        case .object(let fields, let isWhole):
+            // Additional properties are allowed by default, but an explicit value helps form generators.
+            var object: JSONValue = isWhole ? [:] : ["additionalProperties": true]
+            object["type"] = "object"
+            object["properties"] = .object(Dictionary(fields.map { ($0.name, $0.type) }) { $1 })
+            object["required"] = .array(fields.filter { !$0.isOptional }.map { .string($0.name) })
+            return object
+        }
     }
 }

@@ -18,16 +18,12 @@ package enum TypeScriptText {
             ("actions", kind.actions.filter { !$0.isStream }.map { method($0, "input") }),
             ("streams", kind.actions.filter(\.isStream).map { method($0, "input") }),
             ("queues", kind.queues.map { method($0, "body") }),
-            ("events", kind.events.map { "\(quotedIfNeeded($0.name)): \(render($0.payload, 6))" }),
+            ("events", kind.events.map(payload)),
         ]
         if let connections = kind.connections {
             lines.append("parameters: \(connections.parameters.map { render($0, 4) } ?? "undefined")")
             lines.append("presence: \(render(connections.presence, 4))")
-            groups.append(
-                (
-                    "signals",
-                    connections.signals.map { "\(quotedIfNeeded($0.name)): \(render($0.payload, 6))" }
-                ))
+            groups.append(("signals", connections.signals.map(payload)))
         }
         for (name, members) in groups where name != "streams" || !members.isEmpty {
             lines.append(
@@ -35,6 +31,10 @@ package enum TypeScriptText {
                     ? "\(name): {}" : "\(name): {\n      \(members.joined(separator: "\n      "))\n    }")
         }
         return "  \(quotedIfNeeded(kind.name)): {\n    \(lines.joined(separator: "\n    "))\n  }"
+    }
+
+    private static func payload(_ event: DeclaredKind.Member) -> String {
+        "\(quotedIfNeeded(event.name)): \(render(event.output ?? .unknown, 6))"
     }
 
     private static func method(_ member: DeclaredKind.Member, _ parameter: String) -> String {
@@ -45,54 +45,31 @@ package enum TypeScriptText {
 
     /// Renders a type that starts on a line indented by `indent` spaces.
     private static func render(_ shape: TypeShape, _ indent: Int) -> String {
-        switch shape {
-        case .unknown, .reference, .custom: return "unknown"
-        case .described(let shape, _): return render(shape, indent)
-        case .boolean: return "boolean"
-        case .integer, .number: return "number"
-        case .string, .formatted: return "string"
-        case .literals(let texts):
-            return texts.isEmpty ? "never" : texts.map(stringLiteral).joined(separator: " | ")
-        case .array(let element): return "Array<\(render(element, indent))>"
+        shape.render(named: "") { node, _ in render(node) }
+            .replacing("\n", with: "\n" + String(repeating: " ", count: indent))
+    }
+
+    private static func render(_ node: TypeNode<String>) -> String {
+        switch node {
+        case .unknown, .schema: return "unknown"
+        case .scalar(let type, _): return type == "integer" ? "number" : type
+        case .strings(let texts):
+            return texts.isEmpty ? "never" : texts.map(\.sourceLiteral).joined(separator: " | ")
         case .numbers(let constants): return constants.map(\.text).joined(separator: " | ")
-        case .cases(let cases):
-            return cases.map { render(.object([$0], isWhole: true), indent) }.joined(separator: " | ")
-        case .pairs(let key, let value): return "Array<\(render(key, indent)) | \(render(value, indent))>"
-        case .map(let value): return "Record<string, \(render(value, indent))>"
-        case .optional(let wrapped): return "\(render(wrapped, indent)) | null"
+        case .union(let types): return types.joined(separator: " | ")
+        case .array(let element): return "Array<\(element)>"
+        case .map(let value): return "Record<string, \(value)>"
         case .object(let fields, let isWhole):
-            var lines = fields.map { field in
-                "\(quotedIfNeeded(field.name))\(field.isOptional ? "?" : ""): "
-                    + "\(render(field.shape, indent + 2))"
-                    + (field.isOptional && field.shape != .unknown ? " | null" : "")
-            }
-            if !isWhole { lines.append("[more: string]: unknown") }
+            let lines: [String] =
+                fields.map { "\(quotedIfNeeded($0.name))\($0.isOptional ? "?" : ""): \($0.type)" }
+                + (isWhole ? [] : ["[more: string]: unknown"])
             guard !lines.isEmpty else { return "Record<string, never>" }
-            let inner = String(repeating: " ", count: indent + 2)
-            let body = lines.map { inner + $0 }.joined(separator: "\n")
-            return "{\n\(body)\n\(String(repeating: " ", count: indent))}"
+            return "{\n\(lines.joined(separator: "\n"))".replacing("\n", with: "\n  ") + "\n}"
         }
     }
 
     private static func quotedIfNeeded(_ name: String) -> String {
-        let isPlain = name.utf8.allSatisfy {
-            UInt8(ascii: "a")...UInt8(ascii: "z") ~= $0 | 0x20 || UInt8(ascii: "0")...UInt8(ascii: "9") ~= $0
-                || $0 == UInt8(ascii: "_")
-        }
-        return isPlain && name.first?.isNumber == false ? name : stringLiteral(name)
-    }
-
-    private static func stringLiteral(_ value: String) -> String {
-        var text = "\""
-        for scalar in value.unicodeScalars {
-            switch scalar {
-            case "\"", "\\": text += "\\\(scalar)"
-            case _ where scalar.value < 0x20 || [0x7f, 0x2028, 0x2029].contains(scalar.value):
-                let digits = String(scalar.value, radix: 16)
-                text += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
-            default: text.unicodeScalars.append(scalar)
-            }
-        }
-        return text + "\""
+        name.wholeMatch(of: /[A-Za-z_][A-Za-z0-9_]*/.matchingSemantics(.unicodeScalar)) == nil
+            ? name.sourceLiteral : name
     }
 }

@@ -36,7 +36,9 @@ struct KindReaderTests {
             kinds == [
                 DeclaredKind(
                     name: "awkward",
-                    state: .object([.init(name: "count", shape: .integer)], isWhole: true), input: nil,
+                    state: .named(
+                        .object([.init(name: "count", shape: .integer)], isWhole: true),
+                        String(reflecting: FaultyDecoderActor.State.self)), input: nil,
                     actions: [
                         .init(name: "trap", input: .unknown, output: .integer),
                         .init(name: "endless", input: .unknown, output: .string),

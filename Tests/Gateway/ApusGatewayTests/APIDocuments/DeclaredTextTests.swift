@@ -1,6 +1,5 @@
 import ApusBase
 import ApusGateway
-import Foundation
 import Testing
 
 private struct Line: Codable {
@@ -31,7 +30,7 @@ struct DeclaredTextTests {
                       price?: number | null
                     }
                     actions: {
-                      "pay \"now\"": (input: "a\u2028\u000a") => void
+                      "pay \"now\"": (input: "a\u2028\n") => void
                       get: () => number | null
                     }
                     queues: {
@@ -43,17 +42,33 @@ struct DeclaredTextTests {
                 """#)
     }
 
-    @Test("OpenAPI output has a path for the actor and for each action and queue")
-    func openAPIListsAllPaths() throws {
-        let document = try JSONSerialization.jsonObject(with: Data(OpenAPIText.write(shop))) as? [String: Any]
-        let paths = document?["paths"] as? [String: [String: Any]]
-        #expect(document?["openapi"] as? String == "3.1.0")
+    @Test("Python output keeps user-defined names in string literals")
+    func pythonEscapesNames() {
+        let expected = #"""
+            OrderPayNowInput: typing.TypeAlias = typing.Literal["a\u2028\n"]
+
+            OrderState = typing.TypedDict("OrderState", {
+                "sku": str,
+                "price": typing.NotRequired[float | None],
+            })
+
+            class OrderActor(typed.TypedActor[typed.ClientType, OrderState, None, None]):
+                kind = "order"
+                call_pay_now = typed.Action[OrderPayNowInput, None]("pay \"now\"")
+                call_get = typed.Action[int | None]("get")
+                send_a_b = typed.Send[typing.Any, dict[str, str]]("a/b")
+                request_a_b = typed.Request[typing.Any, dict[str, str]]("a/b")
+            """#
+        #expect(PythonText.render(shop).hasSuffix("\n\n" + expected))
+    }
+
+    @Test("A Swift type whose name is a keyword of Python gets another name")
+    func pythonAvoidsKeywords() {
+        let kind = DeclaredKind(
+            name: "2fa", state: .named(.literals(["a"]), "App.None"), input: nil, actions: [], queues: [],
+            events: [])
         #expect(
-            paths?.mapValues { $0.keys.sorted() } == [
-                "/actors/order/{key}": ["delete", "get", "parameters", "put"],
-                "/actors/order/{key}/actions/get": ["parameters", "post"],
-                "/actors/order/{key}/actions/pay%20%22now%22": ["parameters", "post"],
-                "/actors/order/{key}/queues/a%2Fb": ["parameters", "post"],
-            ])
+            PythonText.render([kind]).contains("class N2faActor(typed.TypedActor[typed.ClientType, NoneType,")
+        )
     }
 }

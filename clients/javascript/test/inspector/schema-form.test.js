@@ -18,12 +18,12 @@ const typing = (schema, ...typed) => valueOf({ ...begin(schema), typed })
 test("a node's document says what a kind takes", () => {
   const taking = schema => ({ requestBody: { content: { "application/json": { schema } } } })
   const types = typesOf({ paths: {
-    "/actors/a/{key}": { put: taking(integer) },
-    "/actors/a/{key}/actions/tell%20all": { post: {} },
-    "/actors/a/{key}/actions/add%2Fmore": { post: taking(number) },
-    "/actors/a/{key}/queues/jobs": { post: taking(object({ body: string, delayMs: integer }, ["body"])) },
-    "/actors/a/{key}/events/done": { get: {} },
-    "/actors/ab/{key}": { put: {} },
+    "/v2/kinds/a/{key}": { put: taking(integer) },
+    "/v2/kinds/a/{key}/actions/tell%20all": { post: {} },
+    "/v2/kinds/a/{key}/actions/add%2Fmore": { post: taking(number) },
+    "/v2/kinds/a/{key}/queues/jobs": { post: taking(object({ body: string, delayMs: integer }, ["body"])) },
+    "/v2/kinds/a/{key}/events/done": { get: {} },
+    "/v2/kinds/ab/{key}": { put: {} },
   } }, "a")
   assert.deepEqual(types, {
     input: integer, actions: new Map([["tell all", null], ["add/more", number]]),
@@ -31,6 +31,15 @@ test("a node's document says what a kind takes", () => {
   })
   assert.equal(typesOf({ paths: {} }, "a"), undefined)
   assert.equal(typesOf(undefined, "a"), undefined)
+})
+
+test("references to components are resolved at any depth", () => {
+  const reference = name => ({ $ref: `#/components/schemas/${name}` })
+  const put = { requestBody: { content: { "application/json": { schema: reference("Input") } } } }
+  const size = { enum: ["S", "M"] }
+  const schemas = { Input: object({ $ref: optional(reference("Size")) }), Size: size }
+  const { input } = typesOf({ paths: { "/v2/kinds/a/{key}": { put } }, components: { schemas } }, "a")
+  assert.deepEqual(input, object({ $ref: optional(size) }))
 })
 
 test("an object of plain members has a field for each, in the order of the code", () => {

@@ -8,7 +8,18 @@ from datetime import datetime
 from enum import Enum
 from functools import cache
 from types import NoneType, UnionType
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Literal,
+    TypeVar,
+    Union,
+    cast,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
 from uuid import UUID
 
 from ._errors import unexpected_response
@@ -81,6 +92,8 @@ def _from_json(value: Any, target: Any, place: str) -> Any:
                 int(key) if key_type is int else key: _from_json(item, item_type, f"{place}.{key}")
                 for key, item in value.items()
             }
+        case dict() if is_typeddict(target):
+            return _from_typed_dict(value, target, place)
         case dict() if isinstance(target, type) and issubclass(target, dict):
             return value
         case list() if origin in (list, Sequence, set) or (origin is tuple and ... in arguments):
@@ -101,6 +114,12 @@ def _from_json(value: Any, target: Any, place: str) -> Any:
 def _from_union(value: Any, alternatives: tuple[Any, ...], place: str) -> Any:
     if value is None and NoneType in alternatives:
         return None
+    if isinstance(value, dict):
+        # Each case of a Swift enum is a `TypedDict` with one member, which has the name of the case.
+        complete = [
+            each for each in alternatives if is_typeddict(each) and each.__required_keys__ <= value.keys()
+        ]
+        alternatives = (*complete, *alternatives)
     problems: list[str] = []
     for alternative in alternatives:
         if alternative is not NoneType:
@@ -114,6 +133,12 @@ def _from_union(value: Any, alternatives: tuple[Any, ...], place: str) -> Any:
 @cache
 def _field_types(target: type) -> dict[str, Any]:
     return get_type_hints(target)
+
+
+def _from_typed_dict(members: dict[str, Any], target: Any, place: str) -> dict[str, Any]:
+    """Converts the known members. Others may be missing or extra, as in a state from an earlier release."""
+    types = _field_types(target)
+    return {name: _from_json(item, types.get(name, Any), f"{place}.{name}") for name, item in members.items()}
 
 
 def _from_members(members: dict[str, Any], target: Any, place: str) -> Any:

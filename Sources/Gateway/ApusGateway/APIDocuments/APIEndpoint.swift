@@ -1,0 +1,148 @@
+import ApusBase
+import ApusProtocol
+
+/// An HTTP method and a path below an actor's path, with the types of its request and response.
+struct APIEndpoint {
+    enum Content { case json(TypeShape), events(TypeShape), bytes }
+
+    var name: String
+    var summary: String?
+    var method: String = "POST"
+    var path: String
+    var query: [String: TypeShape] = [:]
+    var request: Content?
+    var isRequestRequired: Bool = true
+    var response: Content
+    var scope: AccessScopes = .call
+
+    /// One endpoint for each operation definition (A88). It omits actions and queues, which `all(of:)` lists
+    /// by name, the routes that `onRequest` defines, and the operations that need a WebSocket.
+    static let builtIn: [APIEndpoint] = OperationDefinition.all
+        .filter { !["call", "send", "http", "connect", "disconnect", "signal"].contains($0.name) }
+        .map(derived)
+
+    /// Whether applications use the endpoint. The others have a `kind` parameter, which limits the size.
+    var isListedForEachKind: Bool {
+        ["", "/await", "/cancel", "/history", "/streams/{name}", "/blobs", "/blobs/{id}"].contains(path)
+    }
+
+    private static let actor: TypeShape = .document(ActorDocument.self)
+    private static let status: TypeShape = .named(.literals(["completed", "timedOut"]), "Apus.WaitStatus")
+    private static let messageOptions: [String: TypeShape] = [
+        "wait": .boolean, "timeoutMs": .integer, "delayMs": .integer, "priority": .integer,
+        "dedupKey": .string,
+    ]
+
+    /// Returns the endpoints whose paths contain the kind's name.
+    static func all(of kind: DeclaredKind) -> [APIEndpoint] {
+        var all: [APIEndpoint] = builtIn.filter(\.isListedForEachKind).map { $0.withTypes(of: kind) }
+        func add(_ verb: String, _ route: String, _ name: String, _ input: TypeShape?, _ response: Content) {
+            let path: String = route + ActorKey.percentEncoded(name)
+            all.append(APIEndpoint(name: "\(verb) \(name)", path: path, response: response))
+            all[all.count - 1].request = input.map(Content.json)
+            if route == "/events/" { all[all.count - 1].method = "GET" }
+        }
+        for action in kind.actions {
+            let value: TypeShape = action.output ?? .unknown
+            let response: Content = action.isStream ? .events(value) : .json(.members(["output": value]))
+            add("call", "/actions/", action.name, action.input, response)
+        }
+        for queue in kind.queues {
+            let message: TypeShape = .members(["body": queue.input ?? .unknown], optional: messageOptions)
+            let reply: [String: TypeShape] = [
+                "id": .integer, "status": status, "response": queue.output ?? .unknown,
+            ]
+            add("send", "/queues/", queue.name, message, .json(.members(optional: reply)))
+        }
+        for event in kind.events {
+            add("follow", "/events/", event.name, nil, .events(event.output ?? .unknown))
+        }
+        // The gateway transfers a whole blob with several operations, so these routes have no definition.
+        var upload = APIEndpoint(name: "upload", path: "/blobs", response: .json(.document(Blob.self)))
+        (upload.query, upload.request) = (["name": .string], .bytes)
+        return all + [upload, .init(name: "download", method: "GET", path: "/blobs/{id}", response: .bytes)]
+    }
+
+    private func withTypes(of kind: DeclaredKind) -> APIEndpoint {
+        var typed: APIEndpoint = self
+        if path == "/await" {
+            let result: [String: TypeShape] = ["output": kind.output ?? .unknown, "status": Self.status]
+            (typed.query, typed.response) = (["timeoutMs": .integer], .json(.members(optional: result)))
+        } else if path.isEmpty, method != "DELETE" {
+            // A state that an earlier release stored can lack members, and the `follow` scope omits `queues`.
+            let types: [String: TypeShape] = ["state": kind.state.relaxed(\.shape), "queues": .map(.integer)]
+            typed.response = .json(Self.actor.relaxed(as: "Apus.\(kind.name).Description") { types[$0.name] })
+            if method == "PUT" { typed.request = kind.input.map(Content.json) }
+        }
+        return typed
+    }
+
+    /// Derives an endpoint from the definition's route and example.
+    private static func derived(from definition: OperationDefinition) -> APIEndpoint {
+        // OpenAPI cannot select an operation by a query parameter, so such a route uses its reserved action.
+        let route: OperationRoute? = definition.route?.selector == nil ? definition.route : nil
+        var members: [String: TypeShape] = inputMembers(of: definition)
+        var (input, output): (TypeShape?, TypeShape) = (nil, .unknown)
+        switch try? definition.parse(OperationArguments(Payload(definition.example ?? "null"))) {
+        case .read(let read): output = .output(of: read)
+        case .history: output = .document(HistoryDocument.self)
+        case .destroy, .connection: output = .map(.unknown)
+        case .blob(.list): output = .members(["blobs": .array(.document(Blob.self)), "more": .boolean])
+        case .database(let request) where request.command == .query:
+            input = .document(DatabaseDocuments.Query.self)
+            output = .document(DatabaseDocuments.Result.self)
+        case .steer where route != nil, .delete:
+            for name in ["by", "ifRun", "ifMatch"] { members[name] = .string }
+            output = .document(SteeringOutcome.self)
+        default: if route == nil || definition.reply == .single { output = .members(["output": .unknown]) }
+        }
+        let isQuery: Bool = route?.hasInputInURL == true
+        // An example shows only one use of an operation, so it cannot tell which members are required.
+        if input == nil, !isQuery, !members.isEmpty { input = .members(optional: members) }
+        return APIEndpoint(
+            name: definition.name, summary: definition.summary, method: route?.method ?? "POST",
+            path: route?.target ?? "/actions/" + definition.action,
+            query: members.filter { isQuery && $0.key != route?.placeholder },
+            request: input.map(Content.json), isRequestRequired: false,
+            response: definition.reply == .streamed ? .events(output) : .json(output), scope: definition.scope
+        )
+    }
+
+    private static func inputMembers(of definition: OperationDefinition) -> [String: TypeShape] {
+        let example: JSONValue? = try? JSONValue(Array((definition.example ?? "null").utf8))
+        guard case .object(let members)? = example else { return [:] }
+        return members.reduce(into: [:]) { shapes, member in
+            // A member of a body can have any type if the parser accepts an object in its place.
+            let other: Payload = Payload(encoding: members.merging([member.key: [:]]) { $1 })
+            let isAny: Bool =
+                definition.route?.method != "GET" && (try? definition.parse(.init(other))) != nil
+            let scalar: TypeShape? = [.string, .boolean, .integer].first { $0.matches(member.value) }
+            shapes[member.key] = isAny ? .unknown : scalar ?? .unknown
+        }
+    }
+}
+
+extension TypeShape {
+    /// Infers the shape of a document of the protocol.
+    static func document<Document: Codable>(_ type: Document.Type) -> TypeShape {
+        let schema: String = #"{"anyOf":[{"type":"string","format":"date-time"},{"type":"integer"}]}"#
+        let instant: TypeHints = TypeHints(schema: Array(schema.utf8))
+        return TypeProbe(recordsNames: true) { $0 == Instant.self ? instant : nil }.shape(of: type)
+    }
+
+    fileprivate static func output<Read: ReadOperation>(of _: Read) -> Self { .document(Read.Output.self) }
+
+    static func members(_ required: [String: Self] = [:], optional: [String: Self] = [:]) -> Self {
+        let all: [(key: String, value: Self)] = (Array(required) + optional).sorted { $0.key < $1.key }
+        return .object(all.map { Field(name: $0, shape: $1, isOptional: required[$0] == nil) }, isWhole: true)
+    }
+
+    /// Makes each field of a named object optional for which `change` returns a shape.
+    fileprivate func relaxed(as name: String? = nil, _ change: (Field) -> TypeShape?) -> TypeShape {
+        guard case .named(.object(let fields, let isWhole), let type) = self else { return self }
+        let changed: [Field] = fields.map { old in
+            change(old).map { Field(name: old.name, shape: $0, isOptional: true) } ?? old
+        }
+        return .named(.object(changed, isWhole: isWhole), name ?? type)
+    }
+}

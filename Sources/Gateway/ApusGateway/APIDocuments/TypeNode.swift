@@ -1,0 +1,65 @@
+import ApusBase
+import ApusProtocol
+
+/// One level of a type, whose nested types are already rendered in the target language.
+enum TypeNode<Rendered> {
+    case unknown
+    /// A scalar or `null`, with the type name and the format that it has in JSON Schema.
+    case scalar(String, format: String? = nil)
+    case strings([String])
+    case numbers([TypeShape.Constant])
+    case union([Rendered])
+    case array(Rendered)
+    case map(Rendered)
+    case object([(name: String, type: Rendered, isOptional: Bool)], isWhole: Bool)
+    case schema([UInt8])
+}
+
+extension TypeShape {
+    /// Renders the shape from its leaves to its root. All generators share this traversal.
+    ///
+    /// `write` receives a name for each object, dictionary and enum. It is the name of the Swift type if that
+    /// is known, and otherwise `name` followed by the path of the member.
+    func render<Text>(named name: String, with write: (TypeNode<Text>, String?) -> Text) -> Text {
+        func nested(_ shape: TypeShape, _ suffix: String = "") -> Text {
+            shape.render(named: "\(name) \(suffix)", with: write)
+        }
+        func object(_ fields: [Field], isWhole: Bool = true, named name: String) -> Text {
+            let members: [(String, Text, Bool)] = fields.map {
+                ($0.name, nested($0.isOptional ? .optional($0.shape) : $0.shape, $0.name), $0.isOptional)
+            }
+            return write(.object(members, isWhole: isWhole), name)
+        }
+        return switch self {
+        case .unknown, .reference, .optional(.unknown), .optional(.reference): write(.unknown, nil)
+        case .named(let shape, let type): shape.render(named: Self.withoutModules(type), with: write)
+        case .described(let shape, _): nested(shape)
+        case .custom(let schema): write(.schema(schema), nil)
+        case .boolean, .integer, .number, .string: write(.scalar("\(self)"), nil)
+        case .formatted(let format): write(.scalar("string", format: format), nil)
+        case .literals(let texts): write(.strings(texts), name)
+        case .numbers(let constants): write(.numbers(constants), name)
+        case .optional(let wrapped): write(.union([nested(wrapped), write(.scalar("null"), nil)]), nil)
+        case .array(let element): write(.array(nested(element, "item")), nil)
+        case .map(let value): write(.map(nested(value, "value")), name)
+        case .pairs(let key, let value):
+            write(.array(write(.union([nested(key, "key"), nested(value, "value")]), nil)), nil)
+        case .object(let fields, let isWhole): object(fields, isWhole: isWhole, named: name)
+        case .cases(let all): write(.union(all.map { object([$0], named: "\(name) \($0.name) case") }), name)
+        }
+    }
+
+    /// Reduces `Shop.(unknown context at $1f).Page<Shop.Order.Item>` to `Page Order Item`.
+    private static func withoutModules(_ type: String) -> String {
+        type.split { "<,".contains($0) }.flatMap { $0.split(separator: ".").dropFirst() }
+            .filter { !$0.hasPrefix("(") }.joined(separator: " ")
+    }
+}
+
+extension String {
+    /// The text as a literal of TypeScript and Python. Older TypeScript ends a line at U+2028 and U+2029.
+    var sourceLiteral: String {
+        let json: String = Payload(encoding: self).text
+        return json.replacing("\u{2028}", with: "\\u2028").replacing("\u{2029}", with: "\\u2029")
+    }
+}

@@ -1,0 +1,80 @@
+"""Drives a workflow with the client that openapi-python-client has generated."""
+
+import json
+import sys
+from datetime import UTC, datetime
+from io import BytesIO
+from uuid import uuid4
+
+from actors_client import AuthenticatedClient, Client, models
+from actors_client.api.actors import actor_pause
+from actors_client.api.class_ import class_call_import, class_call_key_parts, class_call_say_hi_x
+from actors_client.api.video import (
+    video_await_run,
+    video_cancel,
+    video_download,
+    video_get,
+    video_history,
+    video_send_reviews,
+    video_send_uploads,
+    video_start,
+    video_stream,
+    video_upload,
+)
+from actors_client.types import File
+
+URL, TOKEN = sys.argv[1:]
+client = AuthenticatedClient(URL, TOKEN)
+
+for key, parts in {
+    "acme,7": ["acme", "7"],
+    "acme/7": ["acme/7"],
+    "Smith%2C Å?#+,100%25,": ["Smith, Å?#+", "100%", ""],
+}.items():
+    assert class_call_key_parts.sync(key, client=client).output == parts
+
+entry = models.CatalogEntry.from_dict(
+    {
+        "from": "Åsa",
+        'größe "XL"': 1.5,
+        "addedAt": datetime(2026, 7, 1, 9, tzinfo=UTC).isoformat(),
+        "id": str(uuid4()),
+        "source": {"link": {"url": "a"}},
+        "rating": '18+ "only"',
+        "stars": 2,
+        "tags": {"a b": 1},
+    }
+)
+assert isinstance(entry.source, models.CatalogSourceLinkCase)
+assert class_call_import.sync("a", client=client, body=entry).output == entry
+assert class_call_say_hi_x.sync("a", client=client, body=None).output is None
+
+KEY = "acme,cats"
+assert video_get.sync(KEY, client=Client(URL)).error.code == "unauthenticated"
+assert video_get.sync(KEY, client=client).error.code == "not_found"
+started = video_start.sync_detailed(KEY, client=client, body=models.VideoInput(title="Cats"))
+assert (started.status_code, started.parsed.key) == (201, ["acme", "cats"])
+assert video_await_run.sync(KEY, client=client, timeout_ms=1).status == models.WaitStatus.TIMEDOUT
+
+file = video_upload.sync(KEY, client=client, body=File(BytesIO(b"film")), name="my cats.mp4")
+assert file.name == "my cats.mp4"
+assert video_download.sync(KEY, file.id, client=client).payload.read() == b"film"
+message = models.VideoSendUploadsRequest(body=file)
+receipts = [video_send_uploads.sync(KEY, client=client, body=message, idempotency_key="k") for _ in range(2)]
+assert receipts[0].id == receipts[1].id
+review = models.VideoSendReviewsRequest(body=True, wait=True)
+assert video_send_reviews.sync(KEY, client=client, body=review).response == "thanks"
+
+published = video_await_run.sync(KEY, client=client, timeout_ms=120_000).output
+assert published == models.VideoPublished(title="Cats", file=file, is_approved=True)
+description = video_get.sync(KEY, client=client)
+assert (description.run.status, description.state.stage) == ("completed", "uploaded")
+assert video_history.sync(KEY, client=client).entries[0].path == "upload"
+lines = video_stream.sync(KEY, "progress", client=client).splitlines()
+events = [json.loads(line[5:]) for line in lines if line.startswith("data:")]
+assert [event["value"] for event in events if event and event.get("type") == "value"] == ["uploaded"]
+
+video_start.sync("dogs", client=client)
+assert actor_pause.sync("video", "dogs", client=client).changed
+assert video_cancel.sync("dogs", client=client, body=models.VideoCancelRequest(rollback=False)).changed
+assert video_await_run.sync("dogs", client=client).error.code == "run_cancelled"
