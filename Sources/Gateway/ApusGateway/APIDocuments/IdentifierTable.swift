@@ -8,7 +8,8 @@ struct IdentifierTable<Definition: Equatable> {
     /// Returns the identifier in `PascalCase` or `snake_case`. It ends with a number if the name is taken.
     mutating func identifier(_ name: String, for definition: Definition, isType: Bool) -> String {
         let ascii: [String] = zip(" \(name)".unicodeScalars, name.unicodeScalars).map { previous, scalar in
-            guard scalar.isASCII else { return " u\(String(scalar.value, radix: 16)) " }
+            // Swift reflects a space in a raw identifier as U+00A0.
+            guard scalar.isASCII || scalar == "\u{A0}" else { return " u\(String(scalar.value, radix: 16)) " }
             guard scalar.properties.isAlphabetic || "0"..."9" ~= scalar else { return " " }
             return "a"..."z" ~= previous && "A"..."Z" ~= scalar ? " \(scalar)" : "\(scalar)"
         }

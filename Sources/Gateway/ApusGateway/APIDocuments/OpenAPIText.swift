@@ -90,9 +90,8 @@ package struct OpenAPIText {
         switch content {
         case .json(let shape): ["application/json": ["schema": schema(shape, name)]]
         case .bytes: ["application/octet-stream": ["schema": ["type": "string", "format": "binary"]]]
-        // Generators would decode the whole stream with `schema`, so an extension describes each event.
-        case .events(let shape):
-            ["text/event-stream": ["schema": ["type": "string"], "x-event-data": schema(shape, name)]]
+        // Some tools apply `schema` to the whole stream and others to each event, so it allows any value.
+        case .events(let shape): ["text/event-stream": ["schema": [:], "x-event-data": schema(shape, name)]]
         }
     }
 

@@ -32,7 +32,8 @@ node = httpx.Client(base_url=f"{URL}/v2/actors", headers=HEADERS, timeout=120)
 
 def create_actor(kind, key):
     node.put(f"/{kind}/{key}").raise_for_status()
-    if kind == "video":
+    # Complete the workflow, unless the operation needs a run that still receives messages.
+    if kind == "video" and "_send_" not in key:
         file = node.post(f"/video/{key}/blobs", content=b"film").json()
         node.post(f"/video/{key}/queues/uploads", json={"body": file}).raise_for_status()
         node.post(f"/video/{key}/queues/reviews", json={"body": True}).raise_for_status()
