@@ -1,0 +1,75 @@
+import ApusBase
+
+/// Generates the TypeScript type argument for `createClient` in the `apus` package.
+package enum TypeScriptText {
+    package static func render(_ kinds: [DeclaredKind]) -> String {
+        """
+        /** A program's actors: `createClient<Actors>(url)` checks names, inputs and outputs by it. */
+        export type Actors = {
+        \(kinds.map(render).joined(separator: "\n"))
+        }
+        """
+    }
+
+    private static func render(_ kind: DeclaredKind) -> String {
+        var lines = ["state: \(render(kind.state, 4))"]
+        if let input = kind.input { lines.append("input: \(render(input, 4))") }
+        var groups = [
+            ("actions", kind.actions.filter { !$0.isStream }.map { method($0, "input") }),
+            ("streams", kind.actions.filter(\.isStream).map { method($0, "input") }),
+            ("queues", kind.queues.map { method($0, "body") }),
+            ("events", kind.events.map(payload)),
+        ]
+        if let connections = kind.connections {
+            lines.append("parameters: \(connections.parameters.map { render($0, 4) } ?? "undefined")")
+            lines.append("presence: \(render(connections.presence, 4))")
+            groups.append(("signals", connections.signals.map(payload)))
+        }
+        for (name, members) in groups where name != "streams" || !members.isEmpty {
+            lines.append(
+                members.isEmpty
+                    ? "\(name): {}" : "\(name): {\n      \(members.joined(separator: "\n      "))\n    }")
+        }
+        return "  \(quotedIfNeeded(kind.name)): {\n    \(lines.joined(separator: "\n    "))\n  }"
+    }
+
+    private static func payload(_ event: DeclaredKind.Member) -> String {
+        "\(quotedIfNeeded(event.name)): \(render(event.output ?? .unknown, 6))"
+    }
+
+    private static func method(_ member: DeclaredKind.Member, _ parameter: String) -> String {
+        let input = member.input.map { "\(parameter): \(render($0, 6))" } ?? ""
+        return
+            "\(quotedIfNeeded(member.name)): (\(input)) => \(member.output.map { render($0, 6) } ?? "void")"
+    }
+
+    /// Renders a type that starts on a line indented by `indent` spaces.
+    private static func render(_ shape: TypeShape, _ indent: Int) -> String {
+        shape.render(named: "") { node, _ in render(node) }
+            .replacing("\n", with: "\n" + String(repeating: " ", count: indent))
+    }
+
+    private static func render(_ node: TypeNode<String>) -> String {
+        switch node {
+        case .unknown, .schema: return "unknown"
+        case .scalar(let type, _): return type == "integer" ? "number" : type
+        case .strings(let texts):
+            return texts.isEmpty ? "never" : texts.map(\.sourceLiteral).joined(separator: " | ")
+        case .numbers(let constants): return constants.map(\.text).joined(separator: " | ")
+        case .union(let types): return types.joined(separator: " | ")
+        case .array(let element): return "Array<\(element)>"
+        case .map(let value): return "Record<string, \(value)>"
+        case .object(let fields, let isWhole):
+            let lines: [String] =
+                fields.map { "\(quotedIfNeeded($0.name))\($0.isOptional ? "?" : ""): \($0.type)" }
+                + (isWhole ? [] : ["[more: string]: unknown"])
+            guard !lines.isEmpty else { return "Record<string, never>" }
+            return "{\n\(lines.joined(separator: "\n"))".replacing("\n", with: "\n  ") + "\n}"
+        }
+    }
+
+    private static func quotedIfNeeded(_ name: String) -> String {
+        name.wholeMatch(of: /[A-Za-z_][A-Za-z0-9_]*/.matchingSemantics(.unicodeScalar)) == nil
+            ? name.sourceLiteral : name
+    }
+}
