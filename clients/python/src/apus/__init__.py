@@ -1,11 +1,12 @@
 """The Python client for Apus: durable actors and workflows.
 
 Use `Client` in synchronous code and `AsyncClient` with asyncio. Both have the same methods.
+`Worker` runs the handlers of remote steps.
 """
 
 from ._actor import AsyncActor
-from ._blobs import AsyncBlobs
-from ._blocking import Actor, Blobs, Client, Stream
+from ._blobs import AsyncBlobs, AsyncBlobTransfers
+from ._blocking import Actor, Blobs, BlobTransfers, Client, Stream
 from ._client import AsyncClient
 from ._documents import ActorInfo, Blob, CommandResult, Event, Run, StreamEvent
 from ._errors import (
@@ -22,7 +23,9 @@ from ._errors import (
     UnreachableError,
     UserError,
 )
+from ._job import AsyncJob, Job, JobCancelled, RetryAfter, Unretryable
 from ._streams import AsyncStream
+from ._worker import Worker
 
 __all__ = [
     "AccessError",
@@ -30,18 +33,24 @@ __all__ = [
     "ActorInfo",
     "ApusError",
     "AsyncActor",
+    "AsyncBlobTransfers",
     "AsyncBlobs",
     "AsyncClient",
+    "AsyncJob",
     "AsyncStream",
     "Blob",
+    "BlobTransfers",
     "Blobs",
     "Client",
     "CommandResult",
     "Event",
     "InvalidRequestError",
+    "Job",
+    "JobCancelled",
     "NotFoundError",
     "QueueFullError",
     "RequestTimeoutError",
+    "RetryAfter",
     "Run",
     "RunCancelledError",
     "RunFailedError",
@@ -50,5 +59,7 @@ __all__ = [
     "StreamInterruptedError",
     "UnexpectedResponseError",
     "UnreachableError",
+    "Unretryable",
     "UserError",
+    "Worker",
 ]

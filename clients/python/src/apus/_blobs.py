@@ -2,6 +2,7 @@
 
 import base64
 import secrets
+from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 from contextlib import aclosing, suppress
 from typing import IO, Any, TypeAlias
@@ -18,23 +19,19 @@ PART_BYTES: int = 256 << 10
 Content: TypeAlias = bytes | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes]
 
 
-class AsyncBlobs:
-    """The blobs of one actor. The client's timeout applies to each part, not to a whole transfer."""
-
-    def __init__(self, session: Session, address: Address) -> None:
-        self._session: Session = session
-        self._address: Address = address
+class AsyncBlobTransfers(ABC):
+    """Stores and reads blobs, for an actor's client or for a job."""
 
     async def store(
         self, content: Content, *, name: str | None = None, content_type: str | None = None
     ) -> Blob:
-        """Uploads bytes, a binary file or an iterable of bytes. The kind must set `uploadBytesMax`."""
+        """Uploads bytes, a binary file or an iterable of bytes."""
         upload = {"id": secrets.token_hex(16), "name": name, "contentType": content_type}
         offset, pending = 0, bytearray()
 
         async def write(part: bytearray, size: int | None) -> Any:
             members = {**upload, "offset": offset, "bytes": part, "size": size}
-            return await self._call(self._address, "write", members)
+            return await self._call(None, "write", members)
 
         try:
             async with aclosing(_pieces(content)) as pieces:
@@ -50,7 +47,7 @@ class AsyncBlobs:
             # The node deletes an abandoned upload only after an hour.
             if offset > 0:
                 with suppress(ApusError):
-                    await self._call(self._address, "abort", {"id": upload["id"]}, timeout=2)
+                    await self._call(None, "abort", {"id": upload["id"]}, timeout=2)
             raise
 
     async def read(self, blob: Blob | str) -> bytes:
@@ -60,16 +57,33 @@ class AsyncBlobs:
 
     def read_parts(self, blob: Blob | str, *, offset: int = 0) -> AsyncStream[bytes]:
         """Downloads a blob from a byte offset, in parts of up to 256 KiB."""
-        address, blob_id = self._locate(blob)
+        owner, blob_id = _locate(blob)
 
         async def parts(offset: int) -> AsyncGenerator[bytes | Opened, None]:
             yield Opened()
-            while part := await self._call(address, "read", {"id": blob_id, "offset": offset}):
+            while part := await self._call(owner, "read", {"id": blob_id, "offset": offset}):
                 content = base64.b64decode(part)
                 offset += len(content)
                 yield content
 
         return AsyncStream(parts(offset))
+
+    @abstractmethod
+    async def _call(
+        self, owner: Address | None, operation: str, members: dict[str, Any], timeout: float | None = None
+    ) -> Any:
+        """Performs `apus:blob-OPERATION`, and returns its output. `None` selects the store's own actor."""
+
+
+class AsyncBlobs(AsyncBlobTransfers):
+    """The blobs of one actor. To accept uploads, its kind must set `uploadBytesMax`.
+
+    The client's timeout applies to each part, not to a whole transfer.
+    """
+
+    def __init__(self, session: Session, address: Address) -> None:
+        self._session: Session = session
+        self._address: Address = address
 
     def list(self) -> AsyncStream[Blob]:
         """Lists the actor's blobs."""
@@ -79,7 +93,7 @@ class AsyncBlobs:
             page: dict[str, Any] = {"blobs": [], "more": True}
             while page["more"]:
                 after = page["blobs"][-1]["id"] if page["blobs"] else None
-                page = await self._call(self._address, "list", {"after": after})
+                page = await self._call(None, "list", {"after": after})
                 for document in page["blobs"]:
                     yield decode(document, Blob)
 
@@ -87,18 +101,21 @@ class AsyncBlobs:
 
     async def delete(self, blob: Blob | str) -> None:
         """Deletes a blob. It is not an error if the blob does not exist."""
-        address, blob_id = self._locate(blob)
+        owner, blob_id = _locate(blob)
+        address = owner or self._address
         await self._session.fetch(Request("DELETE", f"{address.path}/blobs/{path_segment(blob_id)}", address))
 
-    def _locate(self, blob: Blob | str) -> tuple[Address, str]:
-        return (self._address, blob) if isinstance(blob, str) else (Address.of(blob.kind, blob.key), blob.id)
-
     async def _call(
-        self, address: Address, operation: str, members: dict[str, Any], timeout: float | None = None
+        self, owner: Address | None, operation: str, members: dict[str, Any], timeout: float | None = None
     ) -> Any:
+        address = owner or self._address
         body = encode({name: value for name, value in members.items() if value is not None})
         path = f"{address.path}/actions/apus:blob-{operation}"
         return (await self._session.fetch(Request("POST", path, address, body, timeout=timeout)))["output"]
+
+
+def _locate(blob: Blob | str) -> tuple[Address | None, str]:
+    return (None, blob) if isinstance(blob, str) else (Address.of(blob.kind, blob.key), blob.id)
 
 
 async def _pieces(content: Content) -> AsyncGenerator[bytes, None]:

@@ -6,13 +6,14 @@ from functools import wraps
 from typing import Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 
 from ._actor import AsyncActor
-from ._blobs import AsyncBlobs
+from ._blobs import AsyncBlobs, AsyncBlobTransfers
 from ._client import AsyncClient
 from ._codec import Result
 from ._streams import AsyncStream
 from ._transport import BlockingTransport
 
 Inner = TypeVar("Inner")
+Wrapped = TypeVar("Wrapped", covariant=True)
 Item = TypeVar("Item")
 Parameters = ParamSpec("Parameters")
 
@@ -28,9 +29,9 @@ def complete(operation: Awaitable[Item]) -> Item:
     raise TypeError("an asynchronous argument requires AsyncClient")
 
 
-class _Wrapper(Generic[Inner]):
-    def __init__(self, inner: Inner) -> None:
-        self._inner: Inner = inner
+class _Wrapper(Generic[Wrapped]):
+    def __init__(self, inner: Wrapped) -> None:
+        self._inner: Wrapped = inner
 
 
 class Stream(_Wrapper[AsyncStream[Item]]):
@@ -80,6 +81,14 @@ def _streaming(
         return Stream(method(self._inner, *arguments, **keywords))
 
     return call
+
+
+class BlobTransfers(_Wrapper[AsyncBlobTransfers]):
+    """The synchronous form of `AsyncBlobTransfers`."""
+
+    store = _blocking(AsyncBlobTransfers.store)
+    read = _blocking(AsyncBlobTransfers.read)
+    read_parts = _streaming(AsyncBlobTransfers.read_parts)
 
 
 class Blobs(_Wrapper[AsyncBlobs]):

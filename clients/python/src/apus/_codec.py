@@ -35,6 +35,11 @@ def decode(value: Any, returns: type[Result] | None) -> Result:
         raise unexpected_response(f"the request succeeded, but {error}") from error
 
 
+def decode_input(value: Any, target: Any) -> Any:
+    """Converts a job's input. Raises `TypeError` or `ValueError` if it does not match the type."""
+    return _from_json(value, target, "the input")
+
+
 def _json_name(field: dataclasses.Field[Any]) -> str:
     return str(field.metadata.get("json", field.name))
 

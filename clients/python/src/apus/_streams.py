@@ -101,7 +101,7 @@ async def follow(
                 if reply.document:
                     yield convert(ServerEvent("message", None, reply.document.get("output")))
                 return
-            async with aclosing(_events(session, reply.response)) as events:
+            async with aclosing(server_events(session, reply.response)) as events:
                 async for event in events:
                     if event.name == "end":
                         return
@@ -124,7 +124,7 @@ async def follow(
         await session.transport.sleep(0.25)
 
 
-async def _events(session: Session, response: httpx.Response) -> AsyncGenerator[ServerEvent, None]:
+async def server_events(session: Session, response: httpx.Response) -> AsyncGenerator[ServerEvent, None]:
     parser = EventParser()
     async with aclosing(session.transport.chunks(response)) as chunks:
         async for chunk in chunks:

@@ -1,0 +1,206 @@
+"""The interface that handlers see, and the conversion of their inputs, outputs and exceptions."""
+
+import asyncio
+import inspect
+import logging
+import math
+import threading
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+from ._address import Address
+from ._blobs import AsyncBlobTransfers
+from ._blocking import BlobTransfers, complete
+from ._codec import decode_input, encode
+from ._errors import ApusError
+
+VALUE_BYTES_MAX: int = 256 << 10
+CHECKPOINT_BYTES_MAX: int = 16 << 10
+# Leaves room for the lease in a request of 1 MiB.
+OUTPUT_BYTES_MAX: int = (1 << 20) - 1024
+MESSAGE_LENGTH_MAX: int = 4000
+
+logger: logging.Logger = logging.getLogger("apus.worker")
+
+# Performs "report" or "blob" for a job. It raises `lease.lost` after the job was cancelled.
+Call: TypeAlias = Callable[[str, dict[str, Any]], Coroutine[Any, Any, Any]]
+# The JSON member of `apus:job-finish` that states how the job ended, such as `"output":1`.
+Outcome: TypeAlias = bytes
+
+
+class JobCancelled(asyncio.CancelledError):
+    """The job was cancelled, or has moved to another worker. `except Exception` does not catch it."""
+
+
+class Unretryable(Exception):
+    """Raise this exception, or a subclass, to fail the step regardless of its retry policy."""
+
+
+class RetryAfter(Exception):
+    """Raise this exception to set the delay before the step's next attempt."""
+
+    def __init__(self, seconds: float, message: str = "") -> None:
+        super().__init__(message or f"retry after {seconds:g} s")
+        self.milliseconds: int = max(0, math.ceil(seconds * 1000))
+
+
+@dataclass(frozen=True)
+class Assignment:
+    """The data of one attempt."""
+
+    task: str
+    actor: Address
+    # The output of `apus:job-start`.
+    document: dict[str, Any]
+
+
+class _JobFacts:
+    def __init__(self, assignment: Assignment) -> None:
+        self.task: str = assignment.task
+        self.kind: str = assignment.actor.kind
+        self.key: tuple[str, ...] = assignment.actor.key
+        self.step: str = assignment.document["step"]
+        self.attempt: int = assignment.document["attempt"]
+        self.idempotency_key: str = assignment.document["idempotencyKey"]
+        self.checkpoint: Any = assignment.document.get("checkpoint")
+        self.traceparent: str | None = assignment.document.get("traceparent")
+
+    def __str__(self) -> str:
+        return f"attempt {self.attempt} of step {self.step} of {self.kind} {'/'.join(self.key)}"
+
+
+class AsyncJob(_JobFacts):
+    """One attempt of a remote step, for an `async` handler. Cancelling the job cancels the handler's task.
+
+    `idempotency_key` is the same for all attempts, and `checkpoint` is the last one of an earlier attempt.
+    """
+
+    def __init__(self, assignment: Assignment, call: Call) -> None:
+        super().__init__(assignment)
+        self._call: Call = call
+        self.blobs: AsyncBlobTransfers = _JobBlobs(self._perform)
+
+    async def emit(self, value: object, *, checkpoint: object = None) -> None:
+        """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
+        await self._report(_encode_within(value, VALUE_BYTES_MAX, "value"), checkpoint)
+
+    async def heartbeat(self, *, checkpoint: object = None) -> None:
+        """Restarts the step's timeout. With a checkpoint, waits until the checkpoint is stored."""
+        await self._report(None, checkpoint)
+
+    async def _report(self, value: bytes | None, checkpoint: object) -> None:
+        saved = None if checkpoint is None else _encode_within(checkpoint, CHECKPOINT_BYTES_MAX, "checkpoint")
+        await self._perform("report", {"value": value, "checkpoint": saved})
+
+    async def _perform(self, operation: str, members: dict[str, Any]) -> Any:
+        try:
+            return await self._call(operation, members)
+        except ApusError as error:
+            if is_lease_lost(error):
+                raise JobCancelled from None
+            raise
+
+
+class Job(_JobFacts):
+    """The synchronous form of `AsyncJob`. After a cancellation, its methods raise `JobCancelled`."""
+
+    def __init__(self, assignment: Assignment, call: Call, cancelled: threading.Event) -> None:
+        super().__init__(assignment)
+        self._inner: AsyncJob = AsyncJob(assignment, call)
+        self._cancelled: threading.Event = cancelled
+        self.blobs: BlobTransfers = BlobTransfers(self._inner.blobs)
+
+    @property
+    def is_cancelled(self) -> bool:
+        return self._cancelled.is_set()
+
+    def emit(self, value: object, *, checkpoint: object = None) -> None:
+        """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
+        complete(self._inner.emit(value, checkpoint=checkpoint))
+
+    def heartbeat(self, *, checkpoint: object = None) -> None:
+        """Restarts the step's timeout. With a checkpoint, waits until the checkpoint is stored."""
+        complete(self._inner.heartbeat(checkpoint=checkpoint))
+
+    def sleep(self, seconds: float) -> None:
+        """Sleeps, but raises `JobCancelled` as soon as the job is cancelled."""
+        if self._cancelled.wait(seconds):
+            raise JobCancelled
+
+
+class _JobBlobs(AsyncBlobTransfers):
+    def __init__(self, call: Call) -> None:
+        self._perform: Call = call
+
+    async def _call(
+        self, owner: Address | None, operation: str, members: dict[str, Any], timeout: float | None = None
+    ) -> Any:
+        present = {name: value for name, value in members.items() if value is not None}
+        return await self._perform("blob", {"op": operation, **present})
+
+
+class Handler:
+    """A user's function, which receives the input as the annotated type of its second parameter."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        signature = inspect.signature(function, eval_str=True)
+        try:
+            signature.bind("job", "input")
+        except TypeError:
+            raise TypeError(f"the handler {function!r} must take a job and an input") from None
+        self.function: Callable[..., Any] = function
+        forms = (function, inspect.unwrap(function), type(function).__call__)
+        self.is_async: bool = any(map(inspect.iscoroutinefunction, forms))
+        parameter = list(signature.parameters.values())[:2][-1]
+        self._input_type: Any = Any if parameter.annotation is parameter.empty else parameter.annotation
+
+    def call(self, job: Job | AsyncJob, assignment: Assignment) -> Any:
+        return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
+
+    def run(self, job: Job, assignment: Assignment) -> Outcome:
+        try:
+            return success(self.call(job, assignment))
+        except BaseException as error:
+            return failure(error, job)
+
+    async def run_async(self, job: AsyncJob, assignment: Assignment) -> Outcome:
+        try:
+            return success(await self.call(job, assignment))
+        except BaseException as error:
+            return failure(error, job)
+
+
+def success(output: object) -> Outcome:
+    try:
+        return b'"output":' + _encode_within(output, OUTPUT_BYTES_MAX, "output")
+    except (TypeError, ValueError) as error:
+        raise Unretryable(str(error)) from error
+
+
+def failure(error: BaseException, job: object) -> Outcome:
+    if not isinstance(error, asyncio.CancelledError):
+        logger.warning("%s failed", job, exc_info=error)
+    document: dict[str, object] = {
+        "type": type(error).__name__,
+        "message": str(error)[:MESSAGE_LENGTH_MAX].encode(errors="replace").decode(),
+        "retryable": not isinstance(error, Unretryable),
+    }
+    if isinstance(error, RetryAfter):
+        document["retryAfterMs"] = error.milliseconds
+    return b'"error":' + encode(document)
+
+
+def lease_lost() -> ApusError:
+    return ApusError("lease", "lost", "the job was cancelled, or has moved to another worker")
+
+
+def is_lease_lost(error: ApusError) -> bool:
+    return (error.group, error.code) == ("lease", "lost")
+
+
+def _encode_within(value: object, limit: int, name: str) -> bytes:
+    content = encode(value)
+    if len(content) > limit:
+        raise ValueError(f"the {name} has {len(content):,} bytes of JSON; the limit is {limit:,}")
+    return content

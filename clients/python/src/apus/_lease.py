@@ -1,0 +1,194 @@
+"""One job, from its offer to its outcome. All of this code runs on the worker's own event loop."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._address import Address
+from ._codec import encode
+from ._errors import ApusError, RequestTimeoutError, UnreachableError
+from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
+from ._runners import Runner
+from ._session import Request, Session
+
+RELEASED: Outcome = b'"released":true'
+# With one more value of the maximum size, a full batch still fits a request.
+BATCH_BYTES: int = 512 << 10
+BATCH_VALUES: int = 1000
+
+
+@dataclass
+class _Batch:
+    """The reports for the next beat."""
+
+    values: list[bytes] = field(default_factory=list)
+    size: int = 0
+    checkpoint: bytes | None = None
+    is_progress: bool = False
+    # Set when the node has stored the batch, or the job was cancelled.
+    settled: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @property
+    def has_data(self) -> bool:
+        return bool(self.values or self.checkpoint)
+
+
+class Lease:
+    def __init__(self, session: Session, task: str, offer: dict[str, Any]) -> None:
+        self._session: Session = session
+        self._task: str = task
+        self._actor: Address = Address(offer["kind"], tuple(offer["key"]))
+        self._member: bytes = b'"lease":' + encode(offer["lease"])
+        self._outcome: Outcome | None = None
+        self._cancel_handler: Callable[[], object] = lambda: None
+        self._changed: asyncio.Event = asyncio.Event()
+        self._batch: _Batch = _Batch()
+        self._sending: _Batch = self._batch
+        self._offset: int = 0
+        self._beat_seconds: float = 0
+        self._progress_sent_at: float = 0
+        self._is_cancelled: bool = False
+        self._is_lost: bool = False
+        self.offers: int = 1
+        # Set when the handler has exited.
+        self.exited: asyncio.Event = asyncio.Event()
+
+    def __str__(self) -> str:
+        return f"the job of task {self._task} for {self._actor.kind} {'/'.join(self._actor.key)}"
+
+    async def start(self, runner: Runner) -> bool:
+        """Confirms the offer and starts the handler. Returns false if the offer was withdrawn."""
+        document, tried = None, 0
+        # The node can withdraw an offer and repeat it while a request is in flight.
+        while document is None and tried < self.offers and not self._is_cancelled:
+            tried = self.offers
+            try:
+                document = await self._send("start")
+            except ApusError as error:
+                if not is_lease_lost(error):
+                    logger.error("cannot start %s: %s", self, error)
+        if document is None or self._is_lost:
+            return False
+        self._beat_seconds = min(document["leaseMs"], document.get("timeoutMs") or document["leaseMs"]) / 3000
+        loop = asyncio.get_running_loop()
+
+        def exited(outcome: Outcome) -> None:
+            # The loop is closed if the handler has outlived the worker.
+            with suppress(RuntimeError):
+                loop.call_soon_threadsafe(self._handler_exited, outcome)
+
+        if self._is_cancelled:
+            self.exited.set()
+        else:
+            self._cancel_handler = runner(Assignment(self._task, self._actor, document), self._call, exited)
+        return True
+
+    async def keep(self) -> None:
+        """Renews the lease until the job has an outcome, and then reports the outcome."""
+        while not self._is_lost and (self._outcome is None or self._batch.has_data):
+            if not self._batch.has_data:
+                timer = asyncio.get_running_loop().call_later(self._beat_seconds, self._changed.set)
+                await self._changed.wait()
+                timer.cancel()
+            self._changed.clear()
+            if not self._is_lost and (self._outcome is None or self._batch.has_data):
+                await self._beat()
+        if self._outcome is not None and not self._is_lost:
+            await self._finish(self._outcome)
+
+    def lose(self) -> None:
+        """Cancels the handler, because the node has revoked the lease."""
+        self._is_lost = True
+        self._cancel(None)
+
+    def release(self) -> None:
+        """Cancels the handler, and returns the job to the node unless it has an outcome."""
+        self._cancel(RELEASED)
+
+    def _cancel(self, outcome: Outcome | None) -> None:
+        if not self._is_cancelled:
+            self._is_cancelled = True
+            self._cancel_handler()
+        self._outcome = self._outcome or outcome
+        for event in (self._batch.settled, self._sending.settled, self._changed):
+            event.set()
+
+    def _handler_exited(self, outcome: Outcome) -> None:
+        self._outcome = self._outcome or outcome
+        self.exited.set()
+        self._changed.set()
+
+    async def _call(self, operation: str, members: dict[str, Any]) -> Any:
+        self._check_running()
+        if operation == "blob":
+            return await self._send("blob", encode(members)[1:-1])
+        while len(self._batch.values) >= BATCH_VALUES or self._batch.size >= BATCH_BYTES:
+            await self._batch.settled.wait()
+            self._check_running()
+        batch = self._batch
+        batch.is_progress = True
+        if members["value"] is not None:
+            batch.values.append(members["value"])
+            batch.size += len(members["value"])
+        batch.checkpoint = members["checkpoint"] or batch.checkpoint
+        if batch.has_data or time.monotonic() - self._progress_sent_at > self._beat_seconds:
+            self._changed.set()
+        if members["checkpoint"]:
+            await batch.settled.wait()
+            self._check_running()
+
+    def _check_running(self) -> None:
+        if self._is_cancelled or self.exited.is_set():
+            raise lease_lost()
+
+    async def _beat(self) -> None:
+        batch = self._sending = self._batch
+        self._batch = _Batch()
+        members: list[bytes] = []
+        if batch.values:
+            members.append(b'"offset":%d,"values":[%s]' % (self._offset, b",".join(batch.values)))
+        if batch.checkpoint:
+            members.append(b'"checkpoint":' + batch.checkpoint)
+        if batch.is_progress:
+            members.append(b'"progress":true')
+            self._progress_sent_at = time.monotonic()
+        try:
+            await self._send("beat", *members)
+            self._offset += len(batch.values)
+        except ApusError as error:
+            if batch.has_data and not is_lease_lost(error):
+                # The stream would have a gap, so the attempt fails even if the handler has returned.
+                self._outcome = failure(error, self)
+                self._cancel(None)
+                self._batch = _Batch()
+            elif not is_lease_lost(error):
+                logger.warning("cannot renew the lease of %s: %s", self, error)
+        batch.settled.set()
+
+    async def _finish(self, outcome: Outcome, *, is_last_try: bool = False) -> None:
+        try:
+            await self._send("finish", outcome)
+        except ApusError as error:
+            if not is_lease_lost(error) and not is_last_try:
+                await self._finish(failure(error, self), is_last_try=True)
+
+    async def _send(self, operation: str, *members: bytes) -> Any:
+        """Repeats a request through any outage, because a new owner grants each lease a full period."""
+        body = b"{%s}" % b",".join((self._member, *members))
+        request = Request("POST", f"{self._actor.path}/job/{operation}", self._actor, body)
+        while not self._is_lost:
+            try:
+                return (await self._session.fetch(request))["output"]
+            except ApusError as error:
+                # An offer that was withdrawn can return, so only `start` keeps the lease.
+                if is_lease_lost(error) and operation != "start":
+                    self.lose()
+                is_outage = isinstance(error, RequestTimeoutError | UnreachableError)
+                if not is_outage and error.group not in ("cluster", "internal", "node"):
+                    raise
+                logger.warning("%s waits for a node: %s", self, error)
+            await asyncio.sleep(1)
+        raise lease_lost()

@@ -1,0 +1,213 @@
+"""The worker, which runs the handlers of remote steps."""
+
+import asyncio
+import os
+import re
+import secrets
+import signal
+import socket
+import ssl
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import httpx
+
+from ._errors import UnreachableError
+from ._job import Handler, logger
+from ._pool import PooledTransport
+from ._routing import Router
+from ._runners import Processes, Runner, directly, in_thread, on_loop
+from ._session import Session
+from ._task import Link, Subscription
+from ._transport import AsyncioTransport
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+SLOTS_MAX: int = 10_000
+# The time after which the worker logs an outage. It keeps retrying.
+REQUEST_SECONDS: float = 10
+# The time that released jobs have to reach a node, and that their handlers have to clean up.
+RELEASE_SECONDS: float = 5
+
+
+@dataclass(frozen=True)
+class _Task:
+    handler: Handler
+    slots: int
+    processes: Processes | None
+
+    def runner(self, loop: asyncio.AbstractEventLoop) -> Runner:
+        if self.handler.is_async:
+            return on_loop(self.handler, loop)
+        return in_thread(self.processes.run if self.processes else directly(self.handler))
+
+
+class Worker:
+    """Runs the jobs of remote steps. It only connects outward, and reconnects for as long as it runs.
+
+    The worker renews leases on a thread of its own, so a handler may block.
+
+    Args:
+        nodes: The URLs of one or more nodes or proxies, as a sequence or separated by commas.
+        token: A token with the scope `work`, or a function that returns the current one without blocking.
+        drain_timeout: The seconds that running jobs have to finish after `stop`, SIGTERM or Ctrl+C.
+        routing: Whether to discover the cluster's nodes and send each request to the actor's owner.
+        tls: The TLS settings, for example to trust a private certificate authority.
+    """
+
+    def __init__(
+        self,
+        nodes: str | Sequence[str],
+        *,
+        token: str | Callable[[], str] | None = None,
+        drain_timeout: float = 20,
+        routing: bool = True,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        self._router: Router = Router(nodes, follows_map=routing)
+        self._token: str | Callable[[], str] | None = token
+        self._drain_timeout: float = drain_timeout
+        self._tls: ssl.SSLContext | None = tls
+        self._tasks: dict[str, _Task] = {}
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._stops: int = 0
+        self._stop_requested: asyncio.Event = asyncio.Event()
+
+    def task(self, name: str, *, slots: int = 1, process: bool = False) -> Callable[[Function], Function]:
+        """Registers a handler, which receives a `Job` or an `AsyncJob` and the step's input.
+
+        Args:
+            name: The name of the `RemoteTask`.
+            slots: The number of jobs that run at once.
+            process: Whether a synchronous handler runs in child processes instead of threads. The worker
+                can then kill a cancelled handler, and survives a handler that crashes or holds the GIL.
+        """
+        if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9._-]{1,100}", name):
+            raise ValueError(f"{name!r} is not a valid task name; use 1 to 100 letters, digits, ., - or _")
+        if type(slots) is not int or not 1 <= slots <= SLOTS_MAX:
+            raise ValueError(f"slots must be an integer from 1 to {SLOTS_MAX}, not {slots!r}")
+
+        def register(function: Function) -> Function:
+            handler = Handler(function)
+            if self._loop:
+                raise RuntimeError(f"register task {name} before the worker starts")
+            if name in self._tasks:
+                raise ValueError(f"task {name} already has a handler")
+            if process and (handler.is_async or "<" in getattr(function, "__qualname__", "")):
+                raise ValueError("process=True needs a synchronous function at the top level of a module")
+            if process and os.name != "posix":
+                raise ValueError("process=True is not available on Windows")
+            self._tasks[name] = _Task(handler, slots, Processes(handler) if process else None)
+            return function
+
+        return register
+
+    def run(self) -> None:
+        """Works until SIGTERM, Ctrl+C or `stop`. Raises `AccessError` if a node rejects the token."""
+        is_main = threading.current_thread() is threading.main_thread()
+        numbers = (signal.SIGTERM, signal.SIGINT) if is_main else ()
+        previous = {number: signal.signal(number, lambda *arguments: self.stop()) for number in numbers}
+        try:
+            asyncio.run(self.serve())
+        finally:
+            for number, action in previous.items():
+                signal.signal(number, action)
+
+    async def serve(self) -> None:
+        """Works until `stop`, and runs `async` handlers on the caller's event loop. It handles no signals.
+
+        Cancelling this coroutine releases the running jobs immediately.
+        """
+        if self._loop or not self._tasks:
+            raise RuntimeError("a worker runs once, and needs at least one handler from @worker.task")
+        caller = asyncio.get_running_loop()
+        self._loop = loop = asyncio.new_event_loop()
+        ended: asyncio.Future[BaseException | None] = caller.create_future()
+
+        def main() -> None:
+            problem: BaseException | None = None
+            try:
+                with asyncio.Runner(loop_factory=lambda: loop) as runner:
+                    runner.run(self._work(caller))
+            except BaseException as error:
+                problem = error
+            caller.call_soon_threadsafe(ended.set_result, problem)
+
+        threading.Thread(target=main, name="apus-worker", daemon=True).start()
+        try:
+            if problem := await asyncio.shield(ended):
+                raise problem
+        except asyncio.CancelledError:
+            self.stop()
+            self.stop()
+            await ended
+            raise
+
+    def stop(self) -> None:
+        """Drains the worker. A second call releases the running jobs at once. Call it from any thread."""
+        self._stops += 1
+        if self._loop:
+            # The loop is closed after the worker has ended.
+            with suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(self._stop_requested.set)
+
+    async def _work(self, caller: asyncio.AbstractEventLoop) -> None:
+        link = self._link()
+        subscriptions = [
+            Subscription(name, task.slots, task.runner(caller), link) for name, task in self._tasks.items()
+        ]
+        listeners = [asyncio.create_task(subscription.listen()) for subscription in subscriptions]
+        try:
+            stopped = asyncio.create_task(self._stopped(times=1))
+            ended, _ = await asyncio.wait([stopped, *listeners], return_when=asyncio.FIRST_COMPLETED)
+            await self._drain(subscriptions)
+            for task in ended:
+                task.result()
+        finally:
+            for listener in listeners:
+                listener.cancel()
+            await asyncio.gather(*listeners, return_exceptions=True)
+            for processes in filter(None, (task.processes for task in self._tasks.values())):
+                processes.close()
+            await link.streams.close()
+            await link.requests.close()
+
+    async def _drain(self, subscriptions: list[Subscription]) -> None:
+        for subscription in subscriptions:
+            subscription.drain()
+        jobs = [job for subscription in subscriptions for job in subscription.jobs]
+        if not jobs:
+            return
+        logger.info("waiting up to %g s for %d jobs", self._drain_timeout, len(jobs))
+        finished = asyncio.create_task(asyncio.wait(jobs))
+        stopped = asyncio.create_task(self._stopped(times=2))
+        await asyncio.wait(
+            [finished, stopped], timeout=self._drain_timeout, return_when=asyncio.FIRST_COMPLETED
+        )
+        for subscription in subscriptions:
+            subscription.release()
+        await asyncio.wait([finished], timeout=RELEASE_SECONDS)
+
+    async def _stopped(self, times: int) -> None:
+        while self._stops < times:
+            await self._stop_requested.wait()
+            self._stop_requested.clear()
+
+    def _link(self) -> Link:
+        host = re.sub(r"[^A-Za-z0-9._-]", "-", socket.gethostname())[:70]
+        tls = self._tls or httpx.create_ssl_context()
+        return Link(
+            worker=f"{host}-{os.getpid()}-{secrets.token_hex(4)}",
+            streams=Session(AsyncioTransport(tls), self._router, self._current_token, REQUEST_SECONDS),
+            requests=Session(PooledTransport(tls), self._router, self._current_token, REQUEST_SECONDS),
+            has_token_function=callable(self._token),
+        )
+
+    def _current_token(self) -> str:
+        try:
+            return self._token() if callable(self._token) else self._token or ""
+        except Exception as error:
+            raise UnreachableError("client", "token_failed", f"cannot get a token: {error}") from error

@@ -1,0 +1,129 @@
+"""The parts of a worker that need no node."""
+
+import asyncio
+import functools
+import re
+import ssl
+from dataclasses import dataclass
+from pathlib import Path
+
+import httpx
+import pytest
+
+import apus
+from apus._pool import PooledTransport
+from apus.testing import FakeStep
+
+
+@dataclass
+class Book:
+    file: apus.Blob
+    pages: int
+
+
+def print_book(job: apus.Job, book: Book):
+    for page in range(job.checkpoint or 0, book.pages):
+        job.emit(page, checkpoint=page + 1)
+    return job.blobs.store(job.blobs.read(book.file) * 2)
+
+
+async def print_book_async(job: apus.AsyncJob, book: "Book"):
+    for page in range(job.checkpoint or 0, book.pages):
+        await job.emit(page, checkpoint=page + 1)
+    return await job.blobs.store(await job.blobs.read(book.file) * 2)
+
+
+@pytest.mark.parametrize("handler", [print_book, print_book_async, functools.partial(print_book_async)])
+def test_a_fake_step_cancels_and_resumes_a_handler(handler):
+    step = FakeStep(cancel_after=2)
+    book = {"file": step.blobs.store(b"x" * 300_000), "pages": 4}
+    with pytest.raises(apus.JobCancelled):
+        step.run(handler, book)
+    assert (step.emitted, step.checkpoint) == ([0, 1], 2)
+    assert step.blobs.read(step.run(handler, book)) == b"x" * 600_000
+    assert step.emitted == [0, 1, 2, 3]
+
+
+def test_a_fake_step_rejects_the_same_values_as_a_worker():
+    with pytest.raises(TypeError, match="the input has no member 'file'"):
+        FakeStep().run(print_book, {"pages": 1})
+    with pytest.raises(apus.Unretryable, match="cannot encode"):
+        FakeStep().run(lambda job, input: object())
+
+
+def test_invalid_registrations_are_rejected():
+    worker = apus.Worker("127.0.0.1:1")
+    with pytest.raises(RuntimeError, match="at least one handler"):
+        worker.run()
+    assert worker.task("print")(print_book) is print_book
+    for name, options, handler, message in [
+        ("print", {}, print_book, "already has a handler"),
+        ("a b", {}, print_book, "not a valid task name"),
+        (print_book, {}, print_book, "not a valid task name"),
+        ("a", {"slots": 0}, print_book, "slots must be"),
+        ("a", {}, lambda input: None, "must take a job and an input"),
+        ("a", {"process": True}, print_book_async, "synchronous function"),
+        ("a", {"process": True}, lambda job, input: None, "top level"),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=message):
+            worker.task(name, **options)(handler)
+
+
+def exchange(response):
+    """Sends two requests to a server that always gives this response. Returns bodies and connections."""
+    connections = []
+
+    async def serve(reader, writer):
+        connections.append(writer)
+        while not writer.is_closing() and await reader.read(1000):
+            writer.write(response.removesuffix(b"<close>"))
+            if response.endswith(b"<close>"):
+                writer.close()
+
+    async def main():
+        transport = PooledTransport(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        async with await asyncio.start_server(serve, "127.0.0.1") as server:
+            url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            request = httpx.Request("POST", url, content=b"{}", extensions={"timeout": {"read": 120}})
+            try:
+                return [(await transport.open(request)).content for _ in range(2)], len(connections)
+            finally:
+                await transport.close()
+                for writer in connections:
+                    writer.close()
+                    await writer.wait_closed()
+
+    return asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("response", "connections"),
+    [
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nAb", 1),
+        (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200\r\ncontent-length:2\r\n\r\nAb", 1),
+        (
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1;a\r\nA\r\n01\r\nb\r\n0\r\nA: b\r\n\r\n",
+            1,
+        ),
+        (b"HTTP/1.1 200 OK\r\nConnection: Close\r\nContent-Length: 2\r\n\r\nAb<close>", 2),
+        (b"HTTP/1.0 200 OK\r\n\r\nAb<close>", 2),
+    ],
+)
+def test_the_pool_reads_every_framing_of_a_response(response, connections):
+    assert exchange(response) == ([b"Ab", b"Ab"], connections)
+
+
+@pytest.mark.parametrize(
+    "response", [b"", b"SSH-2.0\r\n\r\n", b"HTTP/1.1 200\r\nContent-Length: 3\r\n\r\nAb"]
+)
+def test_the_pool_reports_a_broken_response_as_a_transport_error(response):
+    with pytest.raises(httpx.ReadError):
+        exchange(response + b"<close>")
+
+
+def test_the_handler_of_the_manual_passes_the_test_of_the_manual(monkeypatch):
+    monkeypatch.setenv("APUS_NODE", "127.0.0.1:1")
+    page = (Path(__file__).parents[3] / "docs/workflows/remote-steps.md").read_text()
+    names = {"__name__": "manual"}
+    exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), names)
+    names["test_transcode_resumes"]()
