@@ -99,6 +99,12 @@ static const unsigned char apus_index_js[] = {
 static const unsigned char apus_json_js[] = {
 #embed "pages/inspector/apus/json.js"
 };
+static const unsigned char apus_lease_thread_js[] = {
+#embed "pages/inspector/apus/lease-thread.js"
+};
+static const unsigned char apus_lease_js[] = {
+#embed "pages/inspector/apus/lease.js"
+};
 static const unsigned char apus_link_js[] = {
 #embed "pages/inspector/apus/link.js"
 };
@@ -140,6 +146,9 @@ static const unsigned char apus_token_renewal_js[] = {
 };
 static const unsigned char apus_ui_message_js[] = {
 #embed "pages/inspector/apus/ui-message.js"
+};
+static const unsigned char apus_worker_js[] = {
+#embed "pages/inspector/apus/worker.js"
 };
 static const unsigned char bulk_js[] = {
 #embed "pages/inspector/bulk.js"
@@ -237,6 +246,9 @@ static const unsigned char statuses_js[] = {
 static const unsigned char style_css[] = {
 #embed "pages/inspector/style.css"
 };
+static const unsigned char task_list_js[] = {
+#embed "pages/inspector/task-list.js"
+};
 static const unsigned char timeline_js[] = {
 #embed "pages/inspector/timeline.js"
 };
@@ -293,6 +305,8 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/exchange.js", SCRIPT, apus_exchange_js),
     PAGE("/inspector/apus/index.js", SCRIPT, apus_index_js),
     PAGE("/inspector/apus/json.js", SCRIPT, apus_json_js),
+    PAGE("/inspector/apus/lease-thread.js", SCRIPT, apus_lease_thread_js),
+    PAGE("/inspector/apus/lease.js", SCRIPT, apus_lease_js),
     PAGE("/inspector/apus/link.js", SCRIPT, apus_link_js),
     PAGE("/inspector/apus/node-urls.js", SCRIPT, apus_node_urls_js),
     PAGE("/inspector/apus/observation.js", SCRIPT, apus_observation_js),
@@ -307,6 +321,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/siphash.js", SCRIPT, apus_siphash_js),
     PAGE("/inspector/apus/token-renewal.js", SCRIPT, apus_token_renewal_js),
     PAGE("/inspector/apus/ui-message.js", SCRIPT, apus_ui_message_js),
+    PAGE("/inspector/apus/worker.js", SCRIPT, apus_worker_js),
     PAGE("/inspector/bulk.js", SCRIPT, bulk_js),
     PAGE("/inspector/cluster-changes.js", SCRIPT, cluster_changes_js),
     PAGE("/inspector/cluster-node.js", SCRIPT, cluster_node_js),
@@ -339,6 +354,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/session.js", SCRIPT, session_js),
     PAGE("/inspector/statuses.js", SCRIPT, statuses_js),
     PAGE("/inspector/style.css", STYLE, style_css),
+    PAGE("/inspector/task-list.js", SCRIPT, task_list_js),
     PAGE("/inspector/timeline.js", SCRIPT, timeline_js),
     PAGE("/inspector/timescale.js", SCRIPT, timescale_js),
     PAGE("/inspector/tree-statuses.js", SCRIPT, tree_statuses_js),

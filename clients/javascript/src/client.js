@@ -13,6 +13,7 @@ import { ReplyStream } from "./reply-stream.js"
 import { Search } from "./search.js"
 import { Session } from "./session.js"
 import { checkOptions, settings } from "./settings.js"
+import { Worker } from "./worker.js"
 
 /** @typedef {import("../types/index.js").ClientOptions} ClientOptions */
 /** @typedef {import("../types/index.js").Status} Status */
@@ -77,6 +78,18 @@ export class Client {
    */
   actor(kind, key) {
     return new Actor(new Address(kind, key), this)
+  }
+
+  /**
+   * Starts running the jobs of a remote task.
+   * @param {string} task
+   * @param {import("../types/index.js").WorkOptions | import("../types/index.js").Handler} options
+   * @param {import("../types/index.js").Handler} [handler]
+   */
+  work(task, options, handler) {
+    const host = { client: this, world: this.#world, urls: () => this.#baseURLs() }
+    return typeof options === "function" ? new Worker(host, task, {}, options)
+      : new Worker(host, task, options, handler)
   }
 
   /** How the connection stands. */
@@ -182,11 +195,16 @@ export class Client {
    * @returns {Promise<string>}
    */
   async authorizedURL(path) {
-    const node = this.#connections.usable[0]?.place.url ?? this.#seeds[0]
-    const url = new URL(node.http.replace(/\/connect$/, "") + path)
+    const url = new URL(this.#baseURLs()[0] + path)
     const token = await this.#world.getToken?.()
     if (token) url.searchParams.set("access_token", token)
     return url.href
+  }
+
+  /** The HTTP URLs of the connected nodes, and then of the configured ones. @returns {string[]} */
+  #baseURLs() {
+    const nodes = [...this.#connections.usable.map(link => link.place.url), ...this.#seeds]
+    return [...new Set(nodes.map(node => node.http.replace(/\/connect$/, "")))]
   }
 
   /** For `Actor`. @param {Actor} actor */

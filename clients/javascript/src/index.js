@@ -1,6 +1,7 @@
 import { Client } from "./client.js"
 
 export { ApusError } from "./errors.js"
+export { RetryAfter, Unretryable } from "./lease.js"
 
 /**
  * Makes a client; it connects when it is used first. What it takes and gives is described in

@@ -93,6 +93,9 @@ export interface Client<Registry = any> {
   ): Actor<KindOf<Registry, Name>>
   /** Finds, counts and manages many actors at once. */
   readonly actors: Actors<Registry>
+  /** Starts running the jobs of a remote task. The handler's result is the step's output. */
+  work<Input = any>(task: string, handler: Handler<Input>): Worker
+  work<Input = any>(task: string, options: WorkOptions, handler: Handler<Input>): Worker
   /** Calls the listener when `status` or `online` changes. Returns a function that removes the listener. */
   on(name: "status", listener: (status: Status) => void): () => void
   on(name: "online", listener: (online: boolean) => void): () => void
@@ -709,4 +712,60 @@ export interface Blobs {
   list(limits?: Limits): Promise<BlobReference[]>
   /** Needs the `operate` scope. */
   delete(blob: BlobReference, limits?: Limits): Promise<void>
+}
+
+export type Handler<Input = any> = (job: Job, input: Input) => unknown
+
+export interface WorkOptions {
+  /** The number of jobs that run at once. The default is 1. */
+  slots?: number
+  /** How long running jobs may continue after `stop`, before they move to another worker. Default: 20,000. */
+  drainTimeoutMs?: number
+  /**
+   * Whether SIGTERM and SIGINT stop the worker. The process then exits, unless it has another listener for
+   * the signal. The default is true.
+   */
+  handleSignals?: boolean
+  /** Receives the errors of handlers and of connections. The default writes them to the console. */
+  onError?: (error: unknown, job?: Job) => void
+}
+
+export interface Worker {
+  /** Resolves when the worker has stopped. Rejects if a node rejects the token or the client is closed. */
+  readonly done: Promise<void>
+  /** Accepts no more jobs, and waits for the running ones. A second call releases them at once. */
+  stop(): Promise<void>
+}
+
+/** One attempt of a remote step. */
+export interface Job {
+  readonly task: string
+  /** The kind of the run's actor. */
+  readonly kind: string
+  readonly key: readonly string[]
+  readonly step: string
+  /** Starts at 1. */
+  readonly attempt: number
+  /** The same for all attempts of the step. */
+  readonly idempotencyKey: string
+  /** The last checkpoint of an earlier attempt. */
+  readonly checkpoint: any
+  readonly traceparent: string | undefined
+  /** Aborts when the job is cancelled or moves to another worker. */
+  readonly signal: AbortSignal
+  /** Reads the blobs that the input refers to, and stores blobs for the output. */
+  readonly blobs: Pick<Blobs, "store" | "read">
+  /** Appends a value to the step's progress stream. With a checkpoint, resolves when both are stored. */
+  emit(value: unknown, options?: { checkpoint?: unknown }): Promise<void>
+  /** Restarts the step's timeout. With a checkpoint, resolves when the checkpoint is stored. */
+  heartbeat(options?: { checkpoint?: unknown }): Promise<void>
+}
+
+/** Throw this error from a handler to fail the step regardless of its retry policy. */
+export class Unretryable extends Error {}
+
+/** Throw this error from a handler to set the delay before the step's next attempt. */
+export class RetryAfter extends Error {
+  constructor(delayMs: number, message?: string)
+  readonly delayMs: number
 }

@@ -4,6 +4,7 @@ import { ask, follow, followHealth } from "./node.js"
 import { attentionList, problemList } from "./problem-list.js"
 import { attentionChecks, byUrgency, problemsPath, problemTotalsPath, summarize } from "./problems.js"
 import { groupOf } from "./statuses.js"
+import { lacksWorkers, taskList, tasksPath } from "./task-list.js"
 import { View } from "./view.js"
 import { count, several, short, staleAfterMs } from "./words.js"
 import "./actor-list.js"
@@ -38,12 +39,14 @@ export class HomePage extends View {
       check,
       poll: this.polls.get(`actors/count?${filterOf(check.query)}&group=kind&limit=1000`, { intervalMs }),
     }))
-    const [color, headline] = this.#headline(failing, attention, census.value?.count)
+    const tasks = this.polls.get(tasksPath, { intervalMs: 5_000 }).value
+    const [color, headline] = this.#headline(failing, attention, census.value?.count, tasks?.tasks ?? [])
     return [
       h("header.head", { class: color }, h("h1.lead", headline)),
       h("div.cards",
         problemList(problems?.value, this.polls),
         !isSearching && attentionList(attention),
+        !isSearching && taskList(tasks),
         !isSearching && h("node-activity", { key: "activity", ".census": census.value?.groups }),
         h("actor-list", { key: "actors", ".query": this.query })),
     ]
@@ -53,9 +56,10 @@ export class HomePage extends View {
    * @param {import("./poll.js").Poll} failing the count of runs with an error
    * @param {{ check: any, poll: import("./poll.js").Poll }[]} attention the count of each check
    * @param {number | undefined} actors
+   * @param {import("./task-list.js").Task[]} tasks
    * @returns {[string, string]} a color and a sentence
    */
-  #headline({ value, asOf = Infinity, error }, attention, actors) {
+  #headline({ value, asOf = Infinity, error }, attention, actors, tasks) {
     if (this.#outage) return ["failed", this.#outage]
     if (error) return ["failed", `Cannot check for problems: ${error.message}`]
     const { nodes = 0, nodesUp = 0 } = this.#cluster ?? {}
@@ -69,6 +73,11 @@ export class HomePage extends View {
       const { noun, condition, color } = check
       facts.push(`${several(poll.value.count, noun)} ${condition}`)
       colors.push(color)
+    }
+    const unserved = tasks.filter(lacksWorkers).length
+    if (unserved > 0) {
+      facts.push(`${several(unserved, "task")} without a worker`)
+      colors.push("stuck")
     }
     if (facts.length > 0) return [colors[0], `${facts.join(", ")}${age}.`]
     const isLoading = attention.some(({ poll }) => !poll.value && !poll.error)

@@ -382,6 +382,19 @@ test("axe-core finds no serious problem on any page, in either theme", async () 
   await page.close()
 })
 
+test("the home page and the run name a task without a worker", async () => {
+  await ask(actor("remoteJob/unserved"), "PUT", { task: "transcode", input: null })
+  const page = await open("#/")
+  await page.shows("1 task without a worker")
+  assert.match(await page.evaluate(`document.querySelector("table.tasks tbody").innerText`),
+    /transcode\s+1 step\s.*\s0 of 0 slots\s+No worker/)
+  await page.evaluate(`location.hash = "#/actors/remoteJob/unserved"`)
+  await page.shows("No worker is connected for task")
+  await page.isSound()
+  await page.close()
+  await ask(actor("remoteJob/unserved"), "DELETE")
+})
+
 // The last one: the node goes away.
 test("a lost node is said calmly, and the page goes on when it is back", async () => {
   await ask(actor("order/order-9"), "PUT")

@@ -57,11 +57,12 @@ export class Nodes {
   all = []
 
   /**
-   * @param {{ count?: number, origins?: string[], token?: string, program?: string, services?: string }}
-   *   [options] `services` is a URL that replaces the standard mock services
+   * @param {{ count?: number, origins?: string[], token?: string, program?: string, services?: string,
+   *   args?: string[] }} [options] `services` is a URL that replaces the standard mock services
    */
-  static async start({ count = 1, origins = [], token, program = "announced", services } = {}) {
+  static async start({ count = 1, origins = [], token, program = "announced", services, args = [] } = {}) {
     const nodes = new Nodes()
+    nodes.args = args
     nodes.services = services
     nodes.token = token
     nodes.program = program
@@ -82,6 +83,7 @@ export class Nodes {
   /** Starts a node, also once more. @param {number} index */
   async begin(index) {
     const args = ["--data", join(this.folder, String(index)), "--listen", `127.0.0.1:${this.ports[index]}`]
+    args.push(...this.args)
     if (this.count > 1) args.push("--mesh", `127.0.0.1:${this.ports[this.count + index]}`)
     for (const origin of this.origins) args.push("--allow-origin", origin)
     this.all[index] = await Program.start(this.program, args, {

@@ -1,0 +1,308 @@
+import { Address, byteCount } from "./address.js"
+import { Blobs } from "./blobs.js"
+import { ApusError } from "./errors.js"
+import { format } from "./json.js"
+import { renewWhileBlocked } from "./lease-thread.js"
+
+/** @typedef {import("../types/index.js").Job} Job */
+/**
+ * The parts of a client that a worker uses.
+ * @typedef {object} Host
+ * @property {import("./client.js").Client} client
+ * @property {import("./connections.js").World} world
+ * @property {() => string[]} urls
+ */
+
+const valueBytesMax = 256 << 10
+const checkpointBytesMax = 16 << 10
+/** Leaves room for the rest of a message of 1 MiB. */
+const outputBytesMax = (1 << 20) - (16 << 10)
+const batchBytesMax = 512 << 10
+const batchValuesMax = 1000
+const released = '"released":true'
+
+export class Unretryable extends Error {}
+
+export class RetryAfter extends Error {
+  /** @param {number} delayMs @param {string} [message] */
+  constructor(delayMs, message = `retry after ${delayMs} ms`) {
+    super(message)
+    if (!Number.isFinite(delayMs) || delayMs < 0) throw new TypeError("delayMs must be a non-negative number")
+    this.delayMs = delayMs
+  }
+}
+
+/** The reports for one beat. */
+class Batch {
+  /** @type {string[]} */
+  values = []
+  size = 0
+  /** @type {string | undefined} */
+  checkpoint
+  settle = () => {}
+  /** Resolves when the node has stored the batch, or the job was cancelled. @type {Promise<void>} */
+  settled = new Promise(resolve => { this.settle = () => resolve(undefined) })
+}
+
+/** One job, from its offer to its outcome. */
+export class Lease {
+  /** How often the node has offered this lease. */
+  offers = 1
+  /** Resolves when the handler has exited. @type {Promise<void>} */
+  exited = Promise.resolve()
+  #host
+  #name
+  #address
+  #onError
+  /** Aborts the handler. */
+  #cancellation = new AbortController()
+  /** Aborts the requests. */
+  #loss = new AbortController()
+  /** The JSON member that states how the job ended. @type {string | undefined} */
+  #outcome
+  /** @type {Batch[]} */
+  #batches = []
+  /** @type {Batch | undefined} */
+  #sending
+  #offset = 0
+  #isProgress = false
+  #progressSentAt = -Infinity
+  #beatMs = 0
+  #leaseMs = 0
+  #wake = () => {}
+
+  /**
+   * @param {Host} host
+   * @param {{ lease: string, kind: string, key: string[] }} offer
+   * @param {(error: unknown, job?: Job) => void} onError
+   */
+  constructor(host, { lease, kind, key }, onError) {
+    this.#host = host
+    this.#name = lease
+    this.#address = new Address(kind, key)
+    this.#onError = onError
+  }
+
+  /**
+   * Confirms the offer, runs the handler and reports its outcome. A cancelled handler can exit later.
+   * @param {string} task
+   * @param {import("../types/index.js").Handler} handler
+   */
+  async run(task, handler) {
+    const started = await this.#start()
+    if (!started) return
+    this.#leaseMs = started.leaseMs
+    this.#beatMs = Math.min(started.leaseMs, started.timeoutMs ?? Infinity) / 3
+    await this.#postponeThread()
+    if (!this.#cancellation.signal.aborted) {
+      this.exited = this.#handle(handler, this.#job(task, started), started.input)
+    }
+    await this.#keep()
+    renewWhileBlocked(this.#name)
+    if (!this.#outcome) return
+    await this.#send("finish", this.#outcome).catch(error => this.#isLost
+      || this.#send("finish", this.#failure(error)).catch(() => {}))
+  }
+
+  /** Cancels the handler, because the node has revoked the lease. */
+  lose() {
+    this.#loss.abort(lost())
+    this.#cancel(undefined)
+  }
+
+  /** Cancels the handler, and returns the job to the node unless it has an outcome. */
+  release() {
+    this.#cancel(released)
+  }
+
+  get #isLost() {
+    return this.#loss.signal.aborted
+  }
+
+  /** @param {string | undefined} outcome */
+  #cancel(outcome) {
+    this.#outcome ??= outcome
+    this.#cancellation.abort(lost())
+    for (const batch of [this.#sending, ...this.#batches]) batch?.settle()
+    this.#wake()
+  }
+
+  /** @returns {Promise<any>} the job's description, or undefined if the offer was withdrawn */
+  async #start() {
+    // The node can withdraw an offer and repeat it while a request is in flight.
+    for (let tried = 0; tried < this.offers && !this.#cancellation.signal.aborted;) {
+      tried = this.offers
+      try { return await this.#send("start") } catch (error) { if (!isLoss(error)) this.#onError(error) }
+    }
+  }
+
+  /** @param {string} task @param {any} started @returns {Job} */
+  #job(task, { step, attempt, idempotencyKey, checkpoint, traceparent }) {
+    const { signal } = this.#cancellation
+    // Stands in for every actor in `Blobs`, because the job's actor serves all of its blobs.
+    /** @type {any} */
+    const actor = {
+      call: async (/** @type {string} */ action, /** @type {object} */ input) => {
+        signal.throwIfAborted()
+        const members = format({ op: action.replace("apus:blob-", ""), ...input }) ?? ""
+        return this.#send("blob", members.slice(1, -1))
+      },
+    }
+    return {
+      task, kind: this.#address.kind, key: this.#address.key, step, attempt, idempotencyKey, checkpoint,
+      traceparent, signal, blobs: new Blobs(actor, /** @type {any} */ ({ actor: () => actor })),
+      emit: (value, options) => this.#report(encode(value, valueBytesMax, "value"), options?.checkpoint),
+      heartbeat: options => this.#report(undefined, options?.checkpoint),
+    }
+  }
+
+  /** @param {import("../types/index.js").Handler} handler @param {Job} job @param {unknown} input */
+  async #handle(handler, job, input) {
+    try {
+      const output = success(await handler(job, input))
+      this.#outcome ??= output
+    } catch (error) {
+      if (!job.signal.aborted) this.#outcome ??= this.#failure(error, job)
+    }
+    this.#wake()
+  }
+
+  /** @param {string | undefined} value @param {unknown} checkpoint @returns {Promise<void>} */
+  #report(value, checkpoint) {
+    const hasCheckpoint = checkpoint !== undefined && checkpoint !== null
+    const saved = hasCheckpoint ? encode(checkpoint, checkpointBytesMax, "checkpoint") : undefined
+    let batch = this.#batches.at(-1)
+    this.#isProgress = true
+    if (!this.#outcome && !this.#isLost && (value ?? saved)) {
+      if (!batch || batch.values.length >= batchValuesMax || batch.size >= batchBytesMax) {
+        this.#batches.push(batch = new Batch())
+      }
+      if (value) batch.values.push(value)
+      batch.size += byteCount(value ?? "")
+      batch.checkpoint = saved ?? batch.checkpoint
+    }
+    if (batch || this.#host.world.clock.now() - this.#progressSentAt > this.#beatMs) this.#wake()
+    const wait = saved || this.#batches.length > 1 ? batch?.settled : undefined
+    const reported = Promise.resolve(wait).then(() => this.#cancellation.signal.throwIfAborted())
+    // A cancellation must not end the process of a handler that does not await its reports.
+    reported.catch(() => {})
+    return reported
+  }
+
+  /** Renews the lease until the job has an outcome and all its reports are stored. */
+  async #keep() {
+    const isNeeded = () => !this.#isLost && (!this.#outcome || this.#batches.length > 0)
+    while (isNeeded()) {
+      if (this.#batches.length === 0) {
+        let cancelTimer = () => {}
+        await new Promise(resolve => {
+          this.#wake = () => resolve(undefined)
+          cancelTimer = this.#host.world.clock.after(this.#beatMs, this.#wake)
+        })
+        cancelTimer()
+      }
+      if (isNeeded()) await this.#beat()
+    }
+  }
+
+  async #beat() {
+    const batch = this.#sending = this.#batches.shift()
+    const members = [`"progress":${this.#isProgress}`]
+    if (batch?.values.length) members.push(`"offset":${this.#offset},"values":[${batch.values.join(",")}]`)
+    if (batch?.checkpoint) members.push(`"checkpoint":${batch.checkpoint}`)
+    if (this.#isProgress) this.#progressSentAt = this.#host.world.clock.now()
+    this.#isProgress = false
+    try {
+      await this.#send("beat", members.join(","))
+      this.#offset += batch?.values.length ?? 0
+      await this.#postponeThread()
+    } catch (error) {
+      if (!this.#isLost && batch) {
+        // The stream would have a gap, so the attempt fails even if the handler has returned.
+        this.#outcome = this.#failure(error)
+        this.#cancel(undefined)
+        this.#batches = []
+      } else if (!this.#isLost) this.#onError(error)
+    }
+    batch?.settle()
+  }
+
+  async #postponeThread() {
+    const { kind, key } = this.#address
+    const path = `/v2/actors/${kind}/${key.map(encodeURIComponent).join(",")}/job/beat`
+    const urls = this.#host.urls().map(url => url + path)
+    let token
+    try { token = await this.#host.world.getToken?.() } catch { return }
+    renewWhileBlocked(this.#name, { urls, token, periodMs: 0.4 * this.#leaseMs })
+  }
+
+  /**
+   * Repeats a request through any outage, because a new owner grants each lease a full period.
+   * @param {string} operation
+   * @param {string} [members]
+   * @returns {Promise<any>}
+   */
+  async #send(operation, members) {
+    const { client, world } = this.#host
+    const input = [`"lease":${JSON.stringify(this.#name)}`, ...members ? [members] : []].join(",")
+    // The operations can be repeated, so they need no sequence number.
+    const call = { json: `,"action":"apus:job-${operation}","input":{${input}}`, isReading: true }
+    const limits = { timeoutMs: 10_000, signal: this.#loss.signal }
+    for (;;) {
+      try {
+        return (await client.request(this.#address, { type: "call", ...call }, limits)).output
+      } catch (error) {
+        // An offer that was withdrawn can return, so only `start` keeps the lease.
+        if (isLoss(error) && operation !== "start" || client.status === "closed") this.lose()
+        if (this.#isLost || !isOutage(error, this.#host)) throw error
+      }
+      await new Promise(resolve => world.clock.after(1_000, () => resolve(undefined)))
+    }
+  }
+
+  /** @param {any} error @param {Job} [job] @returns {string} */
+  #failure(error, job) {
+    this.#onError(error, job)
+    const type = (error?.name === "Error" ? error.constructor.name : error?.name) || "Error"
+    return `"error":${JSON.stringify({
+      type: String(type),
+      // A node would reject an unpaired surrogate.
+      message: String(error?.message ?? error).slice(0, 4000).replace(/\p{Surrogate}/gu, "\ufffd"),
+      retryable: !(error instanceof Unretryable),
+      retryAfterMs: error instanceof RetryAfter ? Math.ceil(error.delayMs) : undefined,
+    })}`
+  }
+}
+
+const lost = () => new ApusError("lease", "lost", "the job was cancelled, or has moved to another worker")
+
+/** @param {unknown} error */
+const isLoss = error => error instanceof ApusError && error.is("lease", "lost")
+
+/**
+ * Whether a request can succeed later.
+ * @param {unknown} error
+ * @param {Host} host
+ */
+export function isOutage(error, { client, world }) {
+  if (!(error instanceof ApusError)) return false
+  if (error.is("access", "unauthenticated")) return Boolean(world.renewsToken) && client.status !== "denied"
+  if (error.group === "client") return !["closed", "denied", "no_websocket"].includes(error.code)
+  return ["cluster", "internal", "node"].includes(error.group) || error.is("access", "limited")
+    || error.is("request", "deadline_exceeded")
+}
+
+/** @param {unknown} output @returns {string} */
+function success(output) {
+  try { return `"output":${encode(output, outputBytesMax, "output")}` } catch (error) {
+    throw new Unretryable(error.message)
+  }
+}
+
+/** @param {unknown} value @param {number} limit @param {string} name @returns {string} */
+function encode(value, limit, name) {
+  const text = format(value) ?? "null"
+  const size = byteCount(text)
+  if (size > limit) throw new RangeError(`the ${name} has ${size} bytes of JSON; the limit is ${limit}`)
+  return text
+}
