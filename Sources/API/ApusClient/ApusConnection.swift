@@ -35,7 +35,7 @@ public final class ApusConnection: Sendable {
     let loop: any EventLoop
     let configuration: ClientConfiguration
     let dialer: NodeDialer
-    private let logger: Logger
+    let logger: Logger
 
     /// Creates a connection to one node and its cluster. The first request, or `connect()`, opens it.
     ///

@@ -21,8 +21,7 @@ package struct OperatorCommand: AsyncParsableCommand {
         version: Release.version,
         subcommands: [
             NewCommand.self, StatusCommand.self, BusiestCommand.self, ActorsCommand.self, RunsCommand.self,
-            SchedulesCommand.self,
-            QueuesCommand.self, LimitsCommand.self, SQLCommand.self,
+            SchedulesCommand.self, QueuesCommand.self, LimitsCommand.self, TasksCommand.self, SQLCommand.self,
             TypesCommand.self, ClusterCommand.self, TokensCommand.self, AuditCommand.self,
             BackupCommand.self, VerifyCommand.self, DoctorCommand.self,
         ])

@@ -20,6 +20,7 @@ struct TokensCommand: AsyncParsableCommand {
                   cluster   view and change the cluster and its tokens
                   follow    view only an actor's state and the status of its run
                   cancel    cancel runs
+                  work      run the jobs of the remote tasks that --task names
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -27,8 +28,8 @@ struct TokensCommand: AsyncParsableCommand {
         @Option(
             help: ArgumentHelp(
                 """
-                The token's scopes: read, call, operate, cluster, follow or cancel. Separate several \
-                with commas, or repeat the option.
+                The token's scopes: read, call, operate, cluster, follow, cancel or work. Separate \
+                several with commas, or repeat the option.
                 """,
                 valueName: "scopes"), completion: .list(AccessScopes.allNames))
         var may: [String]
@@ -47,6 +48,9 @@ struct TokensCommand: AsyncParsableCommand {
                 """, valueName: "pattern"))
         var key: [String] = []
 
+        @Option(help: "A remote task for the scope work, or '*' for all tasks. Repeat for several tasks.")
+        var task: [String] = []
+
         @Option(
             help: ArgumentHelp("The token's lifetime, such as 90s, 15m, 1h or 30d.", valueName: "time"),
             transform: Age.parse)
@@ -61,7 +65,7 @@ struct TokensCommand: AsyncParsableCommand {
         func run() async throws {
             let scopes = may.flatMap { $0.split(separator: ",").map(String.init) }
             let wanted = Payload.object([
-                "may": scopes, "name": name, "kinds": kind, "keys": key,
+                "may": scopes, "name": name, "kinds": kind, "keys": key, "tasks": task.nonEmpty,
                 "expiresInSeconds": expires.map { Int($0.seconds) }, "requestsPerSecond": rate,
             ])
             try await common.perform { node in
@@ -122,12 +126,17 @@ extension TokenDocument {
     var permissionSummary: String {
         let actors = "\(kinds.isEmpty ? "actors of all kinds" : kinds.joined(separator: ", "))"
         let keys = keys.isEmpty ? "" : " with keys matching \(keys.joined(separator: ", "))"
-        return "may \(may.joined(separator: ", ")) \(actors)\(keys); expires \(expiryText)"
+        let target: String = may == ["work"] ? "" : " \(actors)\(keys)"
+        return "may \(scopeTexts.joined(separator: ", "))\(target); expires \(expiryText)"
+    }
+
+    private var scopeTexts: [String] {
+        may.map { $0 == "work" ? "work(\((tasks ?? []).joined(separator: ",")))" : $0 }
     }
 
     var cells: [String] {
         [
-            id, name, may.joined(separator: " "), kinds.isEmpty ? "all" : kinds.joined(separator: " "),
+            id, name, scopeTexts.joined(separator: " "), kinds.isEmpty ? "all" : kinds.joined(separator: " "),
             keys.isEmpty ? "all" : keys.joined(separator: " "), expiryText,
         ]
     }

@@ -1,0 +1,112 @@
+import ApusBase
+import ApusProtocol
+import Logging
+import NIOCore
+import Synchronization
+
+/// Receives the offers of one task, and gives each a slot.
+///
+/// It runs on the connection's event loop, because busy handlers can occupy all threads of the global executor.
+actor TaskSubscription {
+    private let task: String
+    private let slots: Int
+    private let worker: String
+    private let connection: ApusConnection
+    private let handler: JobLease.Handler
+    private var leases: [Lease: JobLease] = [:]
+    private var waiting: [JobLease] = []
+    private var occupied: Int = 0
+    /// The cancelled handlers that still run. The node regards their slots as free.
+    private var lingering: Int = 0
+    private var isDraining: Bool = false
+    private var listener: Task<Void, Never>?
+    /// Nil unless the subscription is open.
+    private var onRejection: (@Sendable (ActorError) -> Void)?
+
+    nonisolated var unownedExecutor: UnownedSerialExecutor { connection.loop.executor.asUnownedSerialExecutor() }
+
+    init(_ task: String, _ slots: Int, worker: String, _ connection: ApusConnection, handler: @escaping JobLease.Handler) {
+        (self.task, self.slots, self.worker) = (task, slots, worker)
+        (self.connection, self.handler) = (connection, handler)
+    }
+
+    func open(onRejection: @escaping @Sendable (ActorError) -> Void) {
+        self.onRejection = onRejection
+        reconnect()
+    }
+
+    /// Accepts no more jobs, and releases those that still run after `timeout`.
+    func drain(within timeout: Duration) async {
+        isDraining = true
+        reconnect()
+        await waitForJobs(upTo: timeout)
+        for lease in leases.values { lease.release() }
+        await waitForJobs(upTo: .seconds(5))
+        onRejection = nil
+        listener?.cancel()
+    }
+
+    private func waitForJobs(upTo timeout: Duration) async {
+        let deadline: Duration = connection.now + timeout
+        while occupied > 0, connection.now < deadline { await connection.loop.sleep(for: .milliseconds(20)) }
+    }
+
+    /// Advertises the current number of slots.
+    private func reconnect() {
+        listener?.cancel()
+        if let onRejection { listener = Task { await listen(onRejection) } }
+    }
+
+    private func listen(_ reject: (ActorError) -> Void) async {
+        guard let address = ActorAddress(task: task), 1...JobRequest.slotsMax ~= slots else {
+            return reject(.badRequest("task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"))
+        }
+        while !Task.isCancelled {
+            let request: JobRequest = .work(worker: worker, slots: isDraining ? 0 : slots - lingering)
+            var events = connection.stream(address, request.definition.action, request.document).makeAsyncIterator()
+            do {
+                while let event = try await events.next() { receive(event.payload) }
+            } catch {
+                let canRenew: Bool = connection.configuration.accessTokenProvider != nil
+                if let error = error as? ActorError, error.typedCode == .forbidden || error.typedCode == .unauthenticated && !canRenew {
+                    return reject(error)
+                }
+                if !Task.isCancelled { connection.logger.notice("reconnecting for jobs of \(task): \(error)") }
+            }
+            await connection.loop.sleep(for: .milliseconds(Int.random(in: 250...750)))
+        }
+    }
+
+    private func receive(_ event: Payload) {
+        guard let id = event["lease"]?.string.flatMap({ Lease($0) }) else { return }
+        if event["type"]?.string == "cancel" { leases.removeValue(forKey: id)?.lose() }
+        guard event["type"]?.string == "offer", let kind = try? ActorKind(event["kind"]?.string ?? ""),
+            let key = try? ActorKey(event["key"]?.strings ?? []), leases[id]?.offers.add(1, ordering: .relaxed) == nil
+        else { return }
+        let lease: JobLease = JobLease(id, ActorAddress(kind: kind, key: key), connection)
+        leases[id] = lease
+        waiting.append(lease)
+        fillSlots()
+    }
+
+    private func fillSlots() {
+        while !isDraining, occupied < slots, !waiting.isEmpty {
+            occupied += 1
+            Task { [lease = waiting.removeFirst()] in await work(on: lease) }
+        }
+    }
+
+    private func work(on lease: JobLease) async {
+        let cancelledHandler: Task<Void, Never>? = await lease.run(handler)
+        if leases[lease.id] === lease { leases[lease.id] = nil }
+        if let cancelledHandler {
+            lingering += 1
+            reconnect()
+            await cancelledHandler.value
+            lingering -= 1
+            reconnect()
+        }
+        occupied -= 1
+        fillSlots()
+    }
+}

@@ -1,0 +1,53 @@
+import ApusBase
+import ApusProtocol
+import ArgumentParser
+import NIOHTTP1
+
+struct TasksCommand: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "tasks", abstract: "Show the backlog, oldest wait and workers of remote tasks.")
+
+    @OptionGroup var common: CommonOptions
+
+    @Argument(help: "A task whose workers to list. Omit it to list all tasks that have steps or workers.")
+    var name: String?
+
+    func run() async throws {
+        try await common.perform { node in
+            var tasks: [TaskDocument] = []
+            var hasMore: Bool = true
+            while hasMore {
+                let path: String =
+                    name.map { "/tasks/" + ActorKey.percentEncoded($0) }
+                    ?? "/tasks?limit=500&after=\(tasks.last?.name ?? "")"
+                let bytes: [UInt8] = try await node.sendWithRetries(.GET, path)
+                if common.json { Console.print(json: bytes) }
+                let page: TaskDocument.Page? = name == nil ? try node.decode(TaskDocument.Page.self, from: bytes) : nil
+                tasks += try page?.tasks ?? [node.decode(TaskDocument.self, from: bytes)]
+                hasMore = page?.more == true && page?.tasks.isEmpty == false
+            }
+            if !common.json { Console.print(TaskDocument.table(of: tasks, listsWorkers: name != nil)) }
+        }
+    }
+}
+
+extension TaskDocument {
+    package static func table(of tasks: [TaskDocument], listsWorkers: Bool) -> [String] {
+        guard !tasks.isEmpty else { return ["no task has steps or workers"] }
+        var table: TextTable = TextTable([
+            ("TASK", .left), ("WAITING", .right), ("OLDEST WAIT", .right), ("RUNNING", .right),
+            ("SLOTS", .right), ("WORKERS", .right),
+        ])
+        var workers: TextTable = TextTable([("WORKER", .left), ("RUNNING", .right), ("SLOTS", .right)])
+        for task in tasks {
+            table.add([
+                task.name, "\(task.waiting)", task.waiting > 0 ? Phrases.duration(task.oldestWaitSeconds) : "-",
+                "\(task.running)", "\(task.slots)", task.workers.isEmpty ? "none" : "\(task.workers.count)",
+            ])
+            for worker in task.workers where listsWorkers {
+                workers.add([worker.name, "\(worker.running)", "\(worker.slots)"])
+            }
+        }
+        return table.lines(.automatic) + (workers.isEmpty ? [] : [""] + workers.lines(.automatic))
+    }
+}

@@ -1,0 +1,21 @@
+import ApusCLI
+import ApusProtocol
+import Testing
+
+@Suite("Tasks on a terminal")
+struct TaskTextTests {
+    @Test("The table shows each task's backlog, oldest wait and workers")
+    func tableShowsBacklogAndWorkers() {
+        let unserved = TaskDocument { ($0.name, $0.waiting, $0.oldestWaitSeconds) = ("embed", 3, 12) }
+        let served = TaskDocument {
+            ($0.name, $0.running, $0.slots) = ("transcode", 1, 2)
+            $0.workers = [TaskDocument.Worker { ($0.name, $0.running, $0.slots) = ("w-1", 1, 2) }]
+        }
+        let lines = TaskDocument.table(of: [unserved, served], listsWorkers: true)
+        let expected = [
+            "TASK WAITING OLDEST WAIT RUNNING SLOTS WORKERS", "embed 3 12 s 0 0 none", "transcode 0 - 1 2 1", "",
+            "WORKER RUNNING SLOTS", "w-1 1 2",
+        ]
+        #expect(lines.map { $0.split(separator: " ").joined(separator: " ") } == expected)
+    }
+}
