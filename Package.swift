@@ -36,7 +36,7 @@ let basicExamples = [
     "Onboarding", "Order", "Counter", "Worker", "EmailDrip", "Migration", "Auction", "Checkout",
     "OrderProcessor",
 ]
-let advancedExamples = ["Agent", "Subscription", "Chat", "ChatRoom"]
+let advancedExamples = ["Agent", "Subscription", "Chat", "ChatRoom", "Library"]
 let examples: [String] = basicExamples + advancedExamples
 let exampleWorkflows: [String] =
     basicExamples.map { "\($0)/\($0).swift" } + ["Shared/BasicWorkflows.swift", "Shared/Services.swift"]
@@ -50,6 +50,7 @@ let otherExampleFiles =
     examples.map { "\($0)/README.md" } + [
         "README.md", "Demo", "ExampleNode", "OrderProgress", "OutsideWorldServer", "Chat/Node", "Chat/page",
         "Chat/run", "Chat/serve.js", "ChatRoom/page", "ChatRoom/serve.js", "HelpDesk", "package.json",
+        "Library/ask.py", "Library/requirements.txt", "Library/run", "Library/worker.py",
     ]
 
 /// The files to exclude from one of the targets that share the Examples folder.

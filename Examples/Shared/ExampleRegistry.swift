@@ -14,6 +14,7 @@ public struct ExampleRegistry: Registry {
     public let checkout: Checkout
     public let agent: Agent
     public let orderProcessor: OrderProcessor
+    public let library = Library()
     public let subscription = Subscription(
         secret: ProcessInfo.processInfo.environment["STRIPE_WEBHOOK_SECRET"] ?? "")
 
