@@ -110,6 +110,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	shellcheck deploy/build-image deploy/wait-for-cluster Scripts/test-containers Scripts/test-deploy \
 		Tests/Deploy/local-cluster
+	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
@@ -209,7 +210,7 @@ bench-compare: deps ## Compare benchmarks with the commit BASE (options: PAIRS=1
 
 bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs temporal or micromamba)
 	@./Scripts/install-missing python3-venv postgresql strace
-	@$(call build_release,bench)
+	@$(call build_release,bench announced)
 	Benchmarks/peers/compare "$(RELEASE)"
 
 ##@ Documentation
