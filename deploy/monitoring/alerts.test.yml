@@ -275,3 +275,16 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, kind: support, severity: ticket }
             exp_annotations: { summary: "agents of kind support have had open approvals for a day" }
+  - interval: 1m
+    input_series:
+      - { series: 'apus_task_steps_waiting{job="apus", task="transcode"}', values: 3x20 }
+      - { series: 'apus_task_slots{job="apus", task="transcode"}', values: 2x9 0x10 }
+      - { series: 'apus_task_steps_waiting{job="apus", task="idle"}', values: 0x20 }
+      - { series: 'apus_task_slots{job="apus", task="idle"}', values: 0x20 }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: ApusTaskWithoutWorkers, exp_alerts: [] }
+      - eval_time: 16m
+        alertname: ApusTaskWithoutWorkers
+        exp_alerts:
+          - exp_labels: { job: apus, task: transcode, severity: ticket }
+            exp_annotations: { summary: "3 steps wait for task transcode, which has no worker" }

@@ -81,6 +81,13 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "more than half of the step attempts at {{ $labels.instance }} fail"
+      - alert: ApusTaskWithoutWorkers
+        # A draining worker is connected, but has no slots.
+        expr: max by (job, task) (apus_task_steps_waiting) > 0 and max by (job, task) (apus_task_slots) == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} steps wait for task {{ $labels.task }}, which has no worker"
       - alert: ApusAnswersFail
         expr: >
           rate(apus_agent_answers_failed_total[15m]) > 0.25 * rate(apus_agent_answers_completed_total[15m])
