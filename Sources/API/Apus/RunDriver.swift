@@ -22,6 +22,8 @@ package protocol RunDriver: AnyObject, Sendable {
 
     /// Searches the actors of all partitions.
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult
+    /// Returns the closure with which a test has replaced a remote task, if any.
+    func replacement(ofTask name: String) -> RemoteJob.Replacement?
     /// Whether a step must call `waitUntilAllowed` before it starts.
     var gatesSteps: Bool { get }
     @concurrent func waitUntilAllowed(_ request: StepRequest) async throws
@@ -180,14 +182,17 @@ package final class StepRequest: Sendable {
     package let limit: StepLimit?
     package let formerName: String?
     package let failsIfOversized: Bool
+    /// The job, if workers run the attempts instead of `effect`.
+    package let job: RemoteJob?
 
     init(
         name: String, scope: WorkflowCore.Node, retry: RetryPolicy, retryIf: (@Sendable (any Error) -> Bool)?,
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
         rollback: (@Sendable (OperationResult?) async throws -> Void)? = nil, rollsBackFailure: Bool = false,
-        limit: StepLimit? = nil, formerName: String? = nil
+        limit: StepLimit? = nil, formerName: String? = nil, job: RemoteJob? = nil
     ) {
+        self.job = job
         self.formerName = formerName
         failsIfOversized = commit != nil && OversizedTurn.shouldFail
         self.limit = limit
@@ -225,6 +230,7 @@ package final class StepRequest: Sendable {
         rollsBackFailure = false
         isRollback = true
         formerName = nil
+        job = nil
         failsIfOversized = false
     }
 }

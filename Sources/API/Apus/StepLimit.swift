@@ -18,6 +18,8 @@ public struct StepLimit: Hashable, Sendable {
     private var additionalLimits: [StepLimit] = []
     package var group: LimitDemand.Group = LimitDemand.Group()
     private var invalidValue: String?
+    /// The name of the remote task whose queue this limit is.
+    package private(set) var task: String?
 
     /// Allows at most `count` attempts with this key to run at the same time.
     public static func concurrency(_ key: String, _ count: Int) -> StepLimit {
@@ -95,7 +97,12 @@ public struct StepLimit: Hashable, Sendable {
         return limit
     }
 
-    private init(key: String) { self.key = key }
+    private init(key: String) {
+        self.key = key
+        if key.hasPrefix(ActorAddress.taskKeyPrefix) { invalidValue = "its key is reserved for remote tasks" }
+    }
+
+    init(task name: String) { (key, task) = (ActorAddress.taskKeyPrefix + name, name) }
 
     private mutating func validatedCount(_ value: Int, _ name: String, minimum least: Int) -> UInt64 {
         if value < least || UInt64(value) > LimitRule.countMax {
@@ -125,6 +132,9 @@ public struct StepLimit: Hashable, Sendable {
 
     /// Why the limit is invalid; nil if it is valid.
     package var validationError: String? {
+        if let task, !Lease.isValid(name: task) {
+            return "the task name \"\(task.prefix(200))\" is invalid; use \(Lease.nameRule)"
+        }
         guard 1...ActorKey.partBytesMax ~= key.utf8.count else {
             return
                 "the limit key is \(key.utf8.count) bytes long, but must have 1 to \(ActorKey.partBytesMax)"

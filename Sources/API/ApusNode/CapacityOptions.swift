@@ -28,6 +28,14 @@ struct CapacityOptions: ParsableArguments {
             """, valueName: "size"))
     var maxMemory: String?
 
+    @Option(
+        help: ArgumentHelp(
+            """
+            How long a worker may be silent before its job moves to another worker, from 1 to 3600 \
+            (default: 30). Environment: APUS_JOB_LEASE_SECONDS.
+            """, valueName: "seconds"))
+    var jobLeaseSeconds: Int?
+
     func validate() throws {
         var settings = HostSettings()
         try apply(to: &settings)
@@ -43,6 +51,12 @@ struct CapacityOptions: ParsableArguments {
         }
         if let count = try Self.count(maxWaitingSteps, "APUS_MAX_WAITING_STEPS") {
             settings.waitingStepsMax = count
+        }
+        if let seconds = try ServeCommand.number(jobLeaseSeconds, "APUS_JOB_LEASE_SECONDS") {
+            guard 1...3_600 ~= seconds else {
+                throw ValidationError("the job lease must be from 1 to 3600 seconds, not \(seconds)")
+            }
+            settings.leasePeriod = .seconds(seconds)
         }
     }
 

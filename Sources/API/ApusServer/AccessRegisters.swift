@@ -88,6 +88,10 @@ final class ClusterAccess: TokenRegistry {
         // Reject the `follow` and `cancel` scopes before format version 3, because older nodes do not
         // recognize them.
         for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
+            // Older nodes cannot decode the tasks that follow a grant with the `work` scope.
+            if grant.scopes.contains(.work), map.constants.formats.version < .v5 {
+                throw .upgradePending("a token with the work scope", needs: .v5)
+            }
             guard map.constants.formats.version < .v3 else { continue }
             throw .upgradePending("a token with the follow or cancel scope", needs: .v3)
         }

@@ -75,6 +75,7 @@ final class RestartableHost: ActorService {
     ) -> ActorHost {
         var settings = settings
         settings.beforeEffect = { try await faults.beforeEffect(in: incarnation, at: clock.reading().wall) }
+        settings.taskReplacement = { name in faults.taskReplacements.withLock { $0[name] } }
         return ActorHost(kinds: definitions, store: store, clock: clock, settings: settings, logger: logger) {
             _ in
         }

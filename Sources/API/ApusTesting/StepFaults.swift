@@ -26,6 +26,8 @@ final class StepFaults: Sendable {
     }
 
     private let state = Mutex(State())
+    /// The closures that replace remote tasks, by task name.
+    let taskReplacements: Mutex<[String: RemoteJob.Replacement]> = Mutex([:])
 
     func fail(_ step: String, _ error: any Error, times: Int) {
         state.withLock { $0.failures.append(Failure(step: step, error: error, remainingCount: times)) }

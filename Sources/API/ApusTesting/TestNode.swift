@@ -163,6 +163,26 @@ public final class TestNode<R: Registry>: Sendable {
     /// Delays each attempt of a step in virtual time.
     public func delay(step: String, by duration: Duration) { faults.delay(step, by: duration) }
 
+    // MARK: Remote tasks
+
+    /// Runs the steps of a remote task in the node, so that the test needs no worker.
+    ///
+    /// ```swift
+    /// node.replace(Studio.transcode) { file, attempt in try await attempt.blobs.copy(file) }
+    /// ```
+    ///
+    /// Call this method before a run reaches such a step. The input and the output are converted to JSON and
+    /// back, and the step's retry policy applies to the errors that `handler` throws.
+    public func replace<Input, Output>(
+        _ task: RemoteTask<Input, Output>,
+        with handler: @escaping @Sendable (Input, StepAttempt) async throws -> Output
+    ) {
+        let replacement: RemoteJob.Replacement = { json, attempt in
+            try PayloadCoding.encode(await handler(PayloadCoding.decode(Input.self, from: json), attempt))
+        }
+        faults.taskReplacements.withLock { $0[task.name] = replacement }
+    }
+
     // MARK: Inspection
 
     /// Returns the operations of an actor's run, one on each line, such as `wait-3-days: sleep completed`.

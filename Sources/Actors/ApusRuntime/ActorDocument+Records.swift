@@ -128,8 +128,9 @@ extension EntryDocument {
             idempotencyKey = entry.idempotencyKey(run: run)
             outcome = entry.operation.isOutcomeUnknown ? "unknown" : nil
             (startedAt, attempts) = (start.instant, Int(clamping: count))
-            failures = failed.nonEmpty?.map { $0.failure.document(of: $0) }
-            add(state)
+            failures = failed.filter { !$0.isLeased }.nonEmpty?.map { $0.failure.document(of: $0) }
+            let isLeased: Bool = failed.last?.isLeased == true && entry.operation.isOpen
+            if isLeased { (status, outcome) = ("running", nil) } else { add(state) }
         case .turn(.completed(let result)): value = .encoded(result)
         case .turn(.failed(let error)), .attempt(let error?): setFailure(error)
         case .sleep(let end, let done): (status, until) = (done ? status : "sleeping", end.instant)

@@ -12,7 +12,9 @@ extension ActorHost {
 
     package func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         let limit = min(max(1, limit), 1_000)
-        if kind == ActorAddress.limitKind { return try await listLimits(after: after, limit: limit) }
+        if let kind, kind == ActorAddress.limitKind || kind == ActorAddress.taskKind {
+            return try await listLimits(kind: kind, after: after, limit: limit)
+        }
         var after = after
         while true {
             let (page, hasMore) = try await addresses(kind: kind, after: after, limit: limit)

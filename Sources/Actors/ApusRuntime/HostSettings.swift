@@ -1,3 +1,4 @@
+import Apus
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -22,6 +23,9 @@ package struct HostSettings: Sendable {
     /// The maximum number of steps that wait for a limit or for node capacity, divided evenly among the
     /// shards. Beyond that, new actors are rejected with `node.overloaded`.
     package var waitingStepsMax = 1_000_000
+    /// How long the lease of a remote step lasts without a request from its worker. A worker must start an
+    /// offered job within a third of this time.
+    package var leasePeriod: Duration = .seconds(30)
     /// The process's memory limit; nil for none. New actors are rejected above 90% of it. See `fit`.
     package var memoryBytesMax: Int?
     /// Whether `memoryBytesMax` is the container's limit, which can change while the node runs.
@@ -70,6 +74,8 @@ package struct HostSettings: Sendable {
     package var isFirstProgram: Bool = false
     /// A test hook that runs before each step attempt. If it throws, the step's body is skipped.
     package var beforeEffect: (@Sendable () async throws -> Void)?
+    /// A test hook that returns the closure to run instead of a remote task's workers.
+    package var taskReplacement: (@Sendable (_ task: String) -> RemoteJob.Replacement?)?
     /// The tracer that was installed when the settings were created; nil if there is none.
     package var tracer = TraceSpan.installedTracer
     /// Receives the duration of each step attempt and each sampled commit, on the shard's thread.

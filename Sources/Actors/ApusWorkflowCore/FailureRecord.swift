@@ -27,11 +27,19 @@ extension FailureRecord {
     /// The step's body succeeded, and the run is stalled until the step's commit turn can be stored.
     package static let commitPending = "commit pending"
 
+    /// The lease of a remote step's attempt expired.
+    package static let workerLost: String = "WorkerLost"
+    /// Not a failure: marks the attempt that a worker is running. See `RunCore.lease`.
+    package static let leased: String = "leased to a worker"
+
     /// Whether the step's commit turn has yet to run.
     package var isCommitPending: Bool { type == Self.commitPending }
 
     var leavesOutcomeUnknown: Bool {
-        [Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.crashFailureType].contains(type)
+        [
+            Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.crashFailureType, Self.workerLost,
+            Self.leased,
+        ].contains(type)
     }
 }
 
@@ -55,10 +63,27 @@ package struct AttemptRecord: Hashable, Sendable {
     package var startedAt: UInt64
     package var endedAt: UInt64
     package var failure: FailureRecord
+    /// The JSON with which a worker can resume a remote step. Only the step's last record has one.
+    package var checkpoint: [UInt8]?
+
     package init(startedAt: UInt64, endedAt: UInt64, failure: FailureRecord) {
         self.startedAt = startedAt
         self.endedAt = endedAt
         self.failure = failure
+    }
+
+    package var isLeased: Bool { failure.type == FailureRecord.leased }
+
+    func write(to writer: inout ByteWriter, _ version: UInt8) {
+        writer.varint(startedAt)
+        writer.varint(endedAt)
+        failure.write(to: &writer)
+        if version > 12 { writer.optional(checkpoint) { $0.blob($1) } }
+    }
+
+    init(from reader: inout ByteReader, _ version: UInt8) throws(WireError) {
+        (startedAt, endedAt, failure) = (try reader.varint(), try reader.varint(), try .read(&reader))
+        if version > 12 { checkpoint = try reader.optional { reader throws(WireError) in try reader.blob() } }
     }
 }
 

@@ -160,8 +160,9 @@ package struct HistoryEntry: Hashable, Sendable {
     ///
     /// Each version added: 2, message priority and delivery count; 3, messages to other actors; 4,
     /// interrupted attempts; 5, branches and compensation; 6, results of failed steps; 7, code versions; 8,
-    /// error values; 9, input digests; 10, message senders; 11, message origins; 12, fan-out items.
-    package static let version: UInt8 = 12
+    /// error values; 9, input digests; 10, message senders; 11, message origins; 12, fan-out items; 13,
+    /// checkpoints of remote steps.
+    package static let version: UInt8 = 13
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 
@@ -246,6 +247,7 @@ extension HistoryOperation {
         case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
         case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
         case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.deliveryCount != 1 } ? 2 : 1
+        case .step(_, _, let failures, _) where failures.last?.checkpoint != nil: 13
         case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
         case .step(.uncommitted, _, _, _), .rollback(.uncommitted, _, _, _): 6
         case .step(.failed(let failure, _), _, _, _), .rollback(.failed(let failure, _), _, _, _),
@@ -262,11 +264,7 @@ extension HistoryOperation {
             writer.varint(attempts)
             writer.varint(startedAt)
             writer.varint(failures.count)
-            for failure in failures {
-                writer.varint(failure.startedAt)
-                writer.varint(failure.endedAt)
-                failure.failure.write(to: &writer)
-            }
+            for failure in failures { failure.write(to: &writer, version) }
             state.write(to: &writer, version)
         case .turn(.completed(let value)):
             writer.byte(0)
@@ -384,12 +382,7 @@ extension HistoryOperation {
         let startedAt = try reader.varint()
         let count = try reader.count("failed attempts", limit: HistoryEntry.failuresMax)
         var failures: [AttemptRecord] = []
-        for _ in 0..<count {
-            let started = try reader.varint()
-            let ended = try reader.varint()
-            failures.append(
-                AttemptRecord(startedAt: started, endedAt: ended, failure: try FailureRecord.read(&reader)))
-        }
+        for _ in 0..<count { failures.append(try AttemptRecord(from: &reader, version)) }
         let state: StepState
         switch try reader.byte() {
         case 0: state = .completed(value: try reader.blob())

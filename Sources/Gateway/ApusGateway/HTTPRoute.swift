@@ -87,6 +87,9 @@ package enum HTTPRoute: Hashable, Sendable {
             self = try Self.choose(["DELETE": .access(.revoke(name))], method)
         case ("limits", _):
             self = .limits(try LimitRoute(method: method, path: path[...], query: query))
+        case ("tasks", 1...2):
+            self = try Self.readOnly(
+                .limits(LimitRoute(task: segments.dropFirst().first, query: query)), method)
         case ("backup", 2...3): self = .backup(try Self.parseBackup(segments.dropFirst(), method))
         case ("audit", 1): self = try Self.readOnly(.audit(limit: Self.limit(query, default: 100)), method)
         case ("busiest", 1): self = try Self.readOnly(.busiest(limit: Self.limit(query, default: 10)), method)

@@ -44,6 +44,11 @@ enum LimitHolders {
     private static func summary(of limit: Payload) -> String? {
         guard let key = limit["key"]?.string, let used = limit["used"].flatMap({ Int($0.text) })
         else { return nil }
+        if let task = limit["task"], let name = task["name"]?.string, limit["override"] == nil {
+            guard task["slots"]?.integer != 0 else { return "No worker is connected for task \"\(name)\"." }
+            let (running, slots) = (task["running"]?.integer ?? 0, task["slots"]?.integer ?? 0)
+            return "The workers of task \"\(name)\" have \(running) of \(slots) slots in use."
+        }
         var facts: [String] = []
         if let time = limit["pausedUntil"]?.string {
             facts.append("is paused until \(time) by a Retry-After")

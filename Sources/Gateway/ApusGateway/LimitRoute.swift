@@ -1,12 +1,26 @@
 import ApusBase
 import ApusProtocol
 
-/// A route under `/limits`, which lists, shows, overrides or resets flow control limits.
+/// A route under `/limits`, which lists, shows, overrides or resets flow control limits, or under
+/// `/tasks`, which describes the limits of remote tasks.
 package enum LimitRoute: Hashable, Sendable {
     case list(after: ActorAddress?, limit: Int)
     case show(ActorAddress)
     case override(ActorAddress)
     case reset(ActorAddress)
+    case listTasks(after: ActorAddress?, limit: Int)
+    case showTask(ActorAddress)
+
+    init(task name: String?, query: Substring) throws(HTTPRoute.Rejection) {
+        func address(_ name: String?) throws(HTTPRoute.Rejection) -> ActorAddress? {
+            guard let name, !name.isEmpty else { return nil }
+            if let address = ActorAddress(task: name) { return address }
+            throw .init(error: .validation("a task name must be \(Lease.nameRule)", field: "name"))
+        }
+        let after: ActorAddress? = try address(HTTPRoute.parameters(query)["after"])
+        let limit: Int = try HTTPRoute.limit(query, default: 100)
+        self = try address(name).map(Self.showTask) ?? .listTasks(after: after, limit: limit)
+    }
 
     /// Parses a request. Everything in `path` after `/limits/` is the key, which may contain slashes.
     init(method: String, path: Substring, query: Substring) throws(HTTPRoute.Rejection) {
@@ -49,7 +63,7 @@ package enum LimitRoute: Hashable, Sendable {
 
     var isMutating: Bool {
         switch self {
-        case .list, .show: false
+        case .list, .show, .listTasks, .showTask: false
         case .override, .reset: true
         }
     }
@@ -57,7 +71,7 @@ package enum LimitRoute: Hashable, Sendable {
     /// The command's name in the audit log.
     var name: String {
         switch self {
-        case .list, .show: "limits"
+        case .list, .show, .listTasks, .showTask: "limits"
         case .override(let address): "limits set \(address.key)"
         case .reset(let address): "limits reset \(address.key)"
         }
@@ -73,6 +87,13 @@ package enum LimitRoute: Hashable, Sendable {
                 await service.list(kind: ActorAddress.limitKind, after: after, limit: limit))
             let limits = page.actors.compactMap { $0.description["limit"]?.verbatim }
             return .object(["limits": limits, "more": page.hasMore])
+        case .listTasks(let after, let limit):
+            let page = try ActorPage(
+                await service.list(kind: ActorAddress.taskKind, after: after, limit: limit))
+            let tasks = page.actors.compactMap { $0.description["limit"]?["task"]?.verbatim }
+            return .object(["tasks": tasks, "more": page.hasMore])
+        case .showTask(let address):
+            return try await Self.fetchDocument(service, address, .describe)["task"] ?? .null
         case .show(let address): return try await Self.fetchDocument(service, address, .describe)
         case .override(let address):
             _ = try LimitRule(document: body)

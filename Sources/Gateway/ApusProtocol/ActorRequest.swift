@@ -66,6 +66,8 @@ package struct ActorRequest: Sendable {
         case connection(ConnectionRequest)
         /// Writes, reads, lists or deletes blobs. The reply is an `output`.
         indirect case blob(BlobRequest)
+        /// Receives or performs the jobs of a remote task. The reply is an `output`.
+        indirect case job(JobRequest)
     }
 
     package var target: ActorAddress

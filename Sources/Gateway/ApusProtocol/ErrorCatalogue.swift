@@ -311,6 +311,9 @@ extension ActorError.Code {
         "stream.interrupted", 503, retry: .later,
         "Start the stream again. Yield values with positions so that clients resume automatically.")
 
+    /// The job of a remote step has finished or was cancelled, or its lease has expired.
+    public static let leaseLost = Self("lease.lost", 409, "Stop the job's handler and discard its result.")
+
     /// The blob is incomplete, or it or its actor was deleted.
     public static let blobNotFound = Self(
         "blob.not_found", 404, "Check the reference. To keep a blob longer than its actor, copy it.")
@@ -359,6 +362,6 @@ extension ActorError.Code {
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,
         unknownPartition, unknownJoinToken, streamRequired, streamInterrupted, streamExpired, streamNotFound,
         connectionsUnsupported, connectionClosed, tooManyConnections, tooManySignals, streamEnded,
-        blobNotFound, uploadInterrupted, tooManyUploads,
+        blobNotFound, uploadInterrupted, tooManyUploads, leaseLost,
     ]
 }

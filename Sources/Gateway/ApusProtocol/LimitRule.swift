@@ -125,20 +125,36 @@ package struct LimitRule: Hashable, Sendable {
 }
 
 /// Each limit has an actor address with a reserved kind, so that ordinary routing delivers its messages and
-/// requests to its partition.
+/// requests to its partition. The queue of a remote task is a limit with a kind of its own.
 extension ActorAddress {
     package static let limitKind = "apus-limit"
+    package static let taskKind: String = "apus-task"
+    /// The start of a task's limit key. The task's name follows.
+    package static let taskKeyPrefix: String = "apus:task/"
     /// The action that overrides a limit's rule. The input `null` removes the override.
     package static let overrideLimitAction = "override"
 
     /// Creates the address of the limit with this key. Returns `nil` if the key is empty or too long.
     package init?(limit key: String) {
+        guard !key.hasPrefix(Self.taskKeyPrefix) else {
+            self.init(task: String(key.dropFirst(Self.taskKeyPrefix.count)))
+            return
+        }
         guard !key.isEmpty,
             let address = try? ActorAddress(kind: ActorKind(Self.limitKind), key: ActorKey([key]))
         else { return nil }
         self = address
     }
 
-    package var isLimit: Bool { kind.name == Self.limitKind }
-    package var limitKey: String { key.parts.first ?? "" }
+    /// Creates the address of a remote task. Returns `nil` if the name is invalid.
+    package init?(task name: String) {
+        guard Lease.isValid(name: name),
+            let address = try? ActorAddress(kind: ActorKind(Self.taskKind), key: ActorKey([name]))
+        else { return nil }
+        self = address
+    }
+
+    package var isLimit: Bool { kind.name == Self.limitKind || kind.name == Self.taskKind }
+    package var limitKey: String { taskName.map { Self.taskKeyPrefix + $0 } ?? key.parts.first ?? "" }
+    package var taskName: String? { kind.name == Self.taskKind ? key.parts.first : nil }
 }

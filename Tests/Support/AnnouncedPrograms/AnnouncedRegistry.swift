@@ -20,6 +20,8 @@ public struct AnnouncedRegistry: Registry {
     public let verifyAlarm: VerifyAlarm
     public let verifyReminder = VerifyReminder()
     public let verifyPoison: VerifyPoison = VerifyPoison()
+    package let remoteJob: RemoteJobs = RemoteJobs()
+    package let remoteFiles: RemoteFiles = RemoteFiles()
     public let soakRun = SoakRun()
     public let soakArchive = SoakArchive()
 

@@ -168,6 +168,7 @@ package final class FakeActorService: ActorService {
         case .awaitRun: return nil
         case .connection: return .failure(ActorError(.connectionsUnsupported, "the kind has no connections"))
         case .blob: return .failure(ActorError(.blobNotFound, "the actor has no blobs"))
+        case .job: return .failure(.leaseLost)
         case .readStream: return .failure(ActorError(.streamNotFound, "the actor has no streams"))
         case .http: return .failure(ActorError(.routeNotFound, "the kind does not implement onRequest"))
         case .history, .read:

@@ -10,6 +10,13 @@ package struct ClaimRecord: Hashable, Sendable {
         case ready
         /// An attempt is running. It holds its slots until it ends or the partition's epoch changes.
         case running
+        /// A worker runs the attempt of a remote step. The claim survives a change of the epoch.
+        case leased
+    }
+
+    /// Keeps the claims of local steps small, because a node can have a million of them.
+    private indirect enum JobBox: Hashable {
+        case job(JobRecord)
     }
 
     /// A slot that a limit has already granted, identified by the limit's key and the number of the `acquire`
@@ -33,6 +40,14 @@ package struct ClaimRecord: Hashable, Sendable {
     package private(set) var heldSlots: [Slot] = []
     /// The limits that the step requests after `limitKey` is granted. Requires format version 4.
     package var remainingLimits: [LimitRequest] = []
+
+    private var jobBox: JobBox?
+
+    /// The job, if the step is remote.
+    package var job: JobRecord? {
+        get { if case .job(let job)? = jobBox { job } else { nil } }
+        set { jobBox = newValue.map(JobBox.job) }
+    }
 
     /// The keys of all limits in the order of acquisition; empty if the step waits only for node capacity.
     package var keys: [String] {
@@ -59,14 +74,15 @@ package struct ClaimRecord: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
         let hasSeveralLimits = !heldSlots.isEmpty || !remainingLimits.isEmpty
-        writer.byte(hasSeveralLimits ? 2 : 1)
+        writer.byte(jobBox != nil ? 3 : hasSeveralLimits ? 2 : 1)
         writer.byte(stage.rawValue)
         writer.varint(actor.rawValue)
         writer.address(address)
         writer.string(step)
         writer.optional(limitKey) { $0.string($1) }
         writer.varint(number)
-        guard hasSeveralLimits else { return writer.bytes }
+        job?.write(to: &writer)
+        guard hasSeveralLimits || jobBox != nil else { return writer.bytes }
         writer.varint(heldSlots.count)
         for slot in heldSlots {
             writer.string(slot.key)
@@ -82,9 +98,9 @@ package struct ClaimRecord: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClaimRecord {
         var reader = ByteReader(bytes)
-        let version = try reader.expect(version: 2, of: "step claim")
+        let version = try reader.expect(version: 3, of: "step claim")
         let raw = try reader.byte()
-        guard let stage = Stage(rawValue: raw) else {
+        guard let stage = Stage(rawValue: raw), stage != .leased || version > 2 else {
             throw .unknown(what: "claim stage", value: UInt64(raw))
         }
         var record = ClaimRecord(
@@ -92,6 +108,7 @@ package struct ClaimRecord: Hashable, Sendable {
             step: try reader.string(),
             limit: try reader.optional { reader throws(WireError) in try reader.string() },
             number: try reader.varint())
+        if version > 2 { record.job = try JobRecord(from: &reader) }
         if version > 1 {
             for _ in 0..<(try reader.count("held limits", limit: LimitRequest.countMax)) {
                 record.heldSlots.append(Slot(key: try reader.string(), number: try reader.varint()))

@@ -29,6 +29,11 @@ package struct LimitEntry: Hashable, Sendable {
     /// stores it. If nil, `sequence` is used.
     var groupPosition: UInt64?
 
+    /// The `Lease.secret` of a remote step. Requires format version 5.
+    package var secret: String?
+    /// The worker that has started a remote step.
+    var worker: String?
+
     var group: LimitDemand.Group { demand?.group ?? LimitDemand.Group() }
     var isReserving: Bool { demand?.isReserving == true }
 
@@ -45,7 +50,7 @@ package struct LimitEntry: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
-        writer.byte(demand == nil ? 1 : 2)
+        writer.byte(demand == nil ? 1 : secret == nil ? 2 : 3)
         writer.bool(isHolder)
         writer.varint(sequence)
         writer.varint(UInt64(id.source.rawValue))
@@ -58,13 +63,17 @@ package struct LimitEntry: Hashable, Sendable {
         if let demand {
             demand.write(to: &writer)
             writer.optional(groupPosition) { $0.varint($1) }
+            if let secret {
+                writer.string(secret)
+                writer.optional(worker) { $0.string($1) }
+            }
         }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitEntry {
         var reader = ByteReader(bytes)
-        let version = try reader.expect(version: 2, of: "limit entry")
+        let version = try reader.expect(version: 3, of: "limit entry")
         let (isHolder, sequence) = (
             try reader.bool(), try reader.varint().validatedCounter("a limit's sequence")
         )
@@ -79,6 +88,10 @@ package struct LimitEntry: Hashable, Sendable {
             entry.groupPosition = try reader.optional { reader throws(WireError) in
                 try reader.varint().validatedCounter("a limit's sequence")
             }
+        }
+        if version > 2 {
+            entry.secret = try reader.string()
+            entry.worker = try reader.optional { reader throws(WireError) in try reader.string() }
         }
         try reader.finish()
         return entry

@@ -23,6 +23,14 @@ package enum LimitMessage: Hashable, Sendable {
     /// Reports that a step has started, so that the limit records its reserved costs as rate usage. `number`
     /// is the message number of the step's slot request. Requires format version 4.
     case start(number: UInt64)
+    /// Adds a remote step to its task's queue. The task offers the step to a worker instead of sending a
+    /// grant. This and the following messages require format version 5.
+    case queueJob(step: String, LimitDemand, secret: String)
+    /// Reports that a worker has started a remote step.
+    case startJob(number: UInt64, worker: String)
+    /// Releases a remote step that its worker has finished, or whose lease has expired. In contrast,
+    /// `release` cancels the job.
+    case endJob(number: UInt64, isWorkerLost: Bool)
 
     /// The reply to `check` if the limit has no entry for the step. An empty reply means that the slot is
     /// granted.
@@ -59,6 +67,19 @@ package enum LimitMessage: Hashable, Sendable {
         case .start(let number):
             writer.byte(6)
             writer.varint(number)
+        case .queueJob(let step, let demand, let secret):
+            writer.byte(7)
+            writer.string(step)
+            demand.write(to: &writer)
+            writer.string(secret)
+        case .startJob(let number, let worker):
+            writer.byte(8)
+            writer.varint(number)
+            writer.string(worker)
+        case .endJob(let number, let isWorkerLost):
+            writer.byte(9)
+            writer.varint(number)
+            writer.bool(isWorkerLost)
         case .check(let number):
             writer.byte(3)
             writer.varint(number)
@@ -80,6 +101,11 @@ package enum LimitMessage: Hashable, Sendable {
         case 4: message = .demand(step: try reader.string(), try LimitDemand(from: &reader))
         case 5: message = .redeclare(number: try reader.varint(), try LimitDemand(from: &reader))
         case 6: message = .start(number: try reader.varint())
+        case 7:
+            message = .queueJob(
+                step: try reader.string(), try LimitDemand(from: &reader), secret: try reader.string())
+        case 8: message = .startJob(number: try reader.varint(), worker: try reader.string())
+        case 9: message = .endJob(number: try reader.varint(), isWorkerLost: try reader.bool())
         case let tag: throw .unknown(what: "limit message", value: UInt64(tag))
         }
         try reader.finish()

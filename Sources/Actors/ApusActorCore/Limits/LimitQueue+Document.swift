@@ -20,14 +20,36 @@ extension LimitQueue {
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
             $0.holders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count).map(Self.step)
             $0.next = nextWaiters(count).map(Self.step)
+            $0.task = task(at: now, workersMax: 1_000)
         }
         return Payload(encoding: document)
+    }
+
+    /// Describes the backlog and the connected workers. Returns nil if the limit does not belong to a task.
+    package func task(at now: UInt64, workersMax: Int = .max) -> TaskDocument? {
+        guard let pool else { return nil }
+        let unstarted: [UInt64] = holders.values.filter { $0.worker == nil }.map(\.enteredAt)
+        let oldest: UInt64 = unstarted.reduce(min(now, oldestWaiterTime ?? now), min)
+        let workers: [TaskDocument.Worker] = pool.workers.compactMap { name, worker in
+            guard let slots = worker.slots else { return nil }
+            return TaskDocument.Worker {
+                ($0.name, $0.slots, $0.running) = (name, slots, worker.running.count)
+            }
+        }
+        return TaskDocument {
+            $0.name = String(key.dropFirst(ActorAddress.taskKeyPrefix.count))
+            ($0.waiting, $0.running) = (waitingCount + unstarted.count, holderCount - unstarted.count)
+            ($0.oldestWaitSeconds, $0.slots) = (
+                Double(now - oldest) / 1e6, workers.reduce(0) { $0 + $1.slots }
+            )
+            $0.workers = Array(workers.sorted { $0.name < $1.name }.prefix(workersMax))
+        }
     }
 
     private static func step(_ entry: LimitEntry) -> LimitDocument.Step {
         LimitDocument.Step {
             ($0.actor, $0.step) = (entry.address.description, entry.step)
-            ($0.since, $0.cost) = (entry.enteredAt.instant, entry.cost)
+            ($0.since, $0.cost, $0.worker) = (entry.enteredAt.instant, entry.cost, entry.worker)
             $0.priority = entry.group.priority == 0 ? nil : Int(entry.group.priority)
             $0.fairnessKey = entry.group.fairnessKey.text.isEmpty ? nil : entry.group.fairnessKey.text
             $0.awaitsOtherLimit = entry.isHolder && entry.isReserving ? true : nil

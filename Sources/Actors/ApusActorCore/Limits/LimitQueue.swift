@@ -13,6 +13,8 @@ package struct LimitQueue: Sendable {
         /// The steps that were granted a slot. Their grant messages must be written in the same record as
         /// `operations`.
         package var grants: [LimitEntry] = []
+        /// The events to send to the workers of a task once `operations` are committed.
+        package var workerEvents: [(worker: String, event: WorkerPool.Event)] = []
         /// When to call `advance` again, if no event comes first.
         package var deadline: UInt64?
     }
@@ -41,8 +43,13 @@ package struct LimitQueue: Sendable {
     private var nextAuditTime: UInt64?
     /// The entries that the next `advance` must write to storage or delete.
     private var dirtyIDs: [LimitEntry.ID] = []
+    /// The workers if this limit is the queue of a remote task; otherwise nil.
+    package var pool: WorkerPool?
 
-    package init(key: String) { self.key = key }
+    package init(key: String) {
+        self.key = key
+        if key.hasPrefix(ActorAddress.taskKeyPrefix) { pool = WorkerPool() }
+    }
 
     package var holderCount: Int { holders.count }
     package var waitingCount: Int { waiters.count }
@@ -51,6 +58,7 @@ package struct LimitQueue: Sendable {
 
     private var isInUse: Bool {
         !holders.isEmpty || !waiters.isEmpty || !header.windows.allSatisfy(\.isEmpty)
+            || pool?.workers.isEmpty == false
     }
     /// Whether the key is in use, paused or overridden.
     package var isActive: Bool { isInUse || header.pausedUntil > 0 || !header.override.isEmpty }
@@ -84,6 +92,9 @@ package struct LimitQueue: Sendable {
         }
         return entries
     }
+
+    /// When the step that has waited longest was queued.
+    var oldestWaiterTime: UInt64? { order.firstOfEachGroup.compactMap { waiter($0)?.enteredAt }.min() }
 
     private func waiter(_ id: LimitEntry.ID) -> LimitEntry? {
         waiters[id].flatMap { try? LimitEntry.decode($0) }
@@ -161,11 +172,31 @@ package struct LimitQueue: Sendable {
         for (index, rate) in bounds.rates { header.windows[index].add(costs[index], at: now, under: rate) }
     }
 
+    /// Assigns a remote step to the worker that has started it.
+    package mutating func startJob(_ id: LimitEntry.ID, on worker: String, at now: UInt64) {
+        guard var entry = holders[id], entry.worker == nil else { return }
+        (entry.worker, entry.enteredAt) = (worker, now)
+        holders[id] = entry
+        dirtyIDs.append(id)
+        pool?.add(entry)
+    }
+
+    /// Releases a remote step without cancelling its job, unless the worker is lost. A lost worker is also
+    /// disconnected, so that the step's next attempt is not offered to it.
+    package mutating func endJob(_ id: LimitEntry.ID, isWorkerLost: Bool, at now: UInt64) {
+        let worker: String? = holders[id]?.worker
+        release(id, pauseMicros: 0, cancelsJob: isWorkerLost, at: now)
+        if isWorkerLost, let worker { pool?.drop(worker) }
+    }
+
     /// Removes a holder or waiter, and pauses the key for `pauseMicros` if it is nonzero. Does nothing if the
     /// entry was already removed.
-    package mutating func release(_ id: LimitEntry.ID, pauseMicros: UInt64, at now: UInt64) {
+    package mutating func release(
+        _ id: LimitEntry.ID, pauseMicros: UInt64, cancelsJob: Bool = true, at now: UInt64
+    ) {
         guard let entry = holders.removeValue(forKey: id) ?? waiter(id) else { return }
         if entry.isHolder { reservedCosts.remove(entry) } else { dequeue(entry) }
+        if let worker = pool?.remove(entry), cancelsJob { pool?.events.append((worker, .cancel(entry))) }
         adjustDeclarationCounts(entry, -1)
         dirtyIDs.append(id)
         header.pausedUntil = max(
@@ -207,7 +238,11 @@ package struct LimitQueue: Sendable {
         let (concurrency, rates) = bounds
         header.expire(at: now)
         reservedCosts.update(for: header.countedRates, holders: holders.values)
-        while UInt64(holders.count) < concurrency ?? .max, let id = order.first, var entry = waiter(id) {
+        pool?.advance(holders, at: now)
+        let holdersMax: Int = holders.count + Self.grantsMax
+        while UInt64(holders.count) < concurrency ?? .max, pool?.hasFreeSlot != false, let id = order.first,
+            var entry = waiter(id)
+        {
             let costs = entry.costs(for: header.countedRates)
             let times = rates.compactMap {
                 header.windows[$0].earliestGrantTime(
@@ -215,12 +250,14 @@ package struct LimitQueue: Sendable {
             }
             let start: UInt64? = times.count == rates.count ? times.max() ?? 0 : nil
             progress.deadline = start.map { max($0, header.pausedUntil, now) }
-            guard progress.deadline == now, progress.grants.count < Self.grantsMax else { break }
+            guard progress.deadline == now, holders.count < holdersMax else { break }
             guard canNotify(id.source) else {
                 progress.deadline = now + Self.congestionMicros
                 break
             }
-            (entry.isHolder, entry.enteredAt, progress.deadline) = (true, now, nil)
+            (entry.isHolder, progress.deadline) = (true, nil)
+            // A remote step still counts as waiting until a worker starts it.
+            if pool == nil { entry.enteredAt = now }
             holders[id] = entry
             if dirtyIDs.last != id { dirtyIDs.append(id) }
             dequeue(entry, isGranted: true)
@@ -228,7 +265,7 @@ package struct LimitQueue: Sendable {
             for (index, rate) in rates where !entry.isReserving {
                 header.windows[index].add(costs[index], at: now, under: rate)
             }
-            progress.grants.append(entry)
+            if pool == nil { progress.grants.append(entry) } else { pool?.offer(entry, at: now) }
         }
         progress.grants += audit(at: now).filter { canNotify($0.id.source) }
         if waiters.isEmpty, holders.isEmpty {
@@ -238,6 +275,9 @@ package struct LimitQueue: Sendable {
             progress.deadline = end > 0 ? end : nil
         }
         if let nextAuditTime { progress.deadline = min(progress.deadline ?? nextAuditTime, nextAuditTime) }
+        if let expiry = pool?.deadline { progress.deadline = min(progress.deadline ?? expiry, expiry) }
+        progress.workerEvents = pool?.events ?? []
+        pool?.events = []
         progress.operations = takeOperations()
         return progress
     }
@@ -302,6 +342,7 @@ package struct LimitQueue: Sendable {
                 queue.adjustDeclarationCounts(entry, 1)
                 if entry.isHolder {
                     queue.holders[entry.id] = entry
+                    queue.pool?.add(entry)
                 } else {
                     guard queue.waiters.updateValue(value, forKey: entry.id) == nil else {
                         throw .invalid("a limit has the same step twice")

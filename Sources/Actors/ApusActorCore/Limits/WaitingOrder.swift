@@ -31,6 +31,8 @@ struct WaitingOrder: Sendable {
 
     var first: LimitEntry.ID? { ranks.min.flatMap { groups[$0.group]?.steps.first?.id } }
 
+    var firstOfEachGroup: [LimitEntry.ID] { groups.values.compactMap { $0.steps.first?.id } }
+
     mutating func append(_ entry: LimitEntry) {
         let position = entry.groupPosition ?? entry.sequence
         if groups[entry.group] == nil { ranks.insert(GroupRank(group: entry.group, position: position)) }

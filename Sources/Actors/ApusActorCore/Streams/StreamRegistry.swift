@@ -51,14 +51,27 @@ package struct StreamRegistry: Sendable {
 
     package init() {}
 
-    /// Reads the streams from the state store. Attempts that were running at a crash are abandoned.
-    package mutating func load(_ fetch: StreamLog.Fetch) throws {
+    /// Reads the streams from the state store. Attempts that were running at a crash are abandoned, except
+    /// those of `jobs`, which run on workers.
+    package mutating func load(_ fetch: StreamLog.Fetch, keeping jobs: () -> [JobRecord] = { [] }) throws {
         for item in try fetch(StreamHeader.firstID, StreamHeader.lastID) {
             let header = try StreamHeader.decode(item.body)
             streams[header.settings.name] = try StreamLog.load(header, fetch)
-            for attempt in header.runningAttempts { end(attempt, in: header.settings.name, .interrupted) }
+            let name: ExactString = header.settings.name.exact
+            var kept: Set<Int> = []
+            for job in jobs() {
+                guard let attempt = job.streamAttempts[name] else { continue }
+                writers[job.attempt, default: [:]][name] = attempt
+                kept.insert(attempt)
+            }
+            for attempt in header.runningAttempts where !kept.contains(attempt) {
+                end(attempt, in: name.text, .interrupted)
+            }
         }
     }
+
+    /// Returns the IDs of a running attempt in the streams that it has written to.
+    package func attempts(of writer: Writer) -> [ExactString: Int] { writers[writer] ?? [:] }
 
     // MARK: Records
 

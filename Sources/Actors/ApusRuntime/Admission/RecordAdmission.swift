@@ -99,27 +99,34 @@ struct RecordAdmission {
     }
 
     /// Returns the minimum format version that the operation requires, or nil for version 1. The result is
-    /// derived from the encoding version in the value's first byte. Unlisted encodings require version 4.
+    /// derived from the encoding version in the value's first byte. Unlisted encodings require version 5.
     static func format(of operation: TurnOperation) -> (version: FormatVersion, feature: Feature)? {
         func format(
-            _ value: [UInt8], v1: UInt8, v2: UInt8, v3: UInt8
+            _ value: [UInt8], v1: UInt8, v2: UInt8, v3: UInt8, v4: UInt8? = nil
         ) -> (version: FormatVersion, feature: Feature)? {
             guard let encoding = value.first, encoding > v1 else { return nil }
+            if encoding > v4 ?? v3 { return (.v5, .runs) }
             return (encoding > v3 ? .v4 : encoding > v2 ? .v3 : .v2, .runs)
         }
         switch operation {
         case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
-        case .put(.history, _, let value): return format(value, v1: 5, v2: 8, v3: 11)
+        case .put(.history, _, let value): return format(value, v1: 5, v2: 8, v3: 11, v4: 12)
         case .put(.message, _, let value): return format(value, v1: 2, v2: 2, v3: 5)
         case .put(.schedule, _, let value):
-            return (value.first == 1 ? .v2 : value.first == 2 ? .v3 : .v4, .storage)
+            return (value.first == 1 ? .v2 : value.first == 2 ? .v3 : .v5, .storage)
+        // A chunk has no encoding version.
+        case .put(.blobChunk, _, _): return (.v4, .storage)
+        case .put(.claim, _, let value) where value.first == 2,
+            .put(.limit, _, let value) where value.first == 2:
+            return (.v4, .storage)
         case .put(let space, _, let value) where space.firstFormatVersion >= .v3:
-            return (value.first ?? 1 > 1 ? .v4 : space.firstFormatVersion, .storage)
+            return (value.first ?? 1 > 1 ? .v5 : space.firstFormatVersion, .storage)
         case .changeDatabase, .put(.page, _, _), .put(.stateEdit, _, _): return (.v2, .storage)
         case .put(.outbox, _, let value) where value.first == 1:
             guard case .call(let action, _)? = try? ActorMessage.decode(value).content else { return nil }
             return ActorRequest.Operation.isCallableByRuns(action) ? (.v2, .runs) : nil
-        case .put(.outbox, _, let value), .put(.call, _, let value): return format(value, v1: 1, v2: 1, v3: 3)
+        case .put(.outbox, _, let value), .put(.call, _, let value):
+            return format(value, v1: 1, v2: 1, v3: 3, v4: 5)
         case .put(.deduplication, _, let value): return format(value, v1: 1, v2: 1, v3: 2)
         case .put(_, _, let value): return format(value, v1: 1, v2: 1, v3: 1)
         case .ofPartition(let inner): return Self.format(of: inner)
@@ -135,7 +142,8 @@ extension ItemSpace {
         case ...10: .v1
         case ...13: .v2
         case ...20, 23: .v3
-        default: .v4
+        case 26, 27, 29, 30: .v4
+        default: .v5
         }
     }
 }

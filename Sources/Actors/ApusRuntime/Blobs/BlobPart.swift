@@ -1,4 +1,5 @@
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -46,7 +47,10 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         sharedState.withLock { $0.storage = storage }
         for item in try storage.items(from: prefix.itemID(""), through: prefix.lastID, in: .blob) {
             let record = try BlobRecord.decode(item.body)
-            if record.expiresAt == nil {
+            let isOfJob: Bool = host.jobs.contains {
+                JobRecord.blobHolder($0.idempotencyKey) == record.holder
+            }
+            if record.expiresAt == nil, !isOfJob {
                 host.addToCommit(delete(record, host))
             } else {
                 pendingBlobs[record.id] = record

@@ -57,9 +57,16 @@ struct BlobService {
         _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor, _ call: OpenOperation<Payload>
     ) {
         guard actor.lifecycle.isActive else { return call.failAtEpochEnd() }
+        perform(use, at: address, for: actor) { call.resume($0.mapError { $0 }) }
+    }
+
+    static func perform(
+        _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor,
+        _ done: @escaping @Sendable (Result<Payload, ActorError>) -> Void
+    ) {
         if let address, address != actor.address {
             return actor.shard.sendRequest(ActorRequest(target: address, operation: .blob(use))) { result in
-                actor.executor.perform { call.resume(Result { try result.get().blobOutput }) }
+                actor.executor.perform { done(result.map(\.blobOutput)) }
             }
         }
         do throws(ActorError) {
@@ -70,9 +77,8 @@ struct BlobService {
                 if actor.shard.store.isLowOnDisk(actor.partition.id) { throw .lowOnDisk }
                 try write.validate(uploadBytesMax: 0)
             }
-        } catch { return call.resume(.failure(error)) }
+        } catch { return done(.failure(error)) }
         let service = Self(partition: actor.partition)
-        let done: Completion = { call.resume($0.mapError { $0 }) }
         guard use.definition.idempotency == .readOnly else { return service.applyChange(use, actor, done) }
         service.read(use, of: actor.id, at: actor.address, done)
     }

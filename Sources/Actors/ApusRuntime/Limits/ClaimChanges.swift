@@ -18,6 +18,8 @@ struct ClaimChanges {
         case store
         case start
         case check
+        case startJob
+        case endJob(isWorkerLost: Bool)
         case remove(pause: Pause?)
     }
 
@@ -63,6 +65,10 @@ struct ClaimChanges {
             claim.record.remainingLimits = Array(requests.dropFirst(held.count + 1))
         case .store: break
         case .start: for slot in held { send(.start(number: slot.number), to: slot.key) }
+        case .startJob: send(.startJob(number: number, worker: claim.record.job?.worker ?? ""), to: key)
+        case .endJob(let isWorkerLost):
+            send(.endJob(number: number, isWorkerLost: isWorkerLost), to: key)
+            return body.append(.ofPartition(.delete(.claim, id: TurnOperation.itemID(claim.sequence))))
         case .check:
             send(.check(number: number), to: key)
             return
@@ -90,7 +96,9 @@ struct ClaimChanges {
         guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return 0 }
         // Use the same message flow as the claim's original request, so that its messages stay in order.
         let usesLimitFlow =
-            if case .demand = message { true } else { claim.record.number > LimitMessage.flowOffset }
+            if case .demand = message { true } else {
+                claim.record.number > LimitMessage.flowOffset || limit.taskName != nil
+            }
         let action = usesLimitFlow ? LimitMessage.flowAction : LimitMessage.action
         let posted = outbox.post(
             ActorMessage(

@@ -5,11 +5,12 @@ import ApusStorage
 import Logging
 
 /// Manages the limits whose keys hash to one partition. It stores their queues and sends grants through the
-/// outbox.
+/// outbox. The queue of a remote task sends offers to its workers instead.
 final class Limiter {
     private unowned let partition: OwnedPartition
     private let shard: Shard
     private(set) var queues: [ActorAddress: LimitQueue] = [:]
+    private var workerStreams: [ActorAddress: [String: WorkerStream]] = [:]
     private var timers = TimerCore<ActorAddress>()
     private var timerDeadline: UInt64?
 
@@ -36,19 +37,32 @@ final class Limiter {
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
             return partition.record([position])
         }
-        func acquire(_ step: String, _ rule: LimitRule, cost: UInt64, _ demand: LimitDemand?) {
+        func acquire(
+            _ step: String, _ rule: LimitRule, cost: UInt64, _ demand: LimitDemand?, secret: String? = nil
+        ) {
             let number = place.number + (place.flow == .limit ? LimitMessage.flowOffset : 0)
             update(message.target, recording: [position]) { queue, now in
                 var entry = LimitEntry(
                     LimitEntry.ID(source: place.source, number: number), actor: message.actorID,
                     address: message.sender, step: step, cost: cost, since: now)
-                entry.demand = demand
+                (entry.demand, entry.secret) = (demand, secret)
                 queue.acquire(entry, declaring: rule)
             }
         }
         switch content {
         case .acquire(let step, let rule, let cost): acquire(step, rule, cost: cost, nil)
         case .demand(let step, let demand): acquire(step, demand.rule, cost: demand.costs.first ?? 1, demand)
+        case .queueJob(let step, let demand, let secret):
+            acquire(step, demand.rule, cost: 1, demand, secret: secret)
+        case .startJob(let number, let worker):
+            update(message.target, recording: [position]) { queue, now in
+                queue.startJob(LimitEntry.ID(source: place.source, number: number), on: worker, at: now)
+            }
+        case .endJob(let number, let isLost):
+            update(message.target, recording: [position]) { queue, now in
+                queue.endJob(
+                    LimitEntry.ID(source: place.source, number: number), isWorkerLost: isLost, at: now)
+            }
         case .redeclare(let number, let demand):
             update(message.target, recording: [position]) { queue, now in
                 queue.redeclare(LimitEntry.ID(source: place.source, number: number), demand, at: now)
@@ -79,6 +93,8 @@ final class Limiter {
     /// first overrides the limit's rule; a null input removes the override.
     func perform(_ request: ShardRequest) throws(ActorError) {
         let address = request.request.target
+        if address.taskName != nil, shard.store.formatVersion < .v5 { throw .tasksNeedUpgrade }
+        if case .job(let job) = request.request.operation { return try connectWorker(job, request) }
         // Reject actor requests that target a limit's address. They have a request context, whereas `/limits`
         // requests do not.
         guard request.request.context == nil, ActorAddress(limit: address.limitKey) == address else {
@@ -105,6 +121,53 @@ final class Limiter {
     }
 
     func document(of address: ActorAddress) -> Payload? { queues[address]?.document(at: now, stepsMax: 3) }
+
+    var tasks: [TaskDocument] { queues.values.compactMap { $0.task(at: now) } }
+
+    /// Opens a worker's stream, which replaces any earlier stream of that worker.
+    private func connectWorker(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
+        let address: ActorAddress = request.request.target
+        guard case .work(let worker, let slots) = job,
+            address.taskName.flatMap(ActorAddress.init(task:)) == address
+        else { throw .wrongJobTarget }
+        guard let output = request.request.stream else { throw .streamRequired }
+        guard !partition.isMessagingDamaged else { throw .internalError }
+        guard workerStreams[address]?.count ?? 0 < shard.settings.waitersMax else { throw .overloaded }
+        let (stream, partition) = (WorkerStream(request), partition)
+        workerStreams[address, default: [:]].updateValue(stream, forKey: worker)?.send(
+            .disconnect, to: worker)
+        _ = output.attach { [weak stream, weak partition, executor = shard.executor] signal in
+            guard let stream, let partition else { return }
+            executor.post { signal == .closed ? partition.limiter.close(stream, of: worker) : stream.flush() }
+        }
+        request.yield(.opened)
+        setSlots(slots, of: worker, at: address)
+    }
+
+    private func close(_ stream: WorkerStream, of worker: String) {
+        let address: ActorAddress = stream.request.request.target
+        stream.request.abandon()
+        guard workerStreams[address]?[worker] === stream, !partition.hasEnded, !shard.isStopping else {
+            return
+        }
+        removeStream(of: worker, at: address)
+        setSlots(nil, of: worker, at: address)
+    }
+
+    private func removeStream(of worker: String, at address: ActorAddress) {
+        workerStreams[address]?[worker] = nil
+        if workerStreams[address]?.isEmpty == true { workerStreams[address] = nil }
+    }
+
+    private func setSlots(_ slots: Int?, of worker: String, at address: ActorAddress) {
+        let offerMicros: UInt64 = UInt64(clamping: shard.settings.leasePeriod.wholeMicroseconds / 3)
+        guard partition.isServing else {
+            // Write no records during a handover. The timer applies the change if the handover is cancelled.
+            queues[address]?.pool?.connect(worker, slots: slots, offerMicros: offerMicros)
+            return timers.schedule(address, at: 0)
+        }
+        update(address) { queue, _ in queue.pool?.connect(worker, slots: slots, offerMicros: offerMicros) }
+    }
 
     func timerFired() {
         timerDeadline = nil
@@ -133,6 +196,11 @@ final class Limiter {
         }
         let operations = extra + progress.operations + grants
         if !operations.isEmpty { partition.record(operations) }
+        for (worker, event) in progress.workerEvents {
+            guard let stream = workerStreams[address]?[worker] else { continue }
+            if event == .disconnect { removeStream(of: worker, at: address) }
+            shard.whenCommitted(partition, .call { stream.send(event, to: worker) })
+        }
         if let deadline = progress.deadline {
             timers.schedule(address, at: deadline)
         } else {

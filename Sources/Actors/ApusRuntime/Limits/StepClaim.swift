@@ -10,6 +10,7 @@ final class StepClaim {
         case waitingForNode
         /// The node has reserved capacity for the step, and its actor is being woken.
         case offered
+        /// An attempt is running, in this node or on a worker.
         case running
         case removed
     }
@@ -32,6 +33,12 @@ final class StepClaim {
     /// Whether other steps of the same run with the same limits have been deferred until this step stops
     /// waiting.
     var hasFollowers: Bool = false
+    /// The pending requests and the deadlines of a remote step's job; nil until a worker needs them.
+    var jobState: Leases.JobState?
+
+    var isLeased: Bool { record.stage == .leased }
+    /// Whether the run must be woken and replayed up to the claim's step.
+    var needsStep: Bool { phase == .offered || phase != .removed && jobState?.needsStep == true }
 
     init(_ record: ClaimRecord, sequence: UInt64, in partition: OwnedPartition) {
         (self.record, self.sequence, self.partition) = (record, sequence, partition)

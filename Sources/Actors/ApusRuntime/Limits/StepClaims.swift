@@ -12,6 +12,7 @@ import ApusWorkflowCore
 /// - It waits for node capacity.
 /// - It is offered, and is removed unless its step starts soon.
 /// - Its attempt is running in this epoch.
+/// - Its attempt is leased to a worker, and `Leases` ends it unless the worker renews the lease.
 final class StepClaims {
     /// How long an offer remains valid while the run replays up to the claimed step.
     private static let offerTimeoutMicros: UInt64 = 10_000_000
@@ -22,7 +23,7 @@ final class StepClaims {
     let capacity: StepCapacity
     let inheritedClaims: InheritedClaims = InheritedClaims()
     private var claimsByActor: [ActorID: [StepClaim]] = [:]
-    /// The offered claims. May contain stale entries whose phase has changed.
+    /// The claims that need their step. May contain stale entries.
     private var offeredClaims: [StepClaim] = []
     private var changes = ClaimChanges()
     private var audit = ClaimAudit()
@@ -46,6 +47,9 @@ final class StepClaims {
             case .waiting: inheritedClaims.add(claim)
             case .ready: capacity.enqueue(claim)
             case .running: remove(claim)
+            case .leased:
+                capacity.move(claim, to: .running)
+                partition.leases.add(claim)
             }
         }
     }
@@ -84,8 +88,10 @@ final class StepClaims {
                 limit: requests.first?.key))
         claim.record.remainingLimits = Array(requests.dropFirst())
         if let limit { claim.group = limit.group }
+        if limit?.task != nil { claim.record.job = JobRecord(secret: Lease.makeSecret(for: actor)) }
         let message: LimitMessage? = requests.first.map {
-            shard.store.formatVersion >= .v4
+            if let job = claim.record.job { return .queueJob(step: step, $0.demand, secret: job.secret) }
+            return shard.store.formatVersion >= .v4
                 ? .demand(step: step, $0.demand)
                 : .acquire(step: step, rule: $0.demand.rule, cost: $0.demand.costs.first ?? 1)
         }
@@ -131,20 +137,34 @@ final class StepClaims {
         addChange(.start, of: claim)
     }
 
-    /// Releases the claim's slots and its place in a queue.
-    func remove(_ claim: StepClaim, pause: ClaimChanges.Pause? = nil) {
+    /// Stores the job of a claim that a worker starts or has started. The change is part of the partition's
+    /// next record.
+    func lease(_ claim: StepClaim, _ job: JobRecord) {
+        if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
+        addChange(claim.isLeased ? .store : .startJob, of: claim)
+        (claim.record.stage, claim.record.job) = (.leased, job)
+        capacity.move(claim, to: .running)
+        resumeFollowers(of: claim)
+        partition.leases.add(claim)
+    }
+
+    /// Releases the claim's slots and its place in a queue. By default, this also cancels a leased job.
+    func remove(_ claim: StepClaim, as change: ClaimChanges.Change = .remove(pause: nil)) {
         guard claim.phase != .removed else { return }
+        if claim.jobState != nil { partition.leases.remove(claim) }
         capacity.move(claim, to: .removed)
         resumeFollowers(of: claim)
         claimsByActor[claim.record.actor]?.removeAll { $0 === claim }
         if claimsByActor[claim.record.actor]?.isEmpty == true { claimsByActor[claim.record.actor] = nil }
-        addChange(.remove(pause: pause), of: claim)
+        addChange(change, of: claim)
     }
 
-    /// Removes an actor's claims if its run has ended, is suspended or is parked.
+    /// Removes an actor's claims if its run has ended, is suspended or is parked. A rollback removes the
+    /// claims of remote steps, so that their jobs are cancelled before any compensation runs.
     func removeIfStopped(_ actor: ActorID, _ run: RunRecord) {
-        guard run.status.hasEnded || run.status.isSuspended || run.parking != nil else { return }
-        for claim in self[actor] { remove(claim) }
+        let isStopped: Bool = run.status.hasEnded || run.status.isSuspended || run.parking != nil
+        guard isStopped || run.status == .rollingBack else { return }
+        for claim in self[actor] where isStopped || claim.record.job != nil { remove(claim) }
     }
 
     private func addChange(_ change: ClaimChanges.Change, of claim: StepClaim) {
@@ -194,6 +214,9 @@ final class StepClaims {
             claim.record.limitKey = nil
             audit.recordLostClaim(at: key)
             scheduleAudit()
+        } else if claim.record.job != nil {
+            // A task sends grants only as an audit. Its steps start when a worker asks.
+            return
         } else if !claim.record.remainingLimits.isEmpty {
             return addChange(.acquireNext(heldCount: claim.record.heldSlots.count), of: claim)
         }
@@ -205,6 +228,12 @@ final class StepClaims {
     /// Reserves capacity for a claim, and wakes its step.
     func offer(_ claim: StepClaim) {
         capacity.move(claim, to: .offered)
+        wakeStep(of: claim)
+    }
+
+    /// Delivers a claim to its step until `needsStep` is false. Removes the claim if the run does not reach
+    /// the step.
+    func wakeStep(of claim: StepClaim) {
         claim.offeredAt = shard.reading.wall.rawValue
         if offeredClaims.isEmpty { scheduleRedelivery() }
         offeredClaims.append(claim)
@@ -218,16 +247,16 @@ final class StepClaims {
 
     /// Redelivers the offers that have not been accepted yet.
     func timerFired() {
-        offeredClaims.removeAll { $0.phase != .offered }
+        offeredClaims.removeAll { !$0.needsStep }
         offeredClaims.forEach(deliverSoon)
         if !offeredClaims.isEmpty { scheduleRedelivery() }
     }
 
     /// Delivers an offer in a separate job, because waking an actor runs user code, which may trap.
-    private func deliverSoon(_ claim: StepClaim) { shard.post { claim.partition.claims.deliver(claim) } }
+    func deliverSoon(_ claim: StepClaim) { shard.post { claim.partition.claims.deliver(claim) } }
 
     private func isDeliverable(_ claim: StepClaim) -> Bool {
-        claim.phase == .offered && partition.isServing && !shard.isStopping
+        claim.needsStep && partition.isServing && !shard.isStopping
     }
 
     func wake(for claim: StepClaim) {
@@ -246,7 +275,9 @@ final class StepClaims {
         }
         // Skip an actor that was loaded only for a management command, because it cannot run steps.
         guard !actor.lifecycle.isCommandOnly else { return }
-        if let ticket = claim.ticket { return actor.run.permits.resume(ticket) }
+        if let ticket = claim.ticket {
+            return claim.phase == .offered ? actor.run.permits.resume(ticket) : actor.run.jobs.serve(claim)
+        }
         guard actor.run.isStopped || isExpired(claim) else { return actor.run.permits.removeUnreached() }
         remove(claim)
         // This process cannot run the actor. Store a wake time, so that the run is retried after a restart.

@@ -41,6 +41,7 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var outbox = Outbox(self)
     private(set) lazy var calls = StoredCalls(self)
     private(set) lazy var claims = StepClaims(self)
+    private(set) lazy var leases = Leases(self)
     private(set) lazy var limiter = Limiter(self)
     private(set) lazy var subscriptions = Subscriptions(self)
     private(set) lazy var streamReaders = StreamReaders(self)
@@ -227,6 +228,7 @@ final class OwnedPartition: @unchecked Sendable {
         sweeper.start()
         calls.resume()
         claims.resume()
+        leases.resume()
         limiter.resume()
         shard.partitions.onServing(id)
         shard.partitions.requestBackfill(id)
@@ -306,6 +308,7 @@ final class OwnedPartition: @unchecked Sendable {
         shard.round.withdraw(id)
         actors.abortAll()
         claims.end()
+        leases.end()
         shard.liveActors.capacity.deferredStarts.removeAll(of: self)
         for request in openRequests.all { request.reply(.failure(.moved)) }
         gatePositions = []

@@ -70,7 +70,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     func restore(_ host: any PartHost) throws {
         guard host.admission.version >= .v3 else { return }
         var registry = StreamRegistry()
-        try registry.load(Self.fetch(from: host.storage))
+        try registry.load(Self.fetch(from: host.storage)) { host.jobs }
         guard !registry.streams.isEmpty else { return }
         host.addToCommit(updateRegistry(host) { $0 = registry })
     }
@@ -117,6 +117,19 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         // Flush a large batch now, so that it cannot push an unrelated turn over the record size limit.
         host.flushIfOverLimit()
         if uncommittedBytes > Self.uncommittedBytesMax { blockedWriters.append(resume) } else { resume() }
+    }
+
+    /// Appends all values of a worker's request to the next record, or none if one is rejected.
+    /// - Returns: The attempt's ID in each stream.
+    func emit(
+        _ values: [[UInt8]], to stream: StreamSettings, by writer: StreamRegistry.Writer, _ host: any PartHost
+    ) throws -> [ExactString: Int] {
+        let operations: [TurnOperation] = try updateRegistry(host, affectsExpiry: false) { registry in
+            try registry.check(values.map { .append(stream, $0) })
+            for value in values { try registry.emit(value, to: stream, by: writer) }
+        }
+        host.addToCommit(operations)
+        return sharedState.withLock { $0.registry.attempts(of: writer) }
     }
 
     /// Runs a step's commit turn. Stream reads inside the turn see the attempt's output as complete.

@@ -145,6 +145,7 @@ struct ActorRun {
     var leftovers: LeftoverMessages { run.leftovers }
     var calls: RunCalls { RunCalls(run: run) }
     var permits: StepPermits { run.permits }
+    var jobs: RemoteSteps { run.jobs }
 
     // MARK: Commands
 

@@ -57,6 +57,7 @@ struct RunContext: Sendable {
     var stopGate: StopGate { StopGate(run: self) }
     var outbox: OutboxGate { OutboxGate(run: self) }
     var permits: StepPermits { StepPermits(run: self) }
+    var jobs: RemoteSteps { RemoteSteps(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
     var traces: RunTraces { RunTraces(run: self) }
     var catchUp: CatchUp { CatchUp(run: self) }

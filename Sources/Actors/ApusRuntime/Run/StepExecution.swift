@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusStorage
 import ApusTracing
 import ApusWorkflowCore
+import Logging
 
 /// A step in progress, and the executor of its body (the *effect*). `RunCore` counts its attempts.
 ///
@@ -48,9 +49,11 @@ final class StepExecution: @unchecked Sendable {
     var streamWriter: StreamRegistry.Writer?
     /// Attempts up to and including this number may no longer write to streams or blobs.
     var lastStreamClosedAttempt: UInt64 = 0
-    /// Whether the running attempt has written to a blob.
-    var holdsBlobs: Bool = false
-    var hasOutput: Bool { streamWriter != nil || holdsBlobs }
+    /// The `BlobRecord.holder` of the running attempt's blobs, or nil if it cannot have written any.
+    var blobHolder: String?
+    var hasOutput: Bool { streamWriter != nil || blobHolder != nil }
+    /// The JSON input of a remote step.
+    var jobInput: [UInt8] = []
     /// The last attempt that is known to have trapped.
     var trappedAttempt: UInt64?
     /// The result of the step's body, kept in memory if the body succeeded but its result cannot be stored.
@@ -73,6 +76,21 @@ final class StepExecution: @unchecked Sendable {
         guard let timeout = request.timeout, let clock = runner.run.host.settings.runningClock else { return }
         let paused = Duration.microseconds(clock.pausedMicros(since: pauseBaseline))
         runner.run.state.core.setAttemptTimeout(ticket, to: timeout + paused, since: lastHeartbeat)
+    }
+
+    /// Logs a retry, starting with the third failed attempt.
+    func logRetry() {
+        let run: RunContext = runner.run
+        guard let progress = run.state.core.steps[ticket], let last = progress.failures.last?.failure,
+            progress.attempts >= 3
+        else { return }
+        let (path, address) = (run.state.core.history.path(of: node), run.host.address)
+        let message = """
+            step "\(path)" of \(address) failed on attempt \(progress.attempts); retrying in \
+            \(Timestamp(rawValue: progress.retryAt).since(run.now)): \(last.type): \(last.message)
+            """
+        run.host.report(
+            .retrying(message, ["actor": "\(address)", "step": "\(path)", "attempt": "\(progress.attempts)"]))
     }
 
     /// Ends the running attempt and reports its duration. `error`, if set, is recorded on the attempt's span.

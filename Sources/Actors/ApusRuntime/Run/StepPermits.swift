@@ -17,7 +17,7 @@ struct StepPermits {
         fileprivate var deferredSteps: [ExactString: Deque<RunCore.Ticket>] = [:]
     }
 
-    private enum Access {
+    enum Access {
         case granted(StepClaim?)
         case queued(StepClaim)
         case outboxFull
@@ -41,6 +41,8 @@ struct StepPermits {
         guard isQueued || wasWoken && (run.state.core.isWaiting || run.state.core.isClosed) else {
             return nil
         }
+        // Stay in memory while a worker may report progress. The workers' slots bound the number of such runs.
+        guard !ownClaims.contains(where: \.isLeased) else { return nil }
         return run.host.claims?.capacity.hasLongQueue == true ? .milliseconds(100) : .seconds(1)
     }
 
@@ -54,7 +56,8 @@ struct StepPermits {
     /// Starts the step's attempt if a limit slot and node capacity are available. Otherwise queues the step.
     func request(for step: StepExecution) {
         let (limit, path) = (
-            step.request.limit, Self.truncatedPath(run.state.core.history.path(of: step.node))
+            step.request.job?.queue ?? step.request.limit,
+            Self.truncatedPath(run.state.core.history.path(of: step.node))
         )
         if let fault = limit?.validationError {
             return run.steps.perform(
@@ -67,7 +70,9 @@ struct StepPermits {
             step.claim = claim
             if let move = run.state.core.admit(step.ticket, at: run.now) { run.steps.perform(move, of: step) }
         case let access?:
-            let goal = RunCore.Wait.Goal.permit(step: path, limits: limit?.keys ?? [])
+            let goal: RunCore.Wait.Goal =
+                limit?.task.map { .worker(step: path, task: $0) }
+                ?? .permit(step: path, limits: limit?.keys ?? [])
             _ = run.state.core.wait(
                 for: goal, at: step.request.scope, until: deadline(access), as: step.ticket)
             didBeginWait(step.ticket, access)
@@ -114,7 +119,7 @@ struct StepPermits {
         let keys = limit?.keys ?? []
         let known = ownClaims.first { claim in
             claim.ticket.map { $0 == ticket }
-                ?? (claim.record.step == step && [keys, []].contains(claim.record.keys))
+                ?? (!claim.isLeased && claim.record.step == step && [keys, []].contains(claim.record.keys))
         }
         if let known, known.record.keys == keys {
             if let limit { claims.redeclare(known, limit) }
@@ -124,6 +129,9 @@ struct StepPermits {
         // partition lost the request. Remove the old claim last, so that the step always has a stored claim.
         defer { if let known { claims.remove(known) } }
         guard limit != nil || !claims.capacity.hasRoom else { return .granted(nil) }
+        if limit?.task != nil, run.host.formatVersion < .v5 {
+            throw run.stall(ActorError.tasksNeedUpgrade.stallReason, cause: ActorError.tasksNeedUpgrade)
+        }
         guard run.host.formatVersion >= .v3 else {
             // Older formats cannot store claims, so node capacity is not enforced.
             guard limit != nil else { return .granted(nil) }
@@ -158,7 +166,10 @@ struct StepPermits {
             while !deferBehindOwnClaim(for: key),
                 let ticket = run.state.permits.deferredSteps[key]?.popFirst()
             {
-                if case .permit? = run.state.core.waits[ticket]?.goal { resume(ticket) }
+                switch run.state.core.waits[ticket]?.goal {
+                case .permit, .worker: resume(ticket)
+                default: break
+                }
             }
             if run.state.permits.deferredSteps[key]?.isEmpty == true {
                 run.state.permits.deferredSteps[key] = nil
@@ -175,8 +186,11 @@ struct StepPermits {
         }
     }
 
-    private func didBeginWait(_ ticket: RunCore.Ticket, _ access: Access) {
-        if case .queued(let claim) = access { claim.ticket = ticket }
+    func didBeginWait(_ ticket: RunCore.Ticket, _ access: Access) {
+        if case .queued(let claim) = access {
+            claim.ticket = ticket
+            if claim.needsStep { run.host.claims?.deliverSoon(claim) }
+        }
         if case .deferred(let key) = access {
             run.state.permits.deferredSteps[key, default: []].append(ticket)
         }
@@ -208,7 +222,7 @@ struct StepPermits {
         run.host.claims?.capacity.attemptEnded()
         if let claim = step.claim.take() {
             let (key, delay) = (step.request.limit?.key ?? "", step.requestedLimitPause.take() ?? pause)
-            run.host.claims?.remove(claim, pause: delay.map { (key, $0) })
+            run.host.claims?.remove(claim, as: .remove(pause: delay.map { (key, $0) }))
         }
     }
 

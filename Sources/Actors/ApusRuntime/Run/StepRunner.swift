@@ -19,6 +19,8 @@ struct StepRunner {
     var emitter: StepEmitter { StepEmitter(runner: self) }
     var runningSteps: [StepExecution] { run.state.steps.activeSteps.map(\.value).filter(\.isRunning) }
 
+    subscript(ticket: RunCore.Ticket) -> StepExecution? { run.state.steps.activeSteps[ticket] }
+
     /// Frees the capacity of `activeSteps` if it is empty.
     func releaseMemory() { if run.state.steps.activeSteps.isEmpty { run.state.steps = State() } }
 
@@ -54,6 +56,11 @@ struct StepRunner {
             // The step's body already succeeded before the run stalled, so repeat only its commit turn.
             let ticket = run.state.core.reopenForCommit(node, in: request.scope, request.retry)
             return finish(open(request, at: node, ticket, continuation), value, .recorded(value))
+        }
+        if let job = request.job {
+            let ticket = run.state.core.open(
+                remote: node, in: request.scope, request.retry, recorded: recorded)
+            return run.jobs.open(open(request, at: node, ticket, continuation), job)
         }
         let isHeld = run.host.defersSteps
         let (ticket, move) = run.state.core.open(
@@ -135,7 +142,7 @@ struct StepRunner {
             }
         case .wait(let entry):
             if let entry {
-                logRetry(of: step)
+                step.logRetry()
                 host.record([run.put(entry, at: step.node)])
             }
             host.report(.waitBegan)
@@ -289,7 +296,7 @@ struct StepRunner {
     }
 
     /// Records the result of a step together with its commit turn and its compensation.
-    private func finish(_ step: StepExecution, _ bytes: [UInt8], _ result: OperationResult) {
+    func finish(_ step: StepExecution, _ bytes: [UInt8], _ result: OperationResult) {
         run.state.core.endAttempt(step.ticket)
         var turn = RecordableTurn()
         if let commitTurn = step.request.commit {
@@ -360,7 +367,7 @@ struct StepRunner {
         attemptFailed(step, failure, isFinal: isFinal, after: delay)
     }
 
-    private func attemptFailed(
+    func attemptFailed(
         _ step: StepExecution, _ failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
         after delay: Duration? = nil
     ) {
@@ -403,20 +410,6 @@ struct StepRunner {
             return
         }
         run.host.report(.threadLost(reason: reason))
-    }
-
-    /// Logs a retry, starting with the third failed attempt.
-    private func logRetry(of step: StepExecution) {
-        guard let progress = run.state.core.steps[step.ticket], let last = progress.failures.last?.failure,
-            progress.attempts >= 3
-        else { return }
-        let (path, address) = (run.state.core.history.path(of: step.node), run.host.address)
-        let message = """
-            step "\(path)" of \(address) failed on attempt \(progress.attempts); retrying in \
-            \(Timestamp(rawValue: progress.retryAt).since(run.now)): \(last.type): \(last.message)
-            """
-        run.host.report(
-            .retrying(message, ["actor": "\(address)", "step": "\(path)", "attempt": "\(progress.attempts)"]))
     }
 
     /// Records a step's final failure and throws it to the workflow. A replay throws the same error.

@@ -34,6 +34,9 @@ struct StopGate {
         // Resume all blocked operations. Each checks the gate again, because an enclosing fork may still be
         // blocked.
         run.steps.beginHeld()
+        for claim in run.host.claims?[run.host.id] ?? [] where claim.needsStep {
+            run.host.claims?.deliverSoon(claim)
+        }
         for ticket in exchange(&run.state.stopGate.waitingTickets, with: []) {
             run.waits.end(ticket)?.onDeadline()
         }

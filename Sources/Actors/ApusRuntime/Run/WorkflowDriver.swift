@@ -41,6 +41,10 @@ final class WorkflowDriver: RunDriver {
         run.host.onShard { [run] in if run.isOpen(scope) { run.stall(reason) } }
     }
 
+    func replacement(ofTask name: String) -> RemoteJob.Replacement? {
+        run.host.settings.taskReplacement?(name)
+    }
+
     var gatesSteps: Bool { audit != nil || run.outbox.isClosed }
 
     @concurrent func waitUntilAllowed(_ request: StepRequest) async throws {

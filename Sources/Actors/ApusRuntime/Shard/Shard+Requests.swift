@@ -83,6 +83,7 @@ extension Shard {
             if try !partition.connections.serve(use, request) { try perform(request, partition) }
         case .blob(let use):
             if try !BlobService(partition: partition).serve(use, request) { try perform(request, partition) }
+        case .job(let job): try partition.leases.receive(job, request)
         case .steer(let steering): try performCommand(request, partition, steering)
         case .action(let name, let input):
             let kind = try loaded?.kind ?? self.kind(address)

@@ -54,7 +54,8 @@ struct StepEmitter {
             runner.run.execution.stall(error.stallReason, cause: error)
             return call.failAtEpochEnd()
         }
-        (write.origin, write.fingerprint, step.holdsBlobs) = (.attempt(holder: "\(step.ticket)"), nil, true)
+        let holder: String = "\(step.ticket)"
+        (write.origin, write.fingerprint, step.blobHolder) = (.attempt(holder: holder), nil, holder)
         BlobService.perform(.write(write), at: nil, for: actor, call)
     }
 
@@ -62,13 +63,16 @@ struct StepEmitter {
     /// record the attempt's outcome.
     /// - Parameter reason: Why the output is abandoned, or nil if the attempt succeeded.
     func end(_ step: StepExecution, _ reason: StreamAbandonment?) {
+        // A worker continues its attempt while this node stops.
+        guard step.request.job == nil || reason != .cancelled || host.isActive else { return }
         step.lastStreamClosedAttempt = step.attempt
         if let writer = step.streamWriter.take() { host.streams.end(writer, reason, host) }
         // Keep the blobs of an interrupted attempt, because its result can still be recorded while the node
-        // stops. Otherwise they are deleted when the step is aborted, or at the next activation.
-        guard reason != .interrupted else { return }
-        guard exchange(&step.holdsBlobs, with: false), let actor = host as? LiveActor else { return }
-        host.addToCommit(actor.parts.blobs.release(heldBy: "\(step.ticket)", publishing: reason == nil, host))
+        // stops. Otherwise they are deleted when the step is aborted, or at the next activation. An
+        // interrupted remote attempt has lost its lease, and can have no result.
+        guard reason != .interrupted || step.request.job != nil else { return }
+        guard let holder = step.blobHolder.take(), let actor = host as? LiveActor else { return }
+        host.addToCommit(actor.parts.blobs.release(heldBy: holder, publishing: reason == nil, host))
     }
 }
 

@@ -27,7 +27,7 @@ struct RunActivity {
 
         /// The step's most recent error, ignoring attempts that the node interrupted.
         var failure: FailureRecord? {
-            step?.failures.last { $0.failure.type != FailureRecord.interrupted }?.failure
+            step?.failures.last { $0.failure.type != FailureRecord.interrupted && !$0.isLeased }?.failure
         }
     }
 
@@ -96,6 +96,10 @@ struct RunActivity {
             return "a message in " + queues.map { "\"\($0)\"" }.joined(separator: " or ")
         case .answer(let target, _): return "the answer of \(target)"
         case .room(let target): return "room for a message to \(target)"
+        case .worker(let step, let task): return "a worker of task \"\(task)\" for step \"\(step)\""
+        case .job(let worker):
+            let (attempt, path) = (activeBranch.step?.attempts ?? 0, history.path(of: activeBranch.node))
+            return "worker \"\(worker)\" to finish attempt \(attempt) of step \"\(path)\""
         case .permit(let step, []): return "free capacity on the node for step \"\(step)\""
         case .permit(let step, let limits):
             let names = limits.map { "limit \"\($0)\"" }.joined(separator: " and ")

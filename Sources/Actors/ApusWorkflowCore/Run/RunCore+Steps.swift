@@ -77,7 +77,9 @@ extension RunCore {
             // A single-attempt step records its start, so a recorded attempt here means that it was
             // interrupted.
             guard step.countedAttempts == 0 else { return failAfterCrash(ticket, at: time) }
-        } else if history.crashCount(at: step.scope) > 0, let end = recordCrash(ticket, at: time) {
+        } else if history.crashCount(at: step.scope) > 0, !step.isRemote,
+            let end = recordCrash(ticket, at: time)
+        {
             return end
         }
         return begin(ticket, isHeld: isHeld, at: time)
@@ -157,7 +159,7 @@ extension RunCore {
     }
 
     /// Records that another attempt is due.
-    private mutating func recordRetry(
+    mutating func recordRetry(
         _ step: StepProgress, as ticket: Ticket, at time: Timestamp, until next: Timestamp? = nil
     ) -> HistoryEntry {
         var step = step

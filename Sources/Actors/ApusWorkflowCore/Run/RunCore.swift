@@ -27,6 +27,10 @@ package struct RunCore: ~Copyable, Sendable {
             /// Permission to run `step`: a slot in each of `limits`, or free node capacity if `limits` is
             /// empty.
             case permit(step: String, limits: [String])
+            /// A worker of `task` with a free slot for a remote step.
+            case worker(step: String, task: String)
+            /// The outcome of a remote step's attempt.
+            case job(worker: String)
         }
 
         package var goal: Goal

@@ -42,6 +42,8 @@ package struct StepProgress: Hashable, Sendable {
     /// Whether the step was renamed. If so, its first attempt is recorded before it starts, so that the
     /// history shows which name was used.
     var isRenamed: Bool = false
+    /// Whether workers run the attempts, so that a crash of this node cannot interrupt one.
+    var isRemote: Bool = false
 
     /// Restores the attempt counts from `recorded`, the step's history entry.
     init(
@@ -63,6 +65,8 @@ package struct StepProgress: Hashable, Sendable {
 
     /// The attempts that count against the retry limit.
     package var countedAttempts: UInt64 { attempts - min(attempts, interruptions) }
+    /// Whether the history shows that a worker is running the latest attempt.
+    package var isLeased: Bool { failures.last?.isLeased == true }
     var isExhausted: Bool { retry.isExhausted(after: countedAttempts) }
     /// Whether the step may be attempted only once, regardless of the outcome.
     package var isSingleAttempt: Bool { retry.retries == 0 }
@@ -90,8 +94,11 @@ package struct StepProgress: Hashable, Sendable {
     mutating func endAttempt() { (phase, deadline) = (.due, nil) }
 
     mutating func recordFailure(_ failure: FailureRecord, at time: Timestamp) {
-        failures.append(
-            AttemptRecord(startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue))
+        var record = AttemptRecord(
+            startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue)
+        if let last = failures.indices.last { record.checkpoint = failures[last].checkpoint.take() }
+        if isLeased { record.startedAt = failures.removeLast().startedAt }
+        failures.append(record)
         if failures.count > HistoryEntry.failuresMax {
             failures.removeFirst(failures.count - HistoryEntry.failuresMax)
         }

@@ -79,6 +79,7 @@ extension AccessGate {
             ($0.kinds, $0.keys, $0.requestsPerSecond) = (
                 grant.kinds, grant.keys.map(\.description), grant.rate
             )
+            $0.tasks = grant.tasks.nonEmpty
             ($0.createdAt, $0.expiresAt) = (
                 grant.createdAt.rawValue.instant, grant.expiresAt?.rawValue.instant
             )
@@ -91,7 +92,7 @@ extension AccessGate {
         for token: String, _ body: Payload, at now: Timestamp
     ) throws(ActorError) -> AccessGrant {
         let arguments = OperationArguments(body)
-        let known = ["may", "name", "kinds", "keys", "expiresInSeconds", "requestsPerSecond"]
+        let known = ["may", "name", "kinds", "keys", "tasks", "expiresInSeconds", "requestsPerSecond"]
         if let unknown = try arguments.members().keys.sorted().first(where: { !known.contains($0) }) {
             throw .validation("unknown token field \"\(unknown.prefix(40))\"", field: "body")
         }
@@ -127,11 +128,20 @@ extension AccessGate {
         let rate = try arguments.integer("requestsPerSecond", in: 1...UInt64(AccessGrant.rateMax)).map {
             Int($0)
         }
-        let grant = AccessGrant(
+        var grant = AccessGrant(
             digest: AccessToken.digest(of: token), name: try texts("name").first ?? "", scopes: scopes,
             kinds: try texts("kinds"), keys: keys, createdAt: now, expiresAt: end, rate: rate)
+        grant.tasks = try texts("tasks")
+        guard scopes.contains(.work) != grant.tasks.isEmpty else {
+            throw .validation(
+                "use the work scope together with task names, or * for all tasks", field: "tasks")
+        }
+        guard scopes != .work || grant.kinds.isEmpty && keys.isEmpty else {
+            throw .validation("kinds and keys do not restrict the work scope; use tasks", field: "tasks")
+        }
         guard grant.isValid else {
-            throw .validation("the token's name, kinds or keys exceed a limit", field: "body")
+            throw .validation(
+                "the token's name, kinds, keys or tasks exceed a limit or are invalid", field: "body")
         }
         return grant
     }

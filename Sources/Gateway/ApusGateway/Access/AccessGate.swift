@@ -110,6 +110,14 @@ final class AccessGate: Sendable {
         try admit(credentials, for: scope, at: actor, operation: .init(event: event), verdict: verdict)
     }
 
+    /// Checks a worker's request. The lease, not the token, grants access to the actor of a job (W95).
+    func admit(_ credentials: ClientAuth, toWorkOn task: String) throws(ActorError) {
+        let caller: Caller = try admit(credentials, for: policy.requiresTokens ? [] : .call)
+        guard policy.requiresTokens, !caller.mayWork(on: task) else { return }
+        guard caller.scopes.allow(.work) else { throw .outOfScope(.work, caller) }
+        throw ActorError(.forbidden, "the token does not allow work on task \"\(task.prefix(100))\"")
+    }
+
     /// Whether `admit` would reject the caller for exceeding its rate limit.
     func isRateLimited(_ caller: Caller, _ credentials: ClientAuth) -> Bool {
         guard let (key, rate) = rateLimit(of: caller, credentials) else { return false }

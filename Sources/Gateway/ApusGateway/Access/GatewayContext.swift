@@ -35,6 +35,10 @@ final class GatewayContext: Sendable {
         verdict: KindDecision,
         reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) throws(ActorError) -> RequestToken {
+        if case .job(let job) = request.operation {
+            try access.admit(credentials, toWorkOn: job.lease?.task ?? request.target.taskName ?? "")
+            return requestMonitor.submit(request, reply: reply)
+        }
         var request = request
         if case .key = request.identity { request.caller = try access.authenticate(credentials).identity }
         let scope = request.operation.definition.scope

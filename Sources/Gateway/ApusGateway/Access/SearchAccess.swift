@@ -100,7 +100,9 @@ struct SearchAccess {
         let (filter, limit) = (search.filter, search.limit)
         // Return no actors for an invalid or reserved kind name, for which `list` would return internal
         // entries.
-        if let kind = filter.kinds.first, (try? ActorKind(kind)) == nil || kind == ActorAddress.limitKind {
+        if let kind = filter.kinds.first,
+            (try? ActorKind(kind)) == nil || [ActorAddress.limitKind, ActorAddress.taskKind].contains(kind)
+        {
             return ActorPage()
         }
         let page = try await service.list(

@@ -3,7 +3,7 @@ import ApusBase
 /// The permissions of an access token. The token itself is not stored.
 package struct AccessGrant: Hashable, Sendable {
     package static let nameBytesMax = 128
-    /// The maximum number of entries in each of `kinds` and `keys`.
+    /// The maximum number of entries in each of `kinds`, `keys` and `tasks`.
     package static let restrictionsMax = 32
     /// The length of a SHA-256 digest.
     package static let digestBytes = 32
@@ -18,6 +18,8 @@ package struct AccessGrant: Hashable, Sendable {
     package var kinds: [String]
     /// The actor keys that the token can access. An empty list allows all keys.
     package var keys: [KeyPattern]
+    /// The remote tasks to which the `work` scope applies. `*` matches all tasks.
+    package var tasks: [String] = []
     package var createdAt: Timestamp
     /// The expiry time, or `nil` if the token is valid until it is revoked.
     package var expiresAt: Timestamp?
@@ -41,7 +43,8 @@ package struct AccessGrant: Hashable, Sendable {
     /// Whether all fields are within their limits.
     package var isValid: Bool {
         digest.count == Self.digestBytes && name.utf8.count <= Self.nameBytesMax
-            && max(kinds.count, keys.count) <= Self.restrictionsMax
+            && max(kinds.count, keys.count, tasks.count) <= Self.restrictionsMax
+            && tasks.allSatisfy { $0 == "*" || Lease.isValid(name: $0) }
             && (rate.map { 1...Self.rateMax ~= $0 } ?? true)
             && kinds.allSatisfy { $0.utf8.count <= ActorKind.bytesMax }
     }
@@ -76,6 +79,9 @@ extension AccessGrant {
         rate = try reader.optional { reader throws(WireError) in
             try reader.count("requests per second", limit: Self.rateMax)
         }
+        for _ in 0..<(scopes.contains(.work) ? try reader.count("tasks", limit: Self.restrictionsMax) : 0) {
+            tasks.append(try reader.string())
+        }
         guard isValid else { throw .invalid("a token's permissions exceed a limit") }
     }
 
@@ -90,5 +96,8 @@ extension AccessGrant {
         writer.varint(createdAt.rawValue)
         writer.optional(expiresAt) { $0.varint($1.rawValue) }
         writer.optional(rate) { $0.varint($1) }
+        guard scopes.contains(.work) else { return }
+        writer.varint(tasks.count)
+        for task in tasks { writer.string(task) }
     }
 }

@@ -24,13 +24,16 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
     public static let follow = Self(rawValue: 16)
     /// Permission to cancel runs. `operate` includes it.
     public static let cancel = Self(rawValue: 32)
+    /// Permission to run the jobs of the remote tasks that the token names. `operate` includes it for all
+    /// tasks, unless the token is restricted to kinds or keys.
+    public static let work = Self(rawValue: 64)
 
     /// All permissions.
     public static let all: Self = [.read, .call, .operate, .cluster]
 
     private static let namedScopes: [(String, Self)] = [
         ("read", .read), ("call", .call), ("operate", .operate), ("cluster", .cluster), ("follow", .follow),
-        ("cancel", .cancel),
+        ("cancel", .cancel), ("work", .work),
     ]
 
     package static var allNames: [String] { namedScopes.map(\.0) }
@@ -51,7 +54,7 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
     public func allow(_ needed: Self) -> Bool {
         var granted = withImpliedScopes
         if granted.contains(.read) { granted.insert(.follow) }
-        if granted.contains(.operate) { granted.insert(.cancel) }
+        if granted.contains(.operate) { granted.formUnion([.cancel, .work]) }
         return granted.isSuperset(of: needed)
     }
 }

@@ -76,6 +76,11 @@ public struct Caller: Hashable, Sendable {
         return operations.contains(name) || operations.contains(name.prefix { $0 != ":" } + ":*")
     }
 
+    /// Returns whether the caller may run the jobs of a remote task.
+    package func mayWork(on task: String) -> Bool {
+        may(.operate, at: nil) || grant?.tasks.contains { $0 == task || $0 == "*" } == true
+    }
+
     /// Returns whether the token allows the actor kind. Key restrictions are ignored.
     package func covers(kind: String) -> Bool {
         grant.map { $0.kinds.isEmpty || $0.kinds.contains(kind) } ?? true

@@ -7,6 +7,7 @@ package struct TokenDocument: WireDocument {
     package var may: [String] = []
     package var kinds: [String] = []
     package var keys: [String] = []
+    package var tasks: [String]?
     package var createdAt: Instant = .zero
     package var requestsPerSecond: Int?
     package var expiresAt: Instant?

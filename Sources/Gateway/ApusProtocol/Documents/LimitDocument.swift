@@ -14,6 +14,8 @@ package struct LimitDocument: WireDocument {
     package var waiting: Int = 0
     package var holders: [Step] = []
     package var next: [Step] = []
+    /// The backlog and workers, if the limit is the queue of a remote task.
+    package var task: TaskDocument?
     package init() {}
 
     package struct Rule: WireDocument {
@@ -35,6 +37,8 @@ package struct LimitDocument: WireDocument {
         /// `true` if the step has acquired this limit but is still waiting for another limit before it can
         /// start.
         package var awaitsOtherLimit: Bool?
+        /// The worker that runs a remote step.
+        package var worker: String?
         package init() {}
     }
 

@@ -66,16 +66,18 @@ package enum BlobRequest: Hashable, Sendable {
         return .named(action: "apus:blob-" + name) ?? Self.definitions[0]
     }
 
-    var document: Payload {
+    var document: Payload { .object(members) }
+
+    var members: JSONMembers {
         switch self {
         case .write(let write):
-            .object([
+            [
                 "id": write.id, "offset": write.offset, "size": write.size, "name": write.name,
                 "contentType": write.contentType, "bytes": Payload(base64: write.bytes).verbatim,
-            ])
-        case .abort(let id), .get(let id), .delete(let id): .object(["id": id])
-        case .read(let id, let offset, _): .object(["id": id, "offset": offset])
-        case .list(let after): .object(["after": after])
+            ]
+        case .abort(let id), .get(let id), .delete(let id): ["id": id]
+        case .read(let id, let offset, _): ["id": id, "offset": offset]
+        case .list(let after): ["after": after]
         }
     }
 }

@@ -8,7 +8,7 @@ extension OperationDefinition {
             awaitRun, readStream, delete, ReadPreviousHistory.definition, ReadSavedRun.definition,
             ListFirings.definition, ListQueues.definition, ListMessages.definition, ListStreams.definition,
         ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
-        + BlobRequest.definitions
+        + BlobRequest.definitions + JobRequest.definitions
 
     package static let getOrCreate: OperationDefinition = .init(
         "start", "PUT", "Create the actor unless it exists", example: "null", scope: .call,
@@ -92,6 +92,7 @@ extension ActorRequest.Operation {
         case .steer(let command): command.definition
         case .database(let request): request.definition
         case .blob(let request): request.definition
+        case .job(let request): request.definition
         case .connection(let request): request.command.definition
         }
     }
@@ -109,6 +110,7 @@ extension ActorRequest.Operation {
         case .steer(let command): command.document
         case .database(let request): request.document
         case .blob(let request): request.document
+        case .job(let request): request.document
         case .connection(let request): request.document
         }
     }

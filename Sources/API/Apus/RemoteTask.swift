@@ -1,0 +1,128 @@
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// A named kind of work that worker processes perform, in any language.
+///
+/// ```swift
+/// let transcode = RemoteTask<Blob, Blob>("transcode")
+///
+/// // In `run`:
+/// let movie = try await workflow.step("encode", on: transcode, input: file, retry: .upTo(3))
+/// ```
+///
+/// Workers receive the input and return the output as JSON. Use ``NoOutput`` for a task without a result. If
+/// you change a type incompatibly, also change the task's name.
+public struct RemoteTask<Input: Codable & Sendable, Output: Codable & Sendable>: Sendable {
+    /// The name under which workers register the task.
+    public let name: String
+    fileprivate var queue: StepLimit
+
+    /// Describes a task.
+    /// - Parameter name: 1 to 100 letters, digits, periods, underscores or hyphens. A step with an invalid
+    ///   name fails without an attempt.
+    public init(_ name: String) { (self.name, queue) = (name, StepLimit(task: name)) }
+
+    /// Starts the step before all waiting steps of this task with a lower priority. The default is 0.
+    public func priority(_ priority: Int) -> Self {
+        var task: Self = self
+        task.queue = queue.priority(priority)
+        return task
+    }
+
+    /// Shares the workers equally between fairness keys, so that one key's backlog does not block the others.
+    /// - Parameter key: At most 128 bytes of UTF-8, such as a tenant's name.
+    public func fairness(key: String) -> Self {
+        var task: Self = self
+        task.queue = queue.fairness(key: key)
+        return task
+    }
+}
+
+/// The type-erased description of a remote step. It is a class to keep `StepRequest` small.
+package final class RemoteJob: Sendable {
+    /// Runs a task in the node instead of on a worker. It receives and returns JSON.
+    package typealias Replacement = @Sendable ([UInt8], StepAttempt) async throws -> [UInt8]
+    /// A progress stream, and a function that validates and normalizes the JSON of one of its values.
+    package typealias Progress = (settings: StreamSettings, normalize: @Sendable ([UInt8]) throws -> [UInt8])
+
+    package let queue: StepLimit
+    package let encodeInput: @Sendable () throws -> [UInt8]
+    package let decodeOutput: @Sendable ([UInt8]) throws -> RecordedValue
+    package let progress: Progress?
+
+    fileprivate init<Input, Output>(_ task: RemoteTask<Input, Output>, _ input: Input, _ progress: Progress?)
+    {
+        (queue, self.progress) = (task.queue, progress)
+        encodeInput = {
+            let json: [UInt8] = try PayloadCoding.encode(input)
+            guard json.count > JobRequest.inputBytesMax else { return json }
+            let error: ActorError = .tooLarge("the input", limit: JobRequest.inputBytesMax)
+            throw Unretryable(error.message + "; pass large data as a blob")
+        }
+        decodeOutput = { try RecordedValue(encoding: PayloadCoding.decodeInput(Output.self, from: $0)) }
+    }
+}
+
+extension Workflow {
+    /// Performs a step on a worker, retries it on failure, and records its result.
+    ///
+    /// The step waits until a worker of the task has a free slot. The job continues while the actor
+    /// hibernates or moves. If the worker dies, another worker resumes the job from its last checkpoint
+    /// without using a retry, so the job's effects occur at least once.
+    /// - Parameters:
+    ///   - name: Identifies the step in the history. It must be unique within its scope.
+    ///   - formerly: The step's name before a rename.
+    ///   - task: The task, with an optional priority and fairness key.
+    ///   - input: At most 512 KiB of JSON. The worker can read the blobs that it contains.
+    ///   - retry: The retry policy. The default retries indefinitely.
+    ///   - timeout: The longest time for which an attempt may report no progress, or `nil` for no limit.
+    ///   - commit: A turn that commits together with the result, exactly once.
+    ///   - rollback: Reverses the step if the run fails later. It runs in the node.
+    /// - Throws: ``StepFailure`` when no retries remain.
+    @discardableResult
+    public mutating func step<Input, Output>(
+        _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
+        retry: RetryPolicy = .default, timeout: Duration? = nil,
+        commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
+        rollback: (@Sendable (Output) async throws -> Void)? = nil
+    ) async throws -> Output {
+        try await step(
+            name, formerly, RemoteJob(task, input, nil), task.name, retry, timeout, commit, rollback)
+    }
+
+    /// Performs a step on a worker, and appends the values that the worker emits to the stream `progress`.
+    @discardableResult
+    public mutating func step<Input, Output, Value>(
+        _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
+        progress: DurableStream<Value>, retry: RetryPolicy = .default, timeout: Duration? = nil,
+        commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
+        rollback: (@Sendable (Output) async throws -> Void)? = nil
+    ) async throws -> Output {
+        let normalize: @Sendable ([UInt8]) throws -> [UInt8] = {
+            try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))
+        }
+        let job: RemoteJob = RemoteJob(task, input, (progress.settings, normalize))
+        return try await step(name, formerly, job, task.name, retry, timeout, commit, rollback)
+    }
+
+    private func step<Output: Codable & Sendable>(
+        _ name: String, _ formerly: String?, _ job: RemoteJob, _ task: String, _ retry: RetryPolicy,
+        _ timeout: Duration?, _ commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?,
+        _ rollback: (@Sendable (Output) async throws -> Void)?
+    ) async throws -> Output {
+        let replacement: RemoteJob.Replacement? = driver.replacement(ofTask: task)
+        let effect: @Sendable () async throws -> RecordedValue = {
+            guard let replacement else { throw Unretryable("task \"\(task)\" runs only on workers") }
+            return try job.decodeOutput(await replacement(job.encodeInput(), .requiredCurrent))
+        }
+        let result: OperationResult = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: nil, timeout: timeout, ephemeral: false,
+                effect: effect, commit: commit.map { erasedCommit($0, of: name) },
+                rollback: compensation(rollback, of: name), formerName: formerly,
+                job: replacement == nil ? job : nil))
+        return try recordReader(for: name).value(of: result, as: Output.self)
+    }
+}

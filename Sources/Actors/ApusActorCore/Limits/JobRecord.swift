@@ -1,0 +1,48 @@
+import ApusBase
+
+/// The part of a `ClaimRecord` that only a remote step has. Requires format version 5.
+package struct JobRecord: Hashable, Sendable {
+    /// See `Lease.secret`.
+    package var secret: String
+    /// The worker that holds the lease. This and the following values are empty until a worker starts the
+    /// job.
+    package var worker: String = ""
+    /// The step's idempotency key. Unlike the step's path, it differs after a restart or a rewind.
+    package var idempotencyKey: String = ""
+    package var attempt: StreamRegistry.Writer = StreamRegistry.Writer(step: "", number: 0)
+    package var leaseMillis: UInt64 = 0
+    /// The step's limit on the time without progress, or 0 if it has none.
+    package var timeoutMillis: UInt64 = 0
+    /// The number of progress values that were accepted.
+    package var valueCount: UInt64 = 0
+    /// The stream that received the values, and the attempt's ID in that stream.
+    package var streamAttempts: [ExactString: Int] = [:]
+
+    package init(secret: String) { self.secret = secret }
+
+    /// The `BlobRecord.holder` of the blobs that the job writes.
+    package static func blobHolder(_ idempotencyKey: String) -> String { "job " + idempotencyKey }
+
+    func write(to writer: inout ByteWriter) {
+        for text in [secret, worker, idempotencyKey, attempt.step] { writer.string(text) }
+        for number in [UInt64(attempt.number), leaseMillis, timeoutMillis, valueCount] {
+            writer.varint(number)
+        }
+        writer.varint(streamAttempts.count)
+        for (name, id) in streamAttempts.sorted(by: { $0.key < $1.key }) {
+            writer.string(name.text)
+            writer.varint(id)
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(WireError) {
+        (secret, worker, idempotencyKey) = (try reader.string(), try reader.string(), try reader.string())
+        attempt = StreamRegistry.Writer(step: try reader.string(), number: try reader.int())
+        leaseMillis = try reader.varint().validatedCounter("a lease period")
+        timeoutMillis = try reader.varint().validatedCounter("a timeout")
+        valueCount = try reader.varint().validatedCounter("a number of values")
+        for _ in 0..<(try reader.count("streams", limit: reader.remaining)) {
+            streamAttempts[try reader.string().exact] = try reader.int()
+        }
+    }
+}

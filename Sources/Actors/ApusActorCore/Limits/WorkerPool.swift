@@ -1,0 +1,111 @@
+import DequeModule
+
+/// Assigns the holders of a task's limit to the free slots of its workers, in round-robin order (W94).
+///
+/// An offer exists only in memory. A holder whose offer is returned keeps its slot of the limit, and is
+/// offered again before any waiting step.
+package struct WorkerPool: Sendable {
+    /// An instruction for the stream of a worker.
+    package enum Event: Hashable, Sendable {
+        case offer(LimitEntry)
+        case cancel(LimitEntry)
+        /// Ends the stream of an unresponsive worker. It receives no offers until it connects again.
+        case disconnect
+    }
+
+    struct Worker {
+        /// The worker's capacity, or nil while it is not connected.
+        var slots: Int?
+        var offered: Set<LimitEntry.ID> = []
+        var running: Set<LimitEntry.ID> = []
+        /// Whether the worker is in `freeWorkers`.
+        fileprivate var isListed: Bool = false
+    }
+
+    /// How long a worker may take to start an offered job.
+    private var offerMicros: UInt64 = 0
+    private(set) var workers: [String: Worker] = [:]
+    private var freeWorkers: Deque<String> = []
+    private var offers: [LimitEntry.ID: (worker: String, deadline: UInt64)] = [:]
+    /// The offers by deadline. Entries that `offers` no longer contains are dropped lazily.
+    private var offerOrder: Deque<(id: LimitEntry.ID, deadline: UInt64)> = []
+    /// The holders without a worker. Entries that have ended or started since are dropped lazily.
+    private var returned: Deque<LimitEntry.ID> = []
+    var events: [(worker: String, event: Event)] = []
+
+    var hasFreeSlot: Bool { !freeWorkers.isEmpty }
+    var deadline: UInt64? { offerOrder.first?.deadline }
+
+    /// Sets a worker's capacity, or disconnects the worker if `slots` is nil. Both return its offers.
+    package mutating func connect(_ name: String, slots: Int?, offerMicros: UInt64) {
+        self.offerMicros = offerMicros
+        update(name) { $0.slots = slots }
+        let ids: [LimitEntry.ID] = (workers[name]?.offered ?? []).sorted {
+            ($0.number, $0.source) < ($1.number, $1.source)
+        }
+        for id in ids { withdrawOffer(id) }
+        returned.append(contentsOf: ids)
+    }
+
+    mutating func drop(_ name: String) {
+        connect(name, slots: nil, offerMicros: offerMicros)
+        events.append((name, .disconnect))
+    }
+
+    /// Adds a holder that was loaded from storage or that a worker has started.
+    mutating func add(_ holder: LimitEntry) {
+        guard let worker = holder.worker else { return returned.append(holder.id) }
+        // The first `start` wins, even if its offer had expired and went to another worker.
+        if let other = withdrawOffer(holder.id), other != worker { events.append((other, .cancel(holder))) }
+        update(worker) { $0.running.insert(holder.id) }
+    }
+
+    /// Frees a holder's slot, and returns the worker that had it.
+    mutating func remove(_ holder: LimitEntry) -> String? {
+        guard let worker = holder.worker else { return withdrawOffer(holder.id) }
+        update(worker) { $0.running.remove(holder.id) }
+        return worker
+    }
+
+    /// Offers a holder to the next worker with a free slot.
+    mutating func offer(_ holder: LimitEntry, at now: UInt64) {
+        guard let name = freeWorkers.popFirst() else { return returned.append(holder.id) }
+        workers[name]?.isListed = false
+        update(name) { $0.offered.insert(holder.id) }
+        offers[holder.id] = (name, now + offerMicros)
+        offerOrder.append((holder.id, now + offerMicros))
+        events.append((name, .offer(holder)))
+    }
+
+    /// Disconnects the workers that let an offer expire, and offers the returned holders again.
+    mutating func advance(_ holders: [LimitEntry.ID: LimitEntry], at now: UInt64) {
+        while let (id, deadline) = offerOrder.first {
+            if let offer = offers[id], offer.deadline == deadline {
+                guard deadline <= now else { break }
+                drop(offer.worker)
+            }
+            offerOrder.removeFirst()
+        }
+        while hasFreeSlot, let id = returned.popFirst() {
+            if let holder = holders[id], holder.worker == nil, offers[id] == nil { offer(holder, at: now) }
+        }
+    }
+
+    @discardableResult
+    private mutating func withdrawOffer(_ id: LimitEntry.ID) -> String? {
+        guard let name = offers.removeValue(forKey: id)?.worker else { return nil }
+        update(name) { $0.offered.remove(id) }
+        return name
+    }
+
+    private mutating func update(_ name: String, _ change: (inout Worker) -> Void) {
+        var worker: Worker = workers.removeValue(forKey: name) ?? Worker()
+        change(&worker)
+        let used: Int = worker.offered.count + worker.running.count
+        let isFree: Bool = used < worker.slots ?? 0
+        if isFree, !worker.isListed { freeWorkers.append(name) }
+        if !isFree, worker.isListed { freeWorkers.removeAll { $0 == name } }
+        worker.isListed = isFree
+        if worker.slots != nil || used > 0 { workers[name] = worker }
+    }
+}

@@ -1,0 +1,169 @@
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import DequeModule
+
+/// Checks the leases of a partition's remote steps, and detects their expiry (W93).
+///
+/// A renewal changes only memory, so it neither writes a record nor wakes the actor. In return, each new
+/// owner grants every lease a full period. All other work is passed to the step, in `RemoteSteps`.
+final class Leases {
+    /// The in-memory state of one job.
+    final class JobState {
+        /// The requests that wait for the run to reach the step.
+        var requests: Deque<ShardRequest> = []
+        /// Whether a deadline has passed, which the step must check.
+        var isOverdue: Bool = false
+        fileprivate var renewedAt: UInt64 = 0
+        fileprivate var progressedAt: UInt64 = 0
+
+        var needsStep: Bool { isOverdue || !requests.isEmpty }
+    }
+
+    enum Expiry {
+        case workerLost, timedOut
+    }
+
+    /// The minimum time between two scans of the leases.
+    private static let scanMicros: UInt64 = 100_000
+
+    private unowned let partition: OwnedPartition
+    private var leased: [UInt64: StepClaim] = [:]
+    /// When the timer fires, on the clock of `now`.
+    private var nextScan: UInt64 = .max
+
+    init(_ partition: OwnedPartition) { self.partition = partition }
+
+    /// The time without the pauses of this process, during which no worker could renew a lease.
+    private var now: UInt64 {
+        let shard: Shard = partition.shard
+        return shard.reading.wall.rawValue - (shard.settings.runningClock?.pausedMicros(since: 0) ?? 0)
+    }
+
+    // MARK: Requests
+
+    func receive(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
+        guard let lease = job.lease else { throw .wrongJobTarget }
+        guard !partition.isMessagingDamaged else { throw .internalError }
+        let claims: [StepClaim] = lease.actor.map { partition.claims[$0] } ?? []
+        guard let claim = claims.first(where: { $0.accepts(job) }),
+            claim.record.address == request.request.target
+        else { return reject(request) }
+        let state: JobState = state(of: claim)
+        state.renewedAt = now
+        switch job {
+        case .beat(_, let beat):
+            if beat.isProgress || beat.checkpoint != nil || !beat.values.isEmpty { state.progressedAt = now }
+            guard beat.hasChanges else { return partition.shard.replyToRead(request, with: .success(.done)) }
+        default: state.progressedAt = now
+        }
+        if !claim.needsStep { partition.claims.wakeStep(of: claim) }
+        state.requests.append(request)
+    }
+
+    /// Replies with `lease.lost` once the records that ended the lease are committed.
+    func reject(_ request: ShardRequest) { partition.shard.replyToRead(request, with: .failure(.leaseLost)) }
+
+    private func state(of claim: StepClaim) -> JobState {
+        let state: JobState = claim.jobState ?? JobState()
+        claim.jobState = state
+        return state
+    }
+
+    // MARK: Expiry
+
+    /// Starts to watch a lease, or applies its changed period.
+    func add(_ claim: StepClaim) {
+        if leased.updateValue(claim, forKey: claim.sequence) == nil { renew(claim) }
+        schedule(at: deadline(of: claim).time)
+    }
+
+    func remove(_ claim: StepClaim) {
+        leased[claim.sequence] = nil
+        for request in claim.jobState.take()?.requests ?? [] { reject(request) }
+    }
+
+    /// Grants every lease a full period, because workers could not reach the partition until now.
+    func resume() {
+        leased.values.forEach(renew)
+        timerFired()
+    }
+
+    func end() { leased = [:] }
+
+    private func renew(_ claim: StepClaim) {
+        let state: JobState = state(of: claim)
+        (state.renewedAt, state.progressedAt) = (now, now)
+    }
+
+    private func deadline(of claim: StepClaim) -> (time: UInt64, expiry: Expiry) {
+        guard let job = claim.record.job, let state = claim.jobState else { return (.max, .workerLost) }
+        func time(_ millis: UInt64, after start: UInt64) -> UInt64 { start + min(millis, 1 << 44) * 1_000 }
+        let lost: UInt64 = time(job.leaseMillis, after: state.renewedAt)
+        let timeout: UInt64 =
+            job.timeoutMillis == 0 ? .max : time(job.timeoutMillis, after: state.progressedAt)
+        return lost <= timeout ? (lost, .workerLost) : (timeout, .timedOut)
+    }
+
+    /// Returns the reason to end an overdue attempt, or nil if its worker has renewed the lease meanwhile.
+    func takeExpiry(of claim: StepClaim) -> Expiry? {
+        claim.jobState?.isOverdue = false
+        let (time, expiry) = deadline(of: claim)
+        guard time > now else { return expiry }
+        schedule(at: time)
+        return nil
+    }
+
+    func timerFired() {
+        nextScan = .max
+        let now: UInt64 = now
+        for claim in leased.values.sorted(by: { $0.sequence < $1.sequence }) {
+            let time: UInt64 = deadline(of: claim).time
+            if time > now {
+                schedule(at: max(time, now + Self.scanMicros))
+            } else {
+                if !claim.needsStep { partition.claims.wakeStep(of: claim) }
+                claim.jobState?.isOverdue = true
+            }
+        }
+    }
+
+    private func schedule(at time: UInt64) {
+        guard time < nextScan else { return }
+        nextScan = time
+        let delay: UInt64 = time - min(time, now)
+        partition.timers.schedule(ComponentTimer.leases.id, at: partition.shard.reading.wall.rawValue + delay)
+    }
+}
+
+extension StepClaim {
+    /// Whether a request has the lease of this claim. Until a worker has started the job, the lease of any
+    /// of its offers can start it.
+    func accepts(_ request: JobRequest) -> Bool {
+        guard let job = record.job, let lease = request.lease, job.secret == lease.secret,
+            record.limitKey == ActorAddress.taskKeyPrefix + lease.task
+        else { return false }
+        if case .start = request, phase == .waitingForLimit { return true }
+        return phase == .running && job.worker == lease.worker
+    }
+}
+
+extension PartHost {
+    /// The actor's remote steps, whose streams and blobs outlast an activation.
+    var jobs: [JobRecord] { (self as? LiveActor)?.partition.claims[id].compactMap(\.record.job) ?? [] }
+}
+
+extension ActorReply {
+    /// The reply to a worker's request that has no result.
+    static let done: ActorReply = .output(Payload("{}"))
+}
+
+extension ActorError {
+    static let tasksNeedUpgrade: ActorError = .upgradePending("a remote step", needs: .v5)
+    static let wrongJobTarget: ActorError = .badRequest(
+        """
+        send `work` to the kind \(ActorAddress.taskKind) with a task name of \(Lease.nameRule), and the \
+        requests of a job to the actor of its offer
+        """)
+}

@@ -1,0 +1,41 @@
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import DequeModule
+
+/// The open `work` request of one worker, which receives its offers and cancellations.
+///
+/// `@unchecked Sendable`: other threads only pass the reference back to the shard.
+final class WorkerStream: @unchecked Sendable {
+    let request: ShardRequest
+    /// The events that wait for credit. Their number is bounded, because an expired offer ends the stream.
+    private var backlog: Deque<Payload> = []
+
+    init(_ request: ShardRequest) { self.request = request }
+
+    func send(_ event: WorkerPool.Event, to worker: String) {
+        func add(_ type: String, _ entry: LimitEntry, at address: ActorAddress?) {
+            let task: String = request.request.target.taskName ?? ""
+            let value: WorkEvent = WorkEvent {
+                ($0.type, $0.lease) = (
+                    type, Lease(task: task, secret: entry.secret ?? "", worker: worker).description
+                )
+                ($0.kind, $0.key) = (address?.kind.name, address?.key.parts)
+            }
+            backlog.append(Payload(encoding: value))
+            flush()
+        }
+        switch event {
+        case .offer(let entry): add("offer", entry, at: entry.address)
+        case .cancel(let entry): add("cancel", entry, at: nil)
+        case .disconnect: request.reply(.success(.output(.null)))
+        }
+    }
+
+    func flush() {
+        while request.request.stream?.hasCredit == true, let value = backlog.popFirst() {
+            // The position has no meaning. It lets nodes and clients repeat the request after a failover.
+            request.yield(.value(value, position: "0"))
+        }
+    }
+}

@@ -1,0 +1,41 @@
+import ApusBase
+
+/// The right of one worker to run one attempt of a remote step. Workers treat its text as opaque.
+package struct Lease: Hashable, Sendable, CustomStringConvertible {
+    package static let nameRule: String = "1 to 100 letters, digits, periods, underscores or hyphens"
+
+    package let task: String
+    /// Identifies one entry of a step in the task's queue. It consists of the actor's ID and 128 random bits.
+    package let secret: String
+    package let worker: String
+
+    package init(task: String, secret: String, worker: String) {
+        (self.task, self.secret, self.worker) = (task, secret, worker)
+    }
+
+    package init?(_ text: String) {
+        let parts: [String] = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+        guard parts.count == 3, parts.allSatisfy(Self.isValid) else { return nil }
+        self.init(task: parts[0], secret: parts[1], worker: parts[2])
+    }
+
+    package var description: String { "\(task):\(secret):\(worker)" }
+
+    /// The actor whose step the lease belongs to.
+    package var actor: ActorID? { UInt64(secret.prefix { $0 != "-" }).map(ActorID.init) }
+
+    package static func makeSecret(for actor: ActorID) -> String { "\(actor.rawValue)-\(Blob.randomID())" }
+
+    /// Returns whether the name of a task or a worker follows `nameRule`.
+    package static func isValid(name: String) -> Bool {
+        1...100 ~= name.utf8.count
+            && name.utf8.allSatisfy {
+                0x61...0x7A ~= $0 | 0x20 || 0x30...0x39 ~= $0 || "._-".utf8.contains($0)
+            }
+    }
+}
+
+extension ActorError {
+    package static let leaseLost: ActorError = ActorError(
+        .leaseLost, "the job has finished, was cancelled, or belongs to another worker")
+}
