@@ -53,7 +53,8 @@ public struct Library: DurableActor {
             let share = Share(file: file, index: index, count: count)
             return try await branch.step("embed", on: Self.embedPassages, input: share) { turn, passages in
                 for passage in passages {
-                    try turn.db.execute("INSERT INTO passages VALUES (\(name), \(passage.text), \(passage.vector))")
+                    try turn.db.execute(
+                        "INSERT INTO passages VALUES (\(name), \(passage.text), \(passage.vector))")
                 }
             }.count
         }

@@ -37,7 +37,9 @@ private struct Studio: Registry {
 @Suite("The Swift worker", .timeLimit(.minutes(2))) struct RemoteWorkerTests {
     private let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
 
-    private func withNode(_ body: (Client<Studio>, () throws -> RemoteWorker) async throws -> Void) async throws {
+    private func withNode(
+        _ body: (Client<Studio>, () throws -> RemoteWorker) async throws -> Void
+    ) async throws {
         let folder = FileManager.default.temporaryDirectory.appending(path: "apus-worker-\(UUID())")
         defer { try? FileManager.default.removeItem(at: folder) }
         var configuration = ApusNode.Configuration(data: folder.path, port: 0)
@@ -72,7 +74,8 @@ private struct Studio: Registry {
         }
     }
 
-    @Test("Cancelling a run cancels its handler, and a stopping worker releases its job without using a retry")
+    @Test(
+        "Cancelling a run cancels its handler, and a stopping worker releases its job without using a retry")
     func cancellationAndDrainingInterruptHandlers() async throws {
         try await withNode { client, makeWorker in
             let (stream, log) = AsyncStream<String>.makeStream()
@@ -90,7 +93,7 @@ private struct Studio: Registry {
             let stopping = Task { [first] in try await first.run(handlesSignals: false) }
             try await client.lingering("a").create()
             #expect(await events.next() == "started a")
-            try await client.lingering("a").cancel()
+            try await client.lingering("a").steer(.cancel())
             try await client.lingering("b").create()
             #expect([await events.next(), await events.next()] == ["left", "started b"])
             stopping.cancel()
@@ -107,7 +110,8 @@ private struct Studio: Registry {
     func invalidTaskIsRejected() async throws {
         var worker = try RemoteWorker(nodes: ["http://127.0.0.1:1"], logger: logger)
         worker.handle(linger, slots: 0) { _, input in input }
-        await #expect(throws: ActorError.self) { [worker] in try await worker.run(handlesSignals: false) }
+        let invalid = worker
+        await #expect(throws: ActorError.self) { try await invalid.run(handlesSignals: false) }
     }
 
     private static func fail() throws -> Int { throw CocoaError(.fileNoSuchFile) }

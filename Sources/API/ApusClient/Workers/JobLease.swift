@@ -35,7 +35,8 @@ final class JobLease: Sendable {
         let task: Task<Void, Never> = Task.detached { [self] in
             let outcome: JobRequest.Outcome
             do {
-                outcome = .output(try await handler(WorkerJob(lease: self, facts: facts), facts["input"] ?? .null))
+                outcome = .output(
+                    try await handler(WorkerJob(lease: self, facts: facts), facts["input"] ?? .null))
             } catch { outcome = failure(error) }
             hasExited.store(true, ordering: .relaxed)
             ends.continuation.yield(outcome)
@@ -109,17 +110,19 @@ final class JobLease: Sendable {
 
     private func renew(within timeout: Duration) {
         let beat: JobRequest = .beat(id, JobRequest.Beat())
-        connection.submit(actor, .call(action: beat.definition.action, input: beat.document), timeout: timeout) {
+        let call: RequestFrame.Operation = .call(action: beat.definition.action, input: beat.document)
+        connection.submit(actor, call, timeout: timeout) {
             if case .failure(.actor(.leaseLost)) = $0 { self.lose() }
         }
     }
 
     private func failure(_ error: any Error) -> JobRequest.Outcome {
-        if !Task.isCancelled { connection.logger.warning("the job of \(id.task) for \(actor) failed: \(error)") }
+        if !Task.isCancelled { connection.logger.warning("task \(id.task) failed for \(actor): \(error)") }
         let advice: RetryAdvice? = (error as? any RetryAdvising)?.retryAdvice
         let delay: UInt64? = if case .after(let delay) = advice { delay.wholeMilliseconds } else { nil }
         return .error(
-            type: "\(type(of: error))", message: String("\(error)".prefix(4_000)), isRetryable: advice != .never,
+            type: "\(type(of: error))", message: String("\(error)".prefix(4_000)),
+            isRetryable: advice != .never,
             retryAfterMillis: delay.map { min($0, JobRequest.delayMillisMax) })
     }
 }

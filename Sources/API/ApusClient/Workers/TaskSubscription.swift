@@ -23,9 +23,14 @@ actor TaskSubscription {
     /// Nil unless the subscription is open.
     private var onRejection: (@Sendable (ActorError) -> Void)?
 
-    nonisolated var unownedExecutor: UnownedSerialExecutor { connection.loop.executor.asUnownedSerialExecutor() }
+    nonisolated var unownedExecutor: UnownedSerialExecutor {
+        connection.loop.executor.asUnownedSerialExecutor()
+    }
 
-    init(_ task: String, _ slots: Int, worker: String, _ connection: ApusConnection, handler: @escaping JobLease.Handler) {
+    init(
+        _ task: String, _ slots: Int, worker: String, _ connection: ApusConnection,
+        handler: @escaping JobLease.Handler
+    ) {
         (self.task, self.slots, self.worker) = (task, slots, worker)
         (self.connection, self.handler) = (connection, handler)
     }
@@ -59,19 +64,24 @@ actor TaskSubscription {
 
     private func listen(_ reject: (ActorError) -> Void) async {
         guard let address = ActorAddress(task: task), 1...JobRequest.slotsMax ~= slots else {
-            return reject(.badRequest("task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"))
+            return reject(
+                .badRequest("task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"))
         }
         while !Task.isCancelled {
             let request: JobRequest = .work(worker: worker, slots: isDraining ? 0 : slots - lingering)
-            var events = connection.stream(address, request.definition.action, request.document).makeAsyncIterator()
+            var events = connection.stream(address, request.definition.action, request.document)
+                .makeAsyncIterator()
             do {
                 while let event = try await events.next() { receive(event.payload) }
             } catch {
+                guard !Task.isCancelled else { return }
+                // A provider can return a valid token later.
                 let canRenew: Bool = connection.configuration.accessTokenProvider != nil
-                if let error = error as? ActorError, error.typedCode == .forbidden || error.typedCode == .unauthenticated && !canRenew {
+                let rejections: [ActorError.Code] = canRenew ? [.forbidden] : [.forbidden, .unauthenticated]
+                if let error = error as? ActorError, rejections.contains(error.typedCode) {
                     return reject(error)
                 }
-                if !Task.isCancelled { connection.logger.notice("reconnecting for jobs of \(task): \(error)") }
+                connection.logger.notice("reconnecting for jobs of task \(task): \(error)")
             }
             await connection.loop.sleep(for: .milliseconds(Int.random(in: 250...750)))
         }
@@ -81,7 +91,8 @@ actor TaskSubscription {
         guard let id = event["lease"]?.string.flatMap({ Lease($0) }) else { return }
         if event["type"]?.string == "cancel" { leases.removeValue(forKey: id)?.lose() }
         guard event["type"]?.string == "offer", let kind = try? ActorKind(event["kind"]?.string ?? ""),
-            let key = try? ActorKey(event["key"]?.strings ?? []), leases[id]?.offers.add(1, ordering: .relaxed) == nil
+            let key = try? ActorKey(event["key"]?.strings ?? []),
+            leases[id]?.offers.add(1, ordering: .relaxed) == nil
         else { return }
         let lease: JobLease = JobLease(id, ActorAddress(kind: kind, key: key), connection)
         leases[id] = lease

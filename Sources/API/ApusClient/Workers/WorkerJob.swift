@@ -29,7 +29,9 @@ public struct WorkerJob: Sendable {
     }
 
     /// Appends a value to the step's progress stream, and returns when it and the checkpoint are stored.
-    public func emit(_ value: some Codable & Sendable, checkpoint: (any Codable & Sendable)? = nil) async throws {
+    public func emit(
+        _ value: some Codable & Sendable, checkpoint: (any Codable & Sendable)? = nil
+    ) async throws {
         try await lease.report([Self.json(value)], checkpoint.map { try Self.json($0) })
     }
 

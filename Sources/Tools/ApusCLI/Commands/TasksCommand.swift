@@ -14,17 +14,17 @@ struct TasksCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await common.perform { node in
-            var tasks: [TaskDocument] = []
-            var hasMore: Bool = true
-            while hasMore {
-                let path: String =
-                    name.map { "/tasks/" + ActorKey.percentEncoded($0) }
-                    ?? "/tasks?limit=500&after=\(tasks.last?.name ?? "")"
+            func get<Document: WireDocument>(_ path: String) async throws -> Document {
                 let bytes: [UInt8] = try await node.sendWithRetries(.GET, path)
                 if common.json { Console.print(json: bytes) }
-                let page: TaskDocument.Page? = name == nil ? try node.decode(TaskDocument.Page.self, from: bytes) : nil
-                tasks += try page?.tasks ?? [node.decode(TaskDocument.self, from: bytes)]
-                hasMore = page?.more == true && page?.tasks.isEmpty == false
+                return try node.decode(from: bytes)
+            }
+            var tasks: [TaskDocument] = []
+            if let name { tasks = [try await get("/tasks/" + ActorKey.percentEncoded(name))] }
+            while name == nil {
+                let page: TaskDocument.Page = try await get("/tasks?after=\(tasks.last?.name ?? "")")
+                tasks += page.tasks
+                if !page.more || page.tasks.isEmpty { break }
             }
             if !common.json { Console.print(TaskDocument.table(of: tasks, listsWorkers: name != nil)) }
         }
@@ -41,7 +41,8 @@ extension TaskDocument {
         var workers: TextTable = TextTable([("WORKER", .left), ("RUNNING", .right), ("SLOTS", .right)])
         for task in tasks {
             table.add([
-                task.name, "\(task.waiting)", task.waiting > 0 ? Phrases.duration(task.oldestWaitSeconds) : "-",
+                task.name, "\(task.waiting)",
+                task.waiting > 0 ? Phrases.duration(task.oldestWaitSeconds) : "-",
                 "\(task.running)", "\(task.slots)", task.workers.isEmpty ? "none" : "\(task.workers.count)",
             ])
             for worker in task.workers where listsWorkers {
