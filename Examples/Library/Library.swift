@@ -49,7 +49,7 @@ public struct Library: DurableActor {
         let (file, name) = (upload.body, upload.body.name ?? upload.body.id)
         let count = file.size / 8_192 + 1
         try await loop.turn("replace") { try $0.db.execute("DELETE FROM passages WHERE document = \(name)") }
-        let totals = try await loop.forEach("shares", over: 0..<count) { branch, index in
+        let totals = try await loop.forEach("shares", over: Array(0..<count)) { branch, index in
             let share = Share(file: file, index: index, count: count)
             return try await branch.step("embed", on: Self.embedPassages, input: share) { turn, passages in
                 for passage in passages {
@@ -58,7 +58,7 @@ public struct Library: DurableActor {
                 }
             }.count
         }
-        try await loop.turn("discard-file") { try $0.blobs.delete(file) }
+        try await loop.turn("discard-file") { $0.blobs.delete(file) }
         try await upload.complete(totals.reduce(0, +))
     }
 

@@ -93,7 +93,7 @@ private struct Studio: Registry {
             let stopping = Task { [first] in try await first.run(handlesSignals: false) }
             try await client.lingering("a").create()
             #expect(await events.next() == "started a")
-            try await client.lingering("a").steer(.cancel())
+            try await client.lingering("a").steer(.cancel(rollback: false))
             try await client.lingering("b").create()
             #expect([await events.next(), await events.next()] == ["left", "started b"])
             stopping.cancel()
