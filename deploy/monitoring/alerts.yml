@@ -94,6 +94,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "agents of kind {{ $labels.kind }} have had open approvals for a day"
+      - alert: ApusTaskWithoutWorkers
+        expr: sum by (job, task) (apus_task_steps_waiting) > 0 and sum by (job, task) (apus_task_slots) == 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "steps of task {{ $labels.task }} are waiting, and no worker is connected"
       - alert: ApusDeadLetters
         expr: increase(apus_dead_letters_total[1h]) > 0
         labels: { severity: ticket }

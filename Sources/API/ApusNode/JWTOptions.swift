@@ -157,8 +157,9 @@ struct JWTOptions: ParsableArguments {
     private var scopes: AccessScopes {
         get throws {
             try Self.split(jwtMay).reduce([]) { scopes, name in
-                guard let scope = AccessScopes(name: name) else {
-                    let known = AccessScopes.allNames.filter { $0 != "cluster" }.joined(separator: ", ")
+                guard let scope = AccessScopes(name: name), scope != .work else {
+                    let known = AccessScopes.allNames.filter { $0 != "cluster" && $0 != "work" }
+                        .joined(separator: ", ")
                     throw ValidationError("unknown scope \"\(name)\" in --jwt-may; expected one of: \(known)")
                 }
                 return scopes.union(scope)

@@ -10,9 +10,11 @@ import Synchronization
 final class AccessFile: TokenRegistry {
     private let path: String
     private let cachedTable: Mutex<AccessTable>
+    private let formatVersion: FormatVersion
 
     /// Loads the file, if it exists. Throws if it cannot be read or decoded.
-    init(directory: String) throws {
+    init(directory: String, formatVersion: FormatVersion) throws {
+        self.formatVersion = formatVersion
         path = directory + "/access"
         let bytes = try Self.read(path)
         cachedTable = Mutex(
@@ -24,6 +26,7 @@ final class AccessFile: TokenRegistry {
     var table: AccessTable? { cachedTable.withLock { $0 } }
 
     func add(_ grant: AccessGrant) async throws(ActorError) {
+        try grant.checkFormat(formatVersion)
         try change { table in
             for old in table.expiredGrants(at: grant.createdAt) { table.remove(old.digest) }
             return table.add(grant)
@@ -88,10 +91,7 @@ final class ClusterAccess: TokenRegistry {
         // Reject the `follow` and `cancel` scopes before format version 3, because older nodes do not
         // recognize them.
         for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
-            // Older nodes cannot decode the tasks that follow a grant with the `work` scope.
-            if grant.scopes.contains(.work), map.constants.formats.version < .v5 {
-                throw .upgradePending("a token with the work scope", needs: .v5)
-            }
+            try grant.checkFormat(map.constants.formats.version)
             guard map.constants.formats.version < .v3 else { continue }
             throw .upgradePending("a token with the follow or cancel scope", needs: .v3)
         }
@@ -108,6 +108,14 @@ final class ClusterAccess: TokenRegistry {
             if refusal == .full { throw .tooManyTokens }
             throw ActorError(.tokenChangeRefused, "\(refusal)")
         }
+    }
+}
+
+extension AccessGrant {
+    /// Throws if a program that supports only `version` could not decode the grant's tasks.
+    fileprivate func checkFormat(_ version: FormatVersion) throws(ActorError) {
+        guard scopes.contains(.work), version < .v5 else { return }
+        throw .upgradePending("a token with the work scope", needs: .v5)
     }
 }
 

@@ -185,7 +185,8 @@ package final class Node: Sendable {
             logger: logger, onFailure: onFailure)
         do {
             await host.waitUntilReady()
-            let access = try AccessFile(directory: configuration.dataDirectory)
+            let access = try AccessFile(
+                directory: configuration.dataDirectory, formatVersion: store.markedVersion ?? .v2)
             let backups = NodeBackups(
                 host, store, configuration.dataDirectory, access: access, continuous: backup)
             let gateway = try await ClientGateway.start(

@@ -263,6 +263,19 @@ struct GoldenTests {
         #expect(Array(entry.encoded().suffix(50)) == hashes + columns)
     }
 
+    @Test("A step with a checkpoint has golden bytes")
+    func checkpointHasGoldenBytes() throws {
+        var attempt = AttemptRecord(startedAt: 3, endedAt: 4, failure: FailureRecord(type: "T", message: "m"))
+        attempt.checkpoint = [55]
+        let entry = HistoryEntry(
+            sequence: 2, path: Self.path, recordedAt: 5,
+            operation: .step(
+                .retrying(at: 9, interruptions: 1), attempts: 1, failures: [attempt], startedAt: 3))
+        let tail: [UInt8] = [1, 1, 3, 1, 3, 4, 1, 84, 1, 109, 1, 1, 55, 1, 9, 1]
+        #expect(entry.encoded().first == 13 && Array(entry.encoded().suffix(tail.count)) == tail)
+        #expect(try HistoryEntry.decode(entry.encoded()) == entry)
+    }
+
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
         #expect(throws: WireError.version(what: "history entry", found: 14, newest: 13)) {

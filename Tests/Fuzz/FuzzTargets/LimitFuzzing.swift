@@ -51,7 +51,18 @@ extension FuzzTarget {
         return claim
     }()
 
+    private static let leasedClaim: ClaimRecord = {
+        var claim = ClaimRecord(
+            .leased, actor: .partition, address: limitUser, step: "ask", limit: "apus:task/t")
+        claim.job = JobRecord(secret: "7-a")
+        claim.job?.streamAttempts = ["progress".exact: 2]
+        return claim
+    }()
+
     private static let limitMessages: [[UInt8]] = [
+        leasedClaim.encoded(), LimitMessage.queueJob(step: "ask", limitDemand, secret: "7-a").encoded(),
+        LimitMessage.startJob(number: 300, worker: "w").encoded(),
+        LimitMessage.endJob(number: 300, isWorkerLost: true).encoded(),
         LimitMessage.demand(step: "ask", limitDemand).encoded(),
         LimitMessage.redeclare(number: 300, limitDemand).encoded(),
         LimitMessage.acquire(step: "ask", rule: limitRule, cost: 3).encoded(),

@@ -109,6 +109,7 @@ struct FuzzTests {
         "ApusActorCore/Limits/LimitMessage": "LimitMessage",
         "ApusActorCore/Limits/LimitDemand": "LimitMessage",
         "ApusActorCore/Limits/ClaimRecord": "LimitMessage",
+        "ApusActorCore/Limits/JobRecord": "LimitMessage",
         "ApusActorCore/Limits/LimitEntry": "LimitQueue",
         "ApusActorCore/Limits/LimitHeader": "LimitQueue",
         "ApusActorCore/Limits/LimitQueue": "LimitQueue",

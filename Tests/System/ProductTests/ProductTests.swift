@@ -72,6 +72,31 @@ struct ProductTests {
         if let finding = try await ScriptRunner.run(try #require(match)) { Issue.record("\(finding)") }
     }
 
+    @Test(
+        "A remote step survives failover and hibernation, and follows commands and restores",
+        arguments: [1, 3])
+    func remoteStepsKeepInvariants(nodes: Int) async throws {
+        func remote(_ operations: RemoteWork.Operation...) throws -> [Script.Line] {
+            try operations.map { try Script.Line(StepLimits.self, .remote($0), target: "a") }
+        }
+        func line<F: Feature>(_ feature: F.Type, _ operation: F.Operation) throws -> [Script.Line] {
+            [try Script.Line(feature, operation, target: F.targets[0])]
+        }
+        let scripts = try (UInt64(1)...20).map { try Script(seed: $0, nodes: nodes, only: []) }
+        var script = try #require(scripts.first { $0.actors.contains("a") })
+        let parts: [[Script.Line]] = try [
+            remote(.job(1)), line(Hibernation.self, .hibernate), line(Backups.self, .create),
+            line(Crashes.self, .failOver(node: 0)), line(Crashes.self, .restartGracefully(node: 1)),
+            remote(.finish, .job(2), .freeze), line(Time.self, .advance(seconds: 20)),
+            remote(.start, .release, .start),
+            line(Management.self, .pause), remote(.finish), line(Management.self, .resume), remote(.start),
+            line(Backups.self, .restoreActor(0)), remote(.start, .finish), line(Backups.self, .restoreAll),
+            line(Management.self, .cancel(rollback: true)), remote(.finish),
+        ]
+        script.lines = Array(parts.joined())
+        if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
+    }
+
     /// Adding a feature changes the script of every seed, so the failure message suggests seeds to add.
     @Test("The fixed seeds use every feature, and crash a cluster")
     func fixedSeedsUseEveryFeature() throws {

@@ -116,8 +116,9 @@ struct ClaimRules {
         }
         var scopes: AccessScopes = []
         for name in names {
-            guard let scope = AccessScopes(name: name), scope != .cluster else {
-                let known = AccessScopes.allNames.filter { $0 != "cluster" }.joined(separator: ", ")
+            guard let scope = AccessScopes(name: name), scope != .cluster, scope != .work else {
+                let known = AccessScopes.allNames.filter { $0 != "cluster" && $0 != "work" }
+                    .joined(separator: ", ")
                 throw .invalidJWT("has the scope \"\(name.prefix(40))\"; expected one of: \(known)")
             }
             scopes.formUnion(scope)

@@ -82,7 +82,7 @@ struct RemoteSteps {
             job.timeoutMillis = step.request.timeout.map(millis) ?? 0
             host.claims?.lease(claim, job)
             host.report(.attemptStarted)
-            host.record([run.put(entry, at: step.node)])
+            recordStatus(with: [run.put(entry, at: step.node)])
         }
         let job: JobRecord? = claim.record.job
         let checkpoint: [UInt8]? = run.state.core.steps[step.ticket]?.failures.last?.checkpoint
@@ -185,6 +185,14 @@ struct RemoteSteps {
         if let move = run.state.core.loseLease(step.ticket, failure, at: run.now) {
             run.steps.perform(move, of: step)
         }
+        if !run.state.core.isClosed { recordStatus(with: []) }
+    }
+
+    /// Stores whether the step has a worker. Other records update the status only if the wake time changes.
+    private func recordStatus(with operations: [TurnOperation]) {
+        run.state.core.updateStatus()
+        run.state.core.isChanged = true
+        host.record(operations)
     }
 
     /// Performs a blob request. A job can access only the blobs in its input and those that it wrote (W95).

@@ -93,7 +93,9 @@ final class Limiter {
     /// first overrides the limit's rule; a null input removes the override.
     func perform(_ request: ShardRequest) throws(ActorError) {
         let address = request.request.target
-        if address.taskName != nil, shard.store.formatVersion < .v5 { throw .tasksNeedUpgrade }
+        if address.taskName != nil, request.definition != .describe, shard.store.formatVersion < .v5 {
+            throw .tasksNeedUpgrade
+        }
         if case .job(let job) = request.request.operation { return try connectWorker(job, request) }
         // Reject actor requests that target a limit's address. They have a request context, whereas `/limits`
         // requests do not.

@@ -70,6 +70,11 @@ struct AccessMatrixTests {
 
     private static func bearer(_ token: String) -> String { "Authorization: Bearer \(token)" }
 
+    /// Returns the request for a token with one scope. The `work` scope applies to the task `mine`.
+    private static func grant(_ scope: String) -> String {
+        #"{"may":"\#(scope)"\#(scope == "work" ? #","tasks":["mine"]"# : "")}"#
+    }
+
     private static let anyScope = Set(AccessScopes.allNames)
 
     /// Each request and the scopes that allow it. An empty set means that the route is public.
@@ -92,6 +97,11 @@ struct AccessMatrixTests {
         ("GET", "/limits/stripe", nil, ["read", "operate"]), ("GET", "/limits", nil, ["read", "operate"]),
         ("POST", "/limits/stripe", #"{"concurrency":1}"#, ["operate"]),
         ("DELETE", "/limits/stripe", nil, ["operate"]),
+        ("GET", "/tasks", nil, ["read", "operate"]), ("GET", "/tasks/mine", nil, ["read", "operate"]),
+        ("POST", "/v2/actors/apus-task/mine/work", #"{"worker":"w"}"#, ["work", "operate"]),
+        ("POST", "/v2/actors/apus-task/other/work", #"{"worker":"w"}"#, ["operate"]),
+        ("POST", "/v2/actors/counter/a/job/start", #"{"lease":"mine:1-a:w"}"#, ["work", "operate"]),
+        ("POST", "/v2/actors/counter/a/actions/apus:job-start", #"{"lease":"other:1-a:w"}"#, ["operate"]),
         ("GET", "/actors/counter/a", nil, ["follow", "read", "operate"]),
         ("GET", "/actors/counter/a/history", nil, ["read", "operate"]),
         ("GET", "/actors/counter/a/database", nil, ["read", "operate"]),
@@ -143,11 +153,11 @@ struct AccessMatrixTests {
         try await Self.withGateway { running, make in
             for scope in [nil] + AccessScopes.allNames as [String?] {
                 var token = ""
-                if let scope { token = try await make(#"{"may":"\#(scope)"}"#) }
+                if let scope { token = try await make(Self.grant(scope)) }
                 for route in Self.routes {
                     let isOpen = route.scopes.isEmpty || scope.map(route.scopes.contains) ?? false
                     let joint = route.path.contains("?") ? "&" : "?"
-                    let jwt = scope.map { $0 == "cluster" ? token : "ann.\($0)." }
+                    let jwt = scope.map { $0 == "cluster" || $0 == "work" ? token : "ann.\($0)." }
                     for (path, headers) in [
                         (route.path, jwt.map { [Self.bearer($0)] } ?? []),
                         (route.path + "\(joint)access_token=\(token)", []),
@@ -177,6 +187,27 @@ struct AccessMatrixTests {
             "\(try HTTPRoute(method: $0.method, uri: $0.path))".split { !$0.isLetter }
         }
         #expect(cases.count > 20 && cases.filter { !covered.contains($0) } == [])
+    }
+
+    @Test("The work scope needs task names, and a restricted operator cannot work")
+    func workScopeNeedsTasks() async throws {
+        try await Self.withGateway { running, make in
+            let http = try await running.connect()
+            for body in [
+                #"{"may":"work"}"#, #"{"may":"call","tasks":["a"]}"#, #"{"may":"work","tasks":["a b"]}"#,
+                #"{"may":"work","tasks":["a"],"kinds":["counter"]}"#,
+            ] {
+                let response = try await http.request(
+                    "POST", "/access", body, headers: [Self.bearer(Self.operatorToken)])
+                #expect(response.status == 400, "\(body)")
+            }
+            let token = try await make(#"{"may":"operate","kinds":["counter"]}"#)
+            let response = try await http.request(
+                "POST", "/v2/actors/counter/a/job/start", #"{"lease":"mine:1-a:w"}"#,
+                headers: [Self.bearer(token)])
+            #expect(response.status == 403)
+            try await http.close()
+        }
     }
 
     @Test("A read token cannot hide a write behind a duplicate member")
@@ -216,7 +247,7 @@ struct AccessMatrixTests {
             ]
             for scope in [nil] + AccessScopes.allNames as [String?] {
                 var token: String?
-                if let scope { token = try await make(#"{"may":["\#(scope)"]}"#) }
+                if let scope { token = try await make(Self.grant(scope)) }
                 let socket = try await RawWebSocket(running, sendsHello: false)
                 try await socket.send(
                     .hello(version: 2, session: SessionID(high: 1, low: 2), token: token))

@@ -16,12 +16,16 @@ struct StepLimits: Feature {
         case service(MockServices.Mode)
         case override(concurrency: Int)
         case reset
+        case remote(RemoteWork.Operation)
     }
 
     private var isUsed = false
+    private var remote = RemoteWork()
 
     static var targets: [String] { ActorKeys.workers }
-    static var closingOperations: [Operation] { [.service(.normal), .reset] }
+    static var closingOperations: [Operation] {
+        [.service(.normal), .reset, .remote(.start), .remote(.finish)]
+    }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func openingOperations(_ dice: inout Dice) -> [Operation] {
@@ -29,10 +33,13 @@ struct StepLimits: Feature {
     }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        dice.pick([
-            .job(dice.nextID()), .job(dice.nextID()), .pagedJob(dice.nextID()),
+        let id = dice.nextID()
+        return dice.pick([
+            .job(id), .job(dice.nextID()), .pagedJob(dice.nextID()),
             .service(dice.pick([.normal, .hanging])),
             .override(concurrency: dice.pick([0, 1, 3])), .reset,
+            .remote(.job(id)), .remote(.job(id)), .remote(.start), .remote(.freeze), .remote(.release),
+            .remote(.finish),
         ])
     }
 
@@ -50,6 +57,7 @@ struct StepLimits: Feature {
         case .job, .pagedJob:
             try await actor.enqueue("jobs", Call(Self.self, operation).json)
             return
+        case .remote(let operation): return try await remote.perform(operation, on: actor)
         case .service(let mode): return actor.deployment.services.set(mode, for: key)
         case .override(var count):
             // Do not lower the limit to 0 while a step is running, because the step must reacquire its slot
@@ -63,6 +71,7 @@ struct StepLimits: Feature {
 
     func check(_ actor: TestActor) async throws {
         guard isUsed else { return }
+        try await remote.check(actor)
         let key = Self.limitKey(of: actor.key)
         let limits = try await actor.world.get("/limits").body["limits"]?.array ?? []
         let limit = limits.first { $0["key"]?.string == key }
@@ -75,7 +84,9 @@ struct StepLimits: Feature {
             waiting == 0 || used >= limit?["concurrency"]?.integer ?? .max, "no step waits for a free slot",
             detail)
         try verify(outerSlots <= used + waiting, "a step releases all of its limits", detail)
-        let isQueued = actor.description?["limits"] != nil
+        let isQueued =
+            actor.description?["limits"]?.array?.contains { $0["key"]?.string?.hasPrefix(key) == true }
+            == true
         try verify(isQueued == (waiting > 0), "a limit and its runs agree on who waits", detail)
         if actor.status == "waiting", actor.runSummary.contains("a slot of limit") {
             try verify(isQueued, "a run that waits for a slot is in the queue", detail)
@@ -109,6 +120,7 @@ struct StepLimits: Feature {
     static func run(
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int {
+        if case .remote(.job(let id)) = operation { return try await RemoteWork.run(id, &workflow) }
         if case .pagedJob(let id) = operation { return try await runPaged(id, &workflow, services) }
         guard case .job(let id) = operation else { return 0 }
         let key = limitKey(of: workflow.key.parts[0])

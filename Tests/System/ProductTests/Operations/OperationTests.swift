@@ -7,11 +7,12 @@ import Testing
 @Suite("Every operation behaves the same on every path", .timeLimit(.minutes(5)))
 struct OperationTests {
     /// The error code that each of these operations is expected to return. Their examples fail because the
-    /// test provides no connection, parked actor or blob.
+    /// test provides no connection, parked actor, blob, task or job.
     private static let rejections: [String: String] = [
         "connect": "unsupported", "disconnect": "unsupported", "signal": "unsupported",
         "read-image": "not_restorable", "restore": "not_restorable", "blob-get": "not_found",
-        "blob-read": "not_found",
+        "blob-read": "not_found", "work": "malformed", "job-start": "lost", "job-beat": "lost",
+        "job-finish": "lost", "job-blob": "lost",
     ]
 
     @Test("HTTP and WebSocket agree on results, errors, scopes and duplicates, with and without forwarding")
@@ -25,10 +26,11 @@ struct OperationTests {
             var tokens: [AccessScopes: (allowed: String, denied: String)] = [:]
             for scope in Set(OperationDefinition.all.map(\.scope)) {
                 let others = AccessScopes.allNames.filter { AccessScopes(name: $0)?.allow(scope) == false }
-                tokens[scope] = (
-                    try await world.createToken(#"{"may":\#(scope.names)}"#).secret,
-                    try await world.createToken(#"{"may":\#(others)}"#).secret
-                )
+                func token(_ names: [String]) async throws -> String {
+                    let tasks = names.contains("work") ? #","tasks":["*"]"# : ""
+                    return try await world.createToken(#"{"may":\#(names)\#(tasks)}"#).secret
+                }
+                tokens[scope] = (try await token(scope.names), try await token(others))
             }
             for (index, definition) in OperationDefinition.all.enumerated() {
                 var paths: [OperationPath] = []

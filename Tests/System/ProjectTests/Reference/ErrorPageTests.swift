@@ -6,7 +6,8 @@ import Testing
 struct ErrorPageTests {
     /// Maps each generated section of the error reference to the error groups that it lists.
     private static let sections = [
-        "actors": ["actor", "blob", "internal"], "queues": ["queue", "event", "stream", "outbox", "message"],
+        "actors": ["actor", "blob", "lease", "internal"],
+        "queues": ["queue", "event", "stream", "outbox", "message"],
         "schedules": ["schedule"], "databases": ["database"],
         "requests": ["request", "session", "connection"],
         "access": ["access", "webhook"], "nodes": ["node", "disk", "backup"], "clusters": ["cluster"],

@@ -119,6 +119,12 @@ struct LimitPageTests {
                 "ActorOptions.retainedIterations"),
             Limit("Failed attempts whose errors are kept, per step", HistoryEntry.failuresMax),
             Limit("Consecutive process crashes in a step before quarantine", RunCore.stepCrashesMax),
+            Limit("Input of a remote step", bytes: JobRequest.inputBytesMax),
+            Limit("Checkpoint of a remote step", bytes: JobRequest.checkpointBytesMax),
+            Limit(
+                "Silence of a worker before its job moves", HostSettings().leasePeriod, "--job-lease-seconds"),
+            Limit("Consecutive lost workers before a step fails", RunCore.lostWorkersMax),
+            Limit("Slots of one worker for one task", JobRequest.slotsMax),
             Limit("Rewinds of a run", RunLineage.rewindsMax),
         ]
     }

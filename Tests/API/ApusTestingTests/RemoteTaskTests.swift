@@ -1,0 +1,33 @@
+import Apus
+import ApusClient
+import ApusTesting
+import Testing
+
+private let double = RemoteTask<Int, Int>("double")
+
+private struct Doubler: DurableActor {
+    struct State: DurableState { var commits = 0 }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Int {
+        try await workflow.step(
+            "double", on: double, input: 21, commit: { turn, _ in turn.state.commits += 1 })
+    }
+}
+
+private struct Doublers: Registry { let doubler = Doubler() }
+
+@Suite("Remote tasks in a test node")
+struct RemoteTaskTests {
+    @Test("A closure replaces the workers of a task, and its errors are retried")
+    func closureReplacesWorkers() async throws {
+        let node = try await TestNode(Doublers())
+        node.replace(double) { input, attempt in
+            guard attempt.number > 1 else { throw RetryAfter(.minutes(1)) }
+            return 2 * input
+        }
+        try await node.client.doubler("a").create()
+        try await node.advance(by: .minutes(1))
+        #expect(try await node.client.doubler("a").awaitRun() == 42)
+        await node.stop()
+    }
+}

@@ -1,0 +1,117 @@
+import ApusBase
+import ApusProtocol
+import Testing
+
+@testable import ApusActorCore
+
+@Suite("The queue of a remote task")
+struct WorkerPoolTests {
+    private static let key = "apus:task/t"
+
+    private static func entry(_ number: UInt64) throws -> LimitEntry {
+        var entry = LimitEntry(
+            .init(source: PartitionID(1), number: number), actor: ActorID(rawValue: 7),
+            address: try #require(ActorAddress(path: "job/a")), step: "s", cost: 1, since: 5)
+        (entry.demand, entry.secret) = (LimitDemand(), "7-x")
+        return entry
+    }
+
+    @Test(
+        "No worker is offered more than its free slots, and no slot is idle while a step waits",
+        arguments: UInt64(1)...10)
+    func offersMatchFreeSlots(seed: UInt64) throws {
+        var (random, queue, now) = (SplitMix64(seed: seed), LimitQueue(key: Self.key), UInt64(5))
+        var stored: [[UInt8]: [UInt8]] = [:]
+        var (open, slots) = ([UInt64](), [String: Int]())
+        var (offered, running) = ([UInt64: String](), [UInt64: String]())
+        func connect(_ worker: String, _ count: Int?) {
+            (slots[worker], offered) = (count, offered.filter { $0.value != worker })
+        }
+        for number in UInt64(1)...300 {
+            let worker = "w\(Int.random(in: 0..<4, using: &random))"
+            let step = open.randomElement(using: &random) ?? 0
+            let id = LimitEntry.ID(source: PartitionID(1), number: step)
+            switch Int.random(in: 0..<12, using: &random) {
+            case 0...2:
+                queue.acquire(try Self.entry(number), declaring: LimitRule())
+                open.append(number)
+            case 3, 4:
+                connect(worker, [nil, 0, 1, 3, 3].randomElement(using: &random) ?? nil)
+                queue.pool?.connect(worker, slots: slots[worker], offerMicros: 10)
+            case 5...7 where queue.holders[id] != nil && running[step] == nil:
+                // Sometimes a worker starts an offer that has expired.
+                running[step] =
+                    offered.removeValue(forKey: step).flatMap { number % 4 == 0 ? nil : $0 } ?? worker
+                queue.startJob(id, on: running[step] ?? "", at: now)
+            case 8, 9:
+                if number % 2 == 0 {
+                    queue.release(id, pauseMicros: 0, at: now)
+                } else {
+                    queue.endJob(id, isWorkerLost: false, at: now)
+                }
+                (offered[step], running[step], open) = (nil, nil, open.filter { $0 != step })
+            case 10 where number % 3 == 0:
+                queue =
+                    try LimitQueue.restore(stored.map { ($0.key, $0.value) }).values.first
+                    ?? LimitQueue(key: Self.key)
+                (slots, offered) = ([:], [:])
+            default: now += 3
+            }
+            func used(_ worker: String) -> Int { [offered, running].joined().count { $0.value == worker } }
+            let progress = queue.advance(at: now) { _ in true }
+            for case .ofPartition(let operation) in progress.operations {
+                if case .put(_, let id, let value) = operation { stored[id] = value }
+                if case .delete(_, let id) = operation { stored[id] = nil }
+            }
+            for (worker, event) in progress.workerEvents {
+                if event == .disconnect { connect(worker, nil) }
+                guard case .offer(let entry) = event else { continue }
+                #expect(
+                    used(worker) < slots[worker] ?? 0 && offered[entry.id.number] == nil
+                        && running[entry.id.number] == nil)
+                offered[entry.id.number] = worker
+            }
+            #expect(
+                offered.count + running.count == open.count || slots.allSatisfy { used($0.key) >= $0.value })
+            let task = try #require(queue.task(at: now))
+            #expect(task.running == running.count && task.waiting == open.count - running.count)
+        }
+    }
+
+    @Test("Free workers receive offers in turn")
+    func workersTakeTurns() throws {
+        var queue = LimitQueue(key: Self.key)
+        for worker in ["a", "b", "c"] { queue.pool?.connect(worker, slots: 5, offerMicros: 10) }
+        for number in UInt64(1)...6 { queue.acquire(try Self.entry(number), declaring: LimitRule()) }
+        let progress = queue.advance(at: 5) { _ in true }
+        #expect(progress.workerEvents.map(\.worker).joined() == "abcabc" && progress.grants.isEmpty)
+    }
+
+    @Test("The encodings of format version 5 match the golden bytes")
+    func goldenBytesOfVersion5() throws {
+        let (demand, address): ([UInt8], [UInt8]) = ([0, 0, 0, 0, 0, 0], [3, 106, 111, 98, 1, 1, 97])
+        let messages: [(LimitMessage, [UInt8])] = [
+            (.queueJob(step: "s", LimitDemand(), secret: "x"), [1, 7, 1, 115] + demand + [1, 120]),
+            (.startJob(number: 9, worker: "w"), [1, 8, 9, 1, 119]),
+            (.endJob(number: 9, isWorkerLost: true), [1, 9, 9, 1]),
+        ]
+        for (message, bytes) in messages {
+            #expect(try message.encoded() == bytes && LimitMessage.decode(bytes) == message)
+        }
+        var entry = try Self.entry(4)
+        entry.worker = "w"
+        let entryParts: [[UInt8]] = [
+            [3, 0, 0, 1, 4, 7], address, [1, 115, 1, 5], demand, [0, 3, 55, 45, 120, 1, 1, 119],
+        ]
+        #expect(
+            try entry.encoded() == Array(entryParts.joined()) && LimitEntry.decode(entry.encoded()) == entry)
+        let claimParts: [[UInt8]] = [
+            [3, 4, 7], address, [1, 115, 1, 1, 116, 4],
+            [1, 120, 1, 119, 1, 107, 1, 115, 2, 30, 0, 5, 1, 1, 112, 3], [0, 0],
+        ]
+        let claim = try ClaimRecord.decode(Array(claimParts.joined()))
+        #expect(
+            claim.stage == .leased && claim.job?.valueCount == 5
+                && claim.encoded() == Array(claimParts.joined()))
+    }
+}

@@ -1,0 +1,312 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusRuntime
+import Testing
+import WorkflowTrials
+
+@Suite("Remote steps", .timeLimit(.minutes(5)))
+struct RemoteStepTests {
+    private static let render = RemoteTask<String, Int>("render")
+    private static let lost = "lease.lost"
+
+    /// Runs remote steps in sequence. Each appends its output to the actor's notes. Actors hibernate after
+    /// one second.
+    private func withSteps(
+        _ count: Int = 1, retry: RetryPolicy = RetryPolicy(retries: 1, initial: .zero),
+        timeout: Duration? = nil,
+        _ body: @Sendable (HarnessNode<Lab>) async throws -> Void
+    ) async throws {
+        try await runLive { workflow, _ in
+            for index in 0..<count {
+                let key = workflow.key.parts[0]
+                try await workflow.step(
+                    "step-\(index)", on: Self.render.priority(key == "urgent" ? 1 : 0), input: key,
+                    progress: DurableStream<Int>("progress"), retry: retry, timeout: timeout,
+                    commit: { $0.state.notes.append("\($1)") })
+            }
+        } _: { node in
+            node.configure { $0.idleOverride = .seconds(1) }
+            node.crash()
+            try await body(node)
+            return true
+        }
+    }
+
+    @Test("A job continues through hibernation, a crash and a restart, with its stream and its blobs")
+    func jobSurvivesItsNode() async throws {
+        try await withSteps { node in
+            try await node.create()
+            try await node.advance(seconds: 5)
+            #expect(
+                try await node.describe("lab", "a").waitingFor
+                    == #"a worker of task "render" for step "step-0""#)
+            #expect(try await node.task().text.contains(#""waiting":1,"running":0,"oldestWaitSeconds":5,"#))
+            let (_, job, start) = try await node.take(as: "w")
+            #expect(start["input"]?.string == "a" && start["attempt"]?.integer == 1)
+            let id = String(repeating: "a", count: 32)
+            try await node.send("blob", job, #""op":"write","id":"\#(id)","bytes":"aGk=","size":2"#)
+            for (index, disruption) in ["hibernate", "crash", "restart"].enumerated() {
+                try await node.send("beat", job, #""values":[\#(index),\#(index + 1)],"offset":\#(index)"#)
+                if disruption == "crash" { node.crash() }
+                if disruption == "restart" { try await node.restart(after: .hours(1)) }
+                try await node.advance(seconds: 20)
+                #expect(try await node.send("beat", job).text == "{}")
+                let description = try await node.describe("lab", "a")
+                #expect(
+                    !description.isAwake
+                        && description.waitingFor.hasPrefix(#"worker "w" to finish attempt 1"#))
+            }
+            #expect(try await node.send("start", job) == start)
+            #expect(
+                try await node.send("beat", job, #""values":[9],"offset":5"#).text == "actor.validation_error"
+            )
+            #expect(
+                try await node.send("beat", job, #""values":[9,"x"],"offset":4"#).text
+                    == "actor.validation_error")
+            #expect(try await node.send("finish", job, #""output":7"#).text == "{}")
+            try await node.expect("a", "completed")
+            #expect(try await node.notes() == #"["7"]"#)
+            #expect(try await node.progressEvents() == ["started", "0", "1", "2", "3", "completed", "end"])
+            #expect(try await node.perform("lab", "a", .blob(.list(after: ""))).blobOutput.text.contains(id))
+            #expect(try await node.history("lab", "a").contains("failures") == false)
+            try await node.waitFor("nothing is stored") { node.storedLimitItems == 0 }
+        }
+    }
+
+    @Test("The job of a frozen worker moves with its checkpoint, and its late result is rejected")
+    func frozenWorkerLosesItsJob() async throws {
+        try await withSteps { node in
+            try await node.create()
+            let (frozen, old, first) = try await node.take(as: "frozen")
+            let id = String(repeating: "a", count: 32)
+            try await node.send("blob", old, #""op":"write","id":"\#(id)","bytes":"aGk=","size":2"#)
+            try await node.send("beat", old, #""values":[1],"offset":0,"checkpoint":{"page":3}"#)
+            try await node.advance(seconds: 29)
+            #expect(frozen.cancelled.isEmpty)
+            try await node.advance(seconds: 1)
+            #expect(frozen.cancelled == [old.lease] && frozen.hasEnded && frozen.offers == [old])
+            let (_, job, second) = try await node.take(as: "healthy")
+            #expect(second["attempt"]?.integer == 2 && second["checkpoint"]?.text == #"{"page":3}"#)
+            #expect(second["idempotencyKey"] == first["idempotencyKey"])
+            for (name, members) in [("finish", #""output":1"#), ("beat", ""), ("start", "")] {
+                #expect(try await node.send(name, old, members).text == Self.lost)
+            }
+            #expect(try await node.send("blob", job, #""op":"get","id":"\#(id)""#).text == "blob.not_found")
+            // The lost attempt has used no retry.
+            try await node.send("finish", job, #""error":{"type":"ValueError","message":"no"}"#)
+            let (_, last, third) = try await node.take(as: "healthy")
+            #expect(third["checkpoint"] == second["checkpoint"])
+            try await node.send("finish", last, #""output":"text""#)
+            try await node.expect("a", "failed")
+            let history = try await node.history("lab", "a")
+            #expect(["WorkerLost", "ValueError", "InvalidOutput"].allSatisfy(history.contains))
+            #expect(try await node.progressEvents() == ["started", "1", "abandoned", "end"])
+        }
+    }
+
+    @Test("Lost workers fail a step after ten attempts, or after its only attempt", arguments: [0, 1])
+    func lostWorkersFailTheStep(retries: Int) async throws {
+        try await withSteps(retry: .upTo(retries)) { node in
+            try await node.create()
+            for _ in 0..<(retries == 0 ? 1 : 10) {
+                #expect(try await node.take(as: "w").start["attempt"] != nil)
+                try await node.advance(seconds: 30)
+            }
+            #expect(try await node.describe("lab", "a").failure.contains("stopped responding"))
+        }
+    }
+
+    @Test("A timeout limits the time without progress, although the worker renews its lease")
+    func timeoutNeedsProgress() async throws {
+        try await withSteps(timeout: .seconds(10)) { node in
+            try await node.create()
+            let (worker, job, _) = try await node.take(as: "w")
+            for members in [#""progress":true"#, ""] {
+                try await node.advance(seconds: 6)
+                #expect(try await node.send("beat", job, members).text == "{}")
+            }
+            try await node.advance(seconds: 6)
+            #expect(worker.cancelled == [job.lease] && !worker.hasEnded)
+            #expect(try await node.describe("lab", "a").failure.contains("timed out"))
+        }
+    }
+
+    @Test("Offers follow priorities and slots, and an ignored offer keeps its place")
+    func offersFollowPrioritiesAndSlots() async throws {
+        try await withSteps { node in
+            for key in ["a", "b", "urgent"] {
+                try await node.create(key)
+                try await node.idle()
+            }
+            let silent = try await TestWorker("silent", slots: 2, at: node)
+            #expect(silent.offers.map(\.key) == ["urgent", "a"])
+            try await node.advance(seconds: 10)
+            let (worker, job, start) = try await node.take(as: "w")
+            #expect(silent.hasEnded && job.key != "b" && start["attempt"]?.integer == 1)
+            for offer in silent.offers where offer.key == job.key {
+                #expect(try await node.send("start", offer).text == Self.lost)
+            }
+            #expect(worker.offers.count == 1)
+            try await node.send("finish", job, #""output":1"#)
+            #expect(Set(worker.offers.map(\.key)) == ["urgent", "a"] && worker.cancelled.isEmpty)
+            worker.close()
+            #expect(try await node.take(as: "next").job.key == worker.offers.last?.key)
+        }
+    }
+
+    @Test(
+        "Commands cancel the job of an awake or hibernated run",
+        arguments: ["cancel", "rollback", "pause", "restart", "destroy"],
+        [0, 5])
+    func commandsCancelJobs(command: String, seconds: Int) async throws {
+        try await withSteps { node in
+            try await node.create()
+            let (worker, job, _) = try await node.take(as: "w")
+            try await node.send("beat", job, #""checkpoint":5"#)
+            try await node.advance(seconds: seconds)
+            let operation = try ActorRequest.Operation(
+                calling: "apus:" + (command == "rollback" ? "cancel" : command),
+                input: Payload(command == "rollback" ? #"{"rollback":true}"# : "{}"))
+            _ = try await node.perform("lab", "a", command == "destroy" ? .destroy : operation)
+            try await node.idle()
+            #expect(worker.cancelled == [job.lease])
+            #expect(try await node.send("finish", job, #""output":1"#).text == Self.lost)
+            if command == "pause" { _ = try await node.manage("lab", "a", .resume) }
+            try await node.idle()
+            let next = try await node.send("start", #require(worker.offers.last))
+            let expected =
+                ["pause": #"{"attempt":2,"checkpoint":5}"#, "restart": #"{"attempt":1}"#][command] ?? "{}"
+            #expect(Payload.object(next.members(["attempt", "checkpoint"])).text == expected)
+        }
+    }
+
+    @Test("The loser of a race is cancelled, and a job reads only the blobs of its input")
+    func raceAndBlobAccess() async throws {
+        try await runLive { workflow, _ in
+            let blobs = try await workflow.step("store") { attempt in
+                [try await attempt.blobs.store("mine".utf8), try await attempt.blobs.store("secret".utf8)]
+            }
+            try await workflow.turn("note") { $0.state.notes = blobs.map(\.id) }
+            _ = try await workflow.race(
+                "race",
+                Branch("job") {
+                    try await $0.step(
+                        "read", on: RemoteTask<[String: [Blob]], Int>("render"), input: ["files": [blobs[0]]])
+                },
+                Branch("stop") { try await $0.next("wait", from: \.numbers).body })
+        } _: { node in
+            try await node.create()
+            let (worker, job, _) = try await node.take(as: "w")
+            let ids = try #require(Payload(await node.notes()).strings)
+            #expect(try await node.send("blob", job, #""op":"read","id":"\#(ids[0])""#).string == "bWluZQ==")
+            for members in [#""op":"read""#, #""op":"write","bytes":"","size":0"#] {
+                #expect(
+                    try await node.send("blob", job, #"\#(members),"id":"\#(ids[1])""#).text
+                        == "blob.not_found")
+            }
+            let forged = TestJob(lease: Lease(task: "other", secret: job.lease.secret, worker: "w"), key: "a")
+            #expect(try await node.send("beat", forged).text == Self.lost)
+            try await node.send("lab", "a", "numbers", "1")
+            try await node.idle()
+            #expect(worker.cancelled == [job.lease])
+            return true
+        }
+    }
+
+    @Test("A remote step stalls its run until the format version is 5")
+    func remoteStepNeedsVersion5() async throws {
+        try await withSteps { node in
+            node.store.formatVersion = .v4
+            try await node.create()
+            try await node.expect("a", "stalled")
+            #expect(try await TestWorker("w", at: node).hasEnded && node.storedLimitItems == 0)
+            node.store.formatVersion = .v5
+            try await node.advance(seconds: 5)
+            #expect(try await node.take(as: "w").start["attempt"]?.integer == 1)
+        }
+    }
+
+    /// The expected state of one actor's run.
+    private struct Model {
+        var holder: (job: TestJob, silentSeconds: Int)?
+        var attempts: UInt64 = 0
+        var checkpoint: UInt64?
+        var notes: [String] = []
+    }
+
+    @Test("Each attempt records at most one outcome, and a late result is rejected", arguments: UInt64(1)...6)
+    func eachAttemptHasOneOutcome(seed: UInt64) async throws {
+        try await withSteps(100, retry: RetryPolicy(retries: nil, initial: .zero)) { node in
+            var random = SplitMix64(seed: seed)
+            var (models, workers) = (["a": Model(), "b": Model()], [TestWorker]())
+            for key in models.keys.sorted() { try await node.create(key) }
+            for number in UInt64(1)...70 {
+                let offers =
+                    workers.flatMap(\.offers).suffix(4)
+                    + models.keys.sorted().compactMap { models[$0]?.holder?.job }
+                let choice = Int.random(in: 0..<16, using: &random)
+                guard choice < 11, let job = offers.randomElement(using: &random), var model = models[job.key]
+                else {
+                    try await disrupt(node, choice, &models)
+                    workers.append(try await TestWorker("w\(number % 3)", slots: 1 + choice % 2, at: node))
+                    continue
+                }
+                try await request(choice, job, number, node, &model)
+                models[job.key] = model
+                #expect(
+                    Payload(try await node.describe("lab", job.key).state)["notes"]?.strings == model.notes)
+                #expect(
+                    try await node.task()["running"]?.integer
+                        == UInt64(models.values.count { $0.holder != nil }))
+            }
+            #expect(models.values.contains { !$0.notes.isEmpty }, "the seed must complete a step")
+        }
+    }
+
+    private func disrupt(
+        _ node: HarnessNode<Lab>, _ choice: Int, _ models: inout [String: Model]
+    ) async throws {
+        switch choice {
+        case 11, 12:
+            if choice == 11 { node.crash() } else { try await node.restart() }
+            for key in models.keys { models[key]?.holder?.silentSeconds = 0 }
+        case 13, 14:
+            let seconds = choice == 13 ? 12 : 21
+            try await node.advance(seconds: seconds)
+            for key in models.keys {
+                models[key]?.holder?.silentSeconds += seconds
+                if models[key]?.holder?.silentSeconds ?? 0 >= 30 { models[key]?.holder = nil }
+            }
+        case 15:
+            for command in [Steering.Command.pause(reason: ""), .resume] {
+                _ = try await node.manage("lab", "a", command)
+            }
+            models["a"]?.holder = nil
+        default: break
+        }
+    }
+
+    private func request(
+        _ choice: Int, _ job: TestJob, _ number: UInt64, _ node: HarnessNode<Lab>, _ model: inout Model
+    ) async throws {
+        let isHolder = model.holder?.job == job
+        if isHolder { model.holder?.silentSeconds = 0 }
+        guard choice >= 5 else {
+            let start = try await node.send("start", job)
+            guard start.text != Self.lost else { return #expect(!isHolder) }
+            #expect(isHolder || model.holder == nil, "a step has one worker at a time")
+            (model.holder, model.attempts) = ((job, 0), model.attempts + (isHolder ? 0 : 1))
+            return #expect(
+                start["attempt"]?.integer == model.attempts
+                    && start["checkpoint"]?.integer == model.checkpoint)
+        }
+        let members = [5: #""checkpoint":\#(number)"#, 6: #""error":{}"#, 7: #""released":true"#][choice]
+        let reply = try await node.send(
+            choice == 5 ? "beat" : "finish", job, members ?? #""output":\#(number)"#)
+        #expect(reply.text == (isHolder ? "{}" : Self.lost))
+        guard isHolder else { return }
+        if choice == 5 { model.checkpoint = number } else { model.holder = nil }
+        if members == nil { model = Model(notes: model.notes + ["\(number)"]) }
+    }
+}

@@ -1,0 +1,117 @@
+import ApusBase
+import ApusProtocol
+import Synchronization
+import Testing
+import WorkflowTrials
+
+@testable import ApusRuntime
+
+/// A job that was offered to a `TestWorker`.
+struct TestJob: Hashable {
+    let lease: Lease
+    let key: String
+}
+
+/// The `work` stream of one worker of the task `render`.
+final class TestWorker: Sendable {
+    private final class Log: Sendable {
+        let events = Mutex<[Payload]>([])
+        let hasEnded = Atomic<Bool>(false)
+    }
+
+    private let log = Log()
+    private let channel: ReplyChannel
+
+    init(_ name: String, slots: Int = 1, at node: HarnessNode<Lab>) async throws {
+        channel = ReplyChannel(StreamStart(credit: 1 << 30)) { [log] part in
+            if case .value(let event, _) = part { log.events.withLock { $0.append(event) } }
+        }
+        var request = ActorRequest(
+            target: try #require(ActorAddress(task: "render")),
+            operation: .job(.work(worker: name, slots: slots)))
+        request.stream = channel
+        try await node.idle()
+        node.host.submit(request) { [log] _ in log.hasEnded.store(true, ordering: .relaxed) }
+        try await node.idle()
+    }
+
+    var hasEnded: Bool { log.hasEnded.load(ordering: .relaxed) }
+    var offers: [TestJob] { jobs("offer") }
+    var cancelled: [Lease] { jobs("cancel").map(\.lease) }
+
+    func close() { channel.close() }
+
+    private func jobs(_ type: String) -> [TestJob] {
+        log.events.withLock { $0 }.filter { $0["type"]?.string == type }.compactMap { event in
+            Lease(event["lease"]?.string ?? "").map {
+                TestJob(lease: $0, key: event["key"]?.strings?.first ?? "")
+            }
+        }
+    }
+}
+
+extension HarnessNode where R == Lab {
+    /// Waits until all work that needs no time to pass is done.
+    func idle() async throws {
+        var (progress, rounds) = (HostActivity().progressCount, 0)
+        try await waitFor("the node is idle") {
+            host.clockDidAdvance()
+            let activity = await host.activity()
+            let isIdle =
+                !host.isStarting && activity.isQuiescent(exceptAttempts: 0) && !activity.hasMessagesInFlight
+            rounds = isIdle && activity.progressCount == progress ? rounds + 1 : 0
+            progress = activity.progressCount
+            return rounds >= 3
+        }
+    }
+
+    func advance(seconds: Int) async throws {
+        try await idle()
+        clock.advance(by: .seconds(seconds))
+        try await idle()
+    }
+
+    /// Sends a job's request as JSON, and returns the output or the error code.
+    @discardableResult
+    func send(_ name: String, _ job: TestJob, _ members: String = "") async throws -> Payload {
+        let input = Payload(#"{"lease":"\#(job.lease)"\#(members.isEmpty ? "" : ",")\#(members)}"#)
+        var result: Payload
+        do {
+            // Convert the request back to JSON, as a node does to forward it.
+            let parsed = try ActorRequest.Operation(calling: "apus:job-" + name, input: input)
+            let forwarded = ActorRequest.Operation(forwarded: parsed.definition.action, input: parsed.input)
+            result = try await perform("lab", job.key, forwarded).blobOutput
+        } catch let error as ActorError { result = Payload("\(error.group).\(error.code)") }
+        try await idle()
+        return result
+    }
+
+    /// Connects a worker with one slot, and starts the job that it is offered.
+    func take(as name: String) async throws -> (worker: TestWorker, job: TestJob, start: Payload) {
+        let worker = try await TestWorker(name, at: self)
+        let job = try #require(worker.offers.first)
+        return (worker, job, try await send("start", job))
+    }
+
+    func task() async throws -> Payload {
+        guard case .document(let limit) = try await perform(ActorAddress.taskKind, "render", .describe) else {
+            return .null
+        }
+        return limit["task"] ?? .null
+    }
+
+    /// Returns the events of the stream `progress` of the actor `a`, whose run must have ended.
+    func progressEvents() async throws -> [String] {
+        let events = Mutex<[String]>([])
+        let (parts, continuation) = AsyncStream<Payload>.makeStream()
+        var request = ActorRequest(
+            target: try #require(ActorAddress(path: "lab/a")),
+            operation: .readStream(Payload(#"{"name":"progress"}"#)))
+        request.stream = ReplyChannel { if case .value(let event, _) = $0 { continuation.yield(event) } }
+        host.submit(request) { _ in continuation.finish() }
+        for await event in parts {
+            events.withLock { $0.append(event["value"]?.text ?? event["type"]?.string ?? event.text) }
+        }
+        return events.withLock { $0 }
+    }
+}
