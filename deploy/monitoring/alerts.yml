@@ -81,13 +81,6 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "more than half of the step attempts at {{ $labels.instance }} fail"
-      - alert: ApusTaskWithoutWorkers
-        # A draining worker is connected, but has no slots.
-        expr: max by (job, task) (apus_task_steps_waiting) > 0 and max by (job, task) (apus_task_slots) == 0
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: "{{ $value }} steps wait for task {{ $labels.task }}, which has no worker"
       - alert: ApusAnswersFail
         expr: >
           rate(apus_agent_answers_failed_total[15m]) > 0.25 * rate(apus_agent_answers_completed_total[15m])
@@ -101,6 +94,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "agents of kind {{ $labels.kind }} have had open approvals for a day"
+      - alert: ApusTaskWithoutWorkers
+        expr: sum by (job, task) (apus_task_steps_waiting) > 0 and sum by (job, task) (apus_task_slots) == 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "steps of task {{ $labels.task }} are waiting, and no worker is connected"
       - alert: ApusDeadLetters
         expr: increase(apus_dead_letters_total[1h]) > 0
         labels: { severity: ticket }
