@@ -41,7 +41,7 @@ struct StepPermits {
         guard isQueued || wasWoken && (run.state.core.isWaiting || run.state.core.isClosed) else {
             return nil
         }
-        // Stay in memory while a worker may report progress. The workers' slots bound the number of such runs.
+        // Stay in memory while a worker may report progress. Worker slots bound the number of such runs.
         guard !ownClaims.contains(where: \.isLeased) else { return nil }
         return run.host.claims?.capacity.hasLongQueue == true ? .milliseconds(100) : .seconds(1)
     }

@@ -122,7 +122,7 @@ struct LimitPageTests {
             Limit("Input of a remote step", bytes: JobRequest.inputBytesMax),
             Limit("Checkpoint of a remote step", bytes: JobRequest.checkpointBytesMax),
             Limit(
-                "Silence of a worker before its job moves", HostSettings().leasePeriod, "--job-lease-seconds"),
+                "Lease of a silent worker", HostSettings().leasePeriod, "--job-lease-seconds"),
             Limit("Consecutive lost workers before a step fails", RunCore.lostWorkersMax),
             Limit("Slots of one worker for one task", JobRequest.slotsMax),
             Limit("Rewinds of a run", RunLineage.rewindsMax),
