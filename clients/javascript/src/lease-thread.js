@@ -1,3 +1,5 @@
+import { report } from "./errors.js"
+
 /**
  * The thread's program. It is text, because a bundler could make a function depend on its surroundings.
  * A message names a lease, and replaces the earlier message for that lease.
@@ -12,8 +14,8 @@ thread.parentPort.on("message", ({ lease, urls, token, periodMs }) => {
   timers.set(lease, setInterval(async () => {
     for (const url of urls) {
       const request = { method: "POST", headers, body: JSON.stringify({ lease }) }
-      const response = await fetch(url, { ...request, signal: AbortSignal.timeout(periodMs / 3) })
-        .catch(() => undefined)
+      const signal = AbortSignal.timeout(Math.ceil(periodMs / 3))
+      const response = await fetch(url, { ...request, signal }).catch(() => undefined)
       response?.body?.cancel().catch(() => {})
       if (response?.status < 500) return
     }
@@ -37,7 +39,10 @@ export function renewWhileBlocked(lease, renewal) {
     try {
       thread = threads ? new threads.Worker(program, { eval: true, execArgv: [] }) : null
     } catch { /* The platform's permissions forbid threads. */ }
-    thread?.on("error", () => { thread = null })
+    thread?.on("error", (/** @type {unknown} */ error) => {
+      thread = null
+      report(error)
+    })
     thread?.unref()
   }
   thread?.postMessage({ lease, ...renewal })

@@ -135,6 +135,7 @@ test("a blocked event loop keeps its lease, and SIGTERM releases a job", needsTh
       await new Promise(resolve => job.signal.addEventListener("abort", resolve))
     })`
   const child = begin(process.execPath, ["--input-type=module", "--eval", program], { stdio: "inherit" })
+  context.after(() => child.kill("SIGKILL"))
   const exit = once(child, "exit")
   assert.equal(await output(await start(task, true)), 1)
   const run = await start(task, false)
