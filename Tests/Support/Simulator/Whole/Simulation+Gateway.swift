@@ -54,7 +54,7 @@ extension Simulation {
             return events.schedule(.clientLinked(end.client, link, isOpen: false), at: now + draw(100...700))
         }
         switch directive {
-        case .nothing, .subscribe, .unsubscribe: break
+        case .nothing, .subscribe: break
         case .send(let answer): sendFrame(answer, end, line.to)
         case .submit(let id, let request): submit(request, id, end, line.to, process)
         case .abandon(let token): abandon(token, line.to)
@@ -116,11 +116,11 @@ extension Simulation {
     /// Cleans up a connection that the client closed.
     func closeSession(_ end: ClientEnd, _ index: Int) {
         guard let process = machines[index].process,
-            let remains = process.gateway.sessions[end]?.end()
+            let tokens = process.gateway.sessions[end]?.end()
         else { return }
         process.gateway.sessions[end] = nil
         process.gateway.mapPolls.removeAll { $0.end == end }
-        for token in remains.requests.sorted(by: { $0.rawValue < $1.rawValue }) { abandon(token, index) }
+        for token in tokens.sorted(by: { $0.rawValue < $1.rawValue }) { abandon(token, index) }
         wakeHost(index)
     }
 
