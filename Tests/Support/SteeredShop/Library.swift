@@ -32,6 +32,7 @@ struct Video: DurableActor {
     }
 }
 
+// swift-format-ignore: IdentifiersMustBeASCII
 /// An actor whose names and types are difficult for generators.
 struct Catalog: DurableActor {
     enum Source: Codable, Sendable { case link(url: String), pages(Int, Int), unknown }
