@@ -36,7 +36,7 @@ import Testing
             send(9, Self.waitingOperation, bytes: 996), send(10, Self.waitingOperation, bytes: 995)
         )
         #expect(large == "too_many_waiting" && small == nil)
-        let abandoned = session.end().requests.map(\.rawValue).sorted()
+        let abandoned = session.end().map(\.rawValue).sorted()
         #expect(abandoned == [2, 3, 4, 5, 6, 8, 10])
     }
 
