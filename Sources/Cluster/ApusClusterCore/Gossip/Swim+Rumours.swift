@@ -46,7 +46,7 @@ extension Swim {
             return
         }
         switch rumour.content {
-        case .alive, .left: setStatus(rumour.status, rumour.node)
+        case .alive, .left: setStatus(rumour.status, rumour.node, meta: member.meta)
         case .suspect(let accuser): suspect(rumour.node, rumour.status, by: accuser)
         case .unreachable(let accuser):
             if fromExchange {
@@ -97,14 +97,14 @@ extension Swim {
         }
     }
 
-    /// Sets a member's status, ends its suspicion timer, and reports the change.
-    mutating func setStatus(_ status: MemberStatus, _ node: NodeID) {
+    /// Sets a member's status, ends its suspicion timer, and reports the change. A new process gets `meta`.
+    mutating func setStatus(_ status: MemberStatus, _ node: NodeID, meta: NodeMeta = NodeMeta()) {
         guard var member = members[node] else { return }
         if status.state != member.state || status.incarnation != member.incarnation { member.changedAt = now }
         let wasThere = member.isAliveOrSuspect
         let isNewProcess = status.incarnation != member.incarnation
         if status.state < .unreachable || isNewProcess { member.accusers = [] }
-        if isNewProcess, status.state != .alive { member.meta = NodeMeta() }
+        if isNewProcess { member.meta = status.state == .alive ? meta : NodeMeta() }
         member.status = status
         members[node] = member
         suspicions[node] = nil

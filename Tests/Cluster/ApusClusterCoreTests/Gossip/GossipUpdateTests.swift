@@ -247,6 +247,19 @@ struct GossipUpdateTests {
         #expect(harness.swim.members[SwimHarness.node(3)]?.meta == meta)
     }
 
+    @Test("A restarted node's health replaces that of its previous process", arguments: [true, false])
+    func restartReplacesHealth(isListedFirst: Bool) {
+        var (harness, slow, healthy) = (SwimHarness(2), NodeMeta(health: 5), NodeMeta(health: 1))
+        (slow.revision, healthy.revision) = (80, 1)
+        let node = SwimHarness.node(2)
+        harness.receive(2, .gossip, meta: slow)
+        if isListedFirst {
+            harness.handle(.members([Swim.ListedNode(node, Incarnation(rawValue: 2), isUp: true)]))
+        }
+        harness.receive(2, .gossip, incarnation: 2, meta: healthy)
+        #expect(harness.swim.members[node]?.meta == healthy)
+    }
+
     @Test("A pull returns the full state, and its unreachable reports are treated as suspicions")
     func pullReturnsFullState() {
         var harness = SwimHarness(5)
