@@ -225,3 +225,11 @@ def test_tls_needs_a_trusted_certificate(folder, services):
         with apus.Client(f"https://{address}", token=TOKEN, timeout=3600) as client:
             with pytest.raises(apus.UnreachableError, match="certificate"):
                 client.actor("counter", "tls").describe()
+
+        async def increment(tls):
+            async with apus.AsyncClient(f"https://{address}", token=TOKEN, tls=tls, timeout=3600) as client:
+                return await client.actor("counter", "tls").call("increment", 1)
+
+        assert asyncio.run(increment(trusted)) == 2
+        with pytest.raises(apus.UnreachableError, match="certificate"):
+            asyncio.run(increment(None))

@@ -113,6 +113,10 @@ def test_the_pool_reads_every_framing_of_a_response(response, connections):
     assert exchange(response) == ([b"Ab", b"Ab"], connections)
 
 
+def test_the_pool_does_not_wait_for_the_end_of_an_unexpected_stream():
+    assert exchange(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n") == ([b"", b""], 2)
+
+
 @pytest.mark.parametrize(
     "response", [b"", b"SSH-2.0\r\n\r\n", b"HTTP/1.1 200\r\nContent-Length: 3\r\n\r\nAb"]
 )

@@ -11,10 +11,11 @@ from ._actor import AsyncActor
 from ._address import Address
 from ._codec import decode, encode
 from ._documents import ActorInfo
+from ._pool import PooledTransport
 from ._routing import Router
 from ._session import Request, Session
 from ._streams import AsyncStream, Opened
-from ._transport import AsyncioTransport, Transport
+from ._transport import Transport
 
 FilterValue: TypeAlias = str | float | bool | datetime | Enum
 Filter: TypeAlias = Mapping[str, FilterValue | Sequence[FilterValue]]
@@ -31,7 +32,7 @@ class AsyncClient:
         tls: The TLS settings, for example to trust a private certificate authority.
     """
 
-    _transport: Callable[[ssl.SSLContext | None], Transport] = AsyncioTransport
+    _transport: Callable[[ssl.SSLContext | None], Transport] = PooledTransport
 
     def __init__(
         self,

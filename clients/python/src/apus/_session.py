@@ -171,7 +171,7 @@ class Session:
                 url + request.path,
                 headers=self._headers(request, seconds),
                 content=request.body,
-                extensions={"timeout": timeouts},
+                extensions={"timeout": timeouts, "is_stream": request.is_stream},
             )
         )
         self._has_connected = True

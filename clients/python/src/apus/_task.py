@@ -26,11 +26,10 @@ LONGEST_PAUSE_SECONDS: float = 2
 
 @dataclass(frozen=True)
 class Link:
-    """The name and the sessions that the tasks of a worker share."""
+    """The name and the session that the tasks of a worker share."""
 
     worker: str
-    streams: Session
-    requests: Session
+    session: Session
     has_token_function: bool
 
 
@@ -94,7 +93,7 @@ class Subscription:
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
 
     async def _receive(self) -> None:
-        session, address = self._link.streams, Address("apus-task", (self._task,))
+        session, address = self._link.session, Address("apus-task", (self._task,))
         slots = 0 if self._is_draining else self._slots - self._lingering
         body = encode({"worker": self._link.worker, "slots": slots})
         reply = await session.send(Request("POST", f"{address.path}/work", address, body, is_stream=True))
@@ -122,7 +121,7 @@ class Subscription:
         elif event["type"] == "offer" and name in self._leases:
             self._leases[name].offers += 1
         elif event["type"] == "offer" and not self._is_draining:
-            self._leases[name] = Lease(self._link.requests, self._task, event)
+            self._leases[name] = Lease(self._link.session, self._task, event)
             job = asyncio.create_task(self._work(name, self._leases[name]))
             self.jobs.add(job)
             job.add_done_callback(self.jobs.discard)

@@ -1,4 +1,4 @@
-"""The only code that differs between the synchronous client and the asyncio client.
+"""With `_pool`, the only code that differs between the synchronous client and the asyncio client.
 
 All other modules are written once, as coroutines. `BlockingTransport` never suspends them, so the synchronous
 client runs them to completion without an event loop.

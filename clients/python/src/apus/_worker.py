@@ -13,8 +13,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-import httpx
-
 from ._errors import UnreachableError
 from ._job import Handler, logger
 from ._pool import PooledTransport
@@ -22,7 +20,6 @@ from ._routing import Router
 from ._runners import Processes, Runner, directly, in_thread, on_loop
 from ._session import Session
 from ._task import Link, Subscription
-from ._transport import AsyncioTransport
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -172,8 +169,7 @@ class Worker:
             await asyncio.gather(*listeners, return_exceptions=True)
             for processes in filter(None, (task.processes for task in self._tasks.values())):
                 processes.close()
-            await link.streams.close()
-            await link.requests.close()
+            await link.session.close()
 
     async def _drain(self, subscriptions: list[Subscription]) -> None:
         for subscription in subscriptions:
@@ -198,11 +194,9 @@ class Worker:
 
     def _link(self) -> Link:
         host = re.sub(r"[^A-Za-z0-9._-]", "-", socket.gethostname())[:70]
-        tls = self._tls or httpx.create_ssl_context()
         return Link(
             worker=f"{host}-{os.getpid()}-{secrets.token_hex(4)}",
-            streams=Session(AsyncioTransport(tls), self._router, self._current_token, REQUEST_SECONDS),
-            requests=Session(PooledTransport(tls), self._router, self._current_token, REQUEST_SECONDS),
+            session=Session(PooledTransport(self._tls), self._router, self._current_token, REQUEST_SECONDS),
             has_token_function=callable(self._token),
         )
 
