@@ -51,6 +51,13 @@ def test_a_fake_step_rejects_the_same_values_as_a_worker():
         FakeStep().run(lambda job, input: object())
 
 
+def test_a_handler_can_declare_that_it_has_no_input():
+    def ping(job: apus.Job, input: None):
+        return "pong"
+
+    assert FakeStep().run(ping) == "pong"
+
+
 def test_invalid_registrations_are_rejected():
     worker = apus.Worker("127.0.0.1:1")
     with pytest.raises(RuntimeError, match="at least one handler"):

@@ -153,7 +153,9 @@ class Handler:
         forms = (function, inspect.unwrap(function), type(function).__call__)
         self.is_async: bool = any(map(inspect.iscoroutinefunction, forms))
         parameter = list(signature.parameters.values())[:2][-1]
-        self._input_type: Any = Any if parameter.annotation is parameter.empty else parameter.annotation
+        self._input_type: Any = (
+            Any if parameter.annotation in (parameter.empty, None) else parameter.annotation
+        )
 
     def call(self, job: Job | AsyncJob, assignment: Assignment) -> Any:
         return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
