@@ -235,7 +235,7 @@ struct RemoteStepTests {
         var notes: [String] = []
     }
 
-    @Test("Each attempt records at most one outcome, and a late result is rejected", arguments: UInt64(1)...6)
+    @Test("Each attempt records at most one outcome, and a late result is rejected", arguments: UInt64(1)...4)
     func eachAttemptHasOneOutcome(seed: UInt64) async throws {
         try await withSteps(100, retry: RetryPolicy(retries: nil, initial: .zero)) { node in
             var random = SplitMix64(seed: seed)

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusProtocol
 import Synchronization
+import TestSupport
 import Testing
 import WorkflowTrials
 
@@ -54,9 +55,11 @@ extension HarnessNode where R == Lab {
     /// Waits until all work that needs no time to pass is done.
     func idle() async throws {
         var (progress, rounds) = (HostActivity().progressCount, 0)
-        try await waitFor("the node is idle") {
-            host.clockDidAdvance()
-            let activity = await host.activity()
+        var activity = HostActivity()
+        try await waitUntil("the node is idle: \(activity)", every: nil) {
+            // This also updates `hasMessagesInFlight`.
+            host.retryMessages(to: PartitionID(0))
+            activity = await host.activity()
             let isIdle =
                 !host.isStarting && activity.isQuiescent(exceptAttempts: 0) && !activity.hasMessagesInFlight
             rounds = isIdle && activity.progressCount == progress ? rounds + 1 : 0
