@@ -6,8 +6,9 @@ import { clock, count, duration, instant, since } from "./words.js"
 
 const holdersMax = 5
 
-/** Whether a step of the run waits for a concurrency or rate limit. @param {any} run */
-export const waitsForLimit = run => [run?.waitingFor, ...run?.waits ?? []].some(text => / limit "/.test(text))
+/** Whether a step of the run waits for a limit, or for a worker of a task. @param {any} run */
+export const waitsForLimit = run =>
+  [run?.waitingFor, ...run?.waits ?? []].some(text => / (limit|task) "/.test(text))
 
 /** The limits that a run waits for, with their usage and holders. Property: `actor`, its description. */
 export class ActorLimits extends View {
@@ -18,9 +19,15 @@ export class ActorLimits extends View {
     // Only a direct request for the actor returns its limits.
     const { value, error } = this.polls.get(requestPath(this.actor))
     if (error) return h("p.error", `Cannot read the limits: ${error.message}`)
-    return value?.limits?.map(limit => h("p.notice", { key: limit.key }, describe(limit, Date.now())))
+    return value?.limits?.map(limit => h("p.notice", { key: limit.key },
+      limit.task && !limit.override ? describeTask(limit.task) : describe(limit, Date.now())))
   }
 }
+
+/** @param {import("./task-list.js").Task} task */
+const describeTask = ({ name, slots, running, waiting }) => slots === 0
+  ? ["No worker is connected for task ", h("b", name), "."]
+  : ["Task ", h("b", name), `: ${count(running)} of ${count(slots)} slots in use, ${count(waiting)} waiting.`]
 
 /** @param {any} limit only its key, if the token may not read other actors @param {number} now */
 function describe({ key, concurrency, used, rate, rateUsed, periodSeconds, waiting, pausedUntil,

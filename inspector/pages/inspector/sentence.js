@@ -93,8 +93,6 @@ const sayings = {
       return say(`Waiting for a message in ${names} for ${ago}.`,
         `Send a message to continue the run.${otherwise}`, [...queues.map(name => `send:${name}`), "cancel"])
     }
-    const unserved = run.explanation?.match(/No worker is connected for task "[^"]*"\./)?.[0]
-    if (unserved) return say(`Waiting for ${what} for ${ago}.`, `${unserved} Start one.`, ["cancel"])
     const end = {
       "the answer of": `The run continues when that actor responds.${otherwise}`,
       "room for a message to": "That actor's queue is full. The run continues when it has room.",

@@ -6,7 +6,7 @@ import Synchronization
 
 /// Receives the offers of one task, and gives each a slot.
 ///
-/// It runs on the connection's event loop, because busy handlers can occupy all threads of the global executor.
+/// It runs on the connection's event loop, because busy handlers can block the global executor.
 actor TaskSubscription {
     private let task: String
     private let slots: Int
