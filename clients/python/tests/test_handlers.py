@@ -51,6 +51,13 @@ def test_a_fake_step_rejects_the_same_values_as_a_worker():
         FakeStep().run(lambda job, input: object())
 
 
+def test_a_handler_can_declare_that_it_has_no_input():
+    def ping(job: apus.Job, input: None):
+        return "pong"
+
+    assert FakeStep().run(ping) == "pong"
+
+
 def test_invalid_registrations_are_rejected():
     worker = apus.Worker("127.0.0.1:1")
     with pytest.raises(RuntimeError, match="at least one handler"):
@@ -111,6 +118,10 @@ def exchange(response):
 )
 def test_the_pool_reads_every_framing_of_a_response(response, connections):
     assert exchange(response) == ([b"Ab", b"Ab"], connections)
+
+
+def test_the_pool_does_not_wait_for_the_end_of_an_unexpected_stream():
+    assert exchange(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n") == ([b"", b""], 2)
 
 
 @pytest.mark.parametrize(
