@@ -31,7 +31,13 @@ final class JobLease: Sendable {
         let period: Duration = .milliseconds(facts["leaseMs"]?.integer ?? 30_000) / 3
         let renewals: RepeatedTask = connection.loop.scheduleRepeatedTask(
             initialDelay: TimeAmount(period), delay: TimeAmount(period)
-        ) { [self] _ in renew(within: period) }
+        ) { [self] _ in
+            let beat: JobRequest = .beat(id, JobRequest.Beat())
+            let call: RequestFrame.Operation = .call(action: beat.definition.action, input: beat.document)
+            connection.submit(actor, call, timeout: period) {
+                if case .failure(.actor(.leaseLost)) = $0 { self.lose() }
+            }
+        }
         let task: Task<Void, Never> = Task.detached { [self] in
             let outcome: JobRequest.Outcome
             do {
@@ -41,8 +47,7 @@ final class JobLease: Sendable {
             hasExited.store(true, ordering: .relaxed)
             ends.continuation.yield(outcome)
         }
-        var iterator = ends.stream.makeAsyncIterator()
-        let outcome: JobRequest.Outcome? = await iterator.next(isolation: #isolation) ?? nil
+        let outcome: JobRequest.Outcome? = await ends.stream.first { _ in true } ?? nil
         task.cancel()
         renewals.cancel()
         if let outcome {
@@ -106,14 +111,6 @@ final class JobLease: Sendable {
             if let facts = try? await send(.start(id)) { return facts }
         }
         return nil
-    }
-
-    private func renew(within timeout: Duration) {
-        let beat: JobRequest = .beat(id, JobRequest.Beat())
-        let call: RequestFrame.Operation = .call(action: beat.definition.action, input: beat.document)
-        connection.submit(actor, call, timeout: timeout) {
-            if case .failure(.actor(.leaseLost)) = $0 { self.lose() }
-        }
     }
 
     private func failure(_ error: any Error) -> JobRequest.Outcome {

@@ -53,6 +53,10 @@ public struct RemoteWorker: Sendable {
     /// - Parameter handlesSignals: Whether SIGTERM and SIGINT stop the worker.
     /// - Throws: `ActorError` if a task's name or slots are invalid, or a node rejects the token.
     public func run(handlesSignals: Bool = true) async throws {
+        try await withTaskExecutorPreference(subscriptions.values.first) { try await serve(handlesSignals) }
+    }
+
+    private func serve(_ handlesSignals: Bool) async throws {
         let (stops, stop) = AsyncStream<ActorError?>.makeStream()
         let sources: [any DispatchSourceSignal] = (handlesSignals ? [SIGTERM, SIGINT] : []).map { number in
             signal(number, SIG_IGN)

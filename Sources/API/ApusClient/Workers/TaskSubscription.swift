@@ -6,8 +6,8 @@ import Synchronization
 
 /// Receives the offers of one task, and gives each a slot.
 ///
-/// It runs on the connection's event loop, because busy handlers can block the global executor.
-actor TaskSubscription {
+/// It runs its own tasks on the connection's event loop, because handlers can block the global executor.
+actor TaskSubscription: TaskExecutor {
     private let task: String
     private let slots: Int
     private let worker: String
@@ -23,8 +23,8 @@ actor TaskSubscription {
     /// Nil unless the subscription is open.
     private var onRejection: (@Sendable (ActorError) -> Void)?
 
-    nonisolated var unownedExecutor: UnownedSerialExecutor {
-        connection.loop.executor.asUnownedSerialExecutor()
+    nonisolated func enqueue(_ job: UnownedJob) {
+        connection.loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 
     init(
@@ -59,20 +59,19 @@ actor TaskSubscription {
     /// Advertises the current number of slots.
     private func reconnect() {
         listener?.cancel()
-        if let onRejection { listener = Task { await listen(onRejection) } }
+        if let onRejection { listener = Task(executorPreference: self) { await self.listen(onRejection) } }
     }
 
-    private func listen(_ reject: (ActorError) -> Void) async {
+    private func listen(_ reject: @Sendable (ActorError) -> Void) async {
         guard let address = ActorAddress(task: task), 1...JobRequest.slotsMax ~= slots else {
             return reject(
                 .badRequest("task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"))
         }
         while !Task.isCancelled {
             let request: JobRequest = .work(worker: worker, slots: isDraining ? 0 : slots - lingering)
-            var events = connection.stream(address, request.definition.action, request.document)
-                .makeAsyncIterator()
+            let events = connection.stream(address, request.definition.action, request.document)
             do {
-                while let event = try await events.next() { receive(event.payload) }
+                for try await event in events { receive(event.payload) }
             } catch {
                 guard !Task.isCancelled else { return }
                 // A provider can return a valid token later.
@@ -103,7 +102,7 @@ actor TaskSubscription {
     private func fillSlots() {
         while !isDraining, occupied < slots, !waiting.isEmpty {
             occupied += 1
-            Task { [lease = waiting.removeFirst()] in await work(on: lease) }
+            Task(executorPreference: self) { [lease = waiting.removeFirst()] in await self.work(on: lease) }
         }
     }
 

@@ -2,7 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 
-/// One attempt of a remote step, as its handler sees it.
+/// One attempt of a remote step, as its handler receives it.
 public struct WorkerJob: Sendable {
     let lease: JobLease
     /// The output of `apus:job-start`.
