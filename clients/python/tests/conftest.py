@@ -58,6 +58,8 @@ def fake():
 
 @pytest.fixture(scope="module")
 def cluster(folder, services):
+    # Each module gets a new cluster, because its tests kill nodes.
+    folder = Path(tempfile.mkdtemp(dir=folder))
     with (
         Node("announced", folder / "member-1", services, is_member=True) as first,
         Node("announced", folder / "member-2", services, is_member=True) as second,
