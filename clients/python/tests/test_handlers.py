@@ -9,6 +9,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from servers import error_reply, event_reply, json_reply
 
 import apus
 from apus._pool import PooledTransport
@@ -138,3 +139,27 @@ def test_the_handler_of_the_manual_passes_the_test_of_the_manual(monkeypatch):
     names = {"__name__": "manual"}
     exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), names)
     names["test_transcode_resumes"]()
+
+
+def test_one_rejection_of_an_accepted_token_ends_neither_the_worker_nor_its_job(fake):
+    offer = 'data: {"type":"offer","lease":"l","kind":"a","key":["b"]}\n\n'
+    job = {"input": 1, "attempt": 1, "idempotencyKey": "k", "step": "s", "leaseMs": 3_600_000}
+    rejection = error_reply("access.unauthenticated", 401)
+    replies = {
+        "work": [event_reply(offer), rejection, event_reply("")],
+        "start": [rejection, json_reply({"output": job})],
+        "finish": [json_reply({"output": {}})],
+    }
+    worker = apus.Worker(fake.url, token="token", routing=False)
+    worker.task("t")(lambda job, input: input + 1)
+
+    def reply(request):
+        pending = replies.get(request.path.rsplit("/")[-1])
+        response = pending.pop(0) if pending else event_reply("")
+        if not any(replies.values()):
+            worker.stop()
+        return response
+
+    fake.replies = [reply] * 1000
+    worker.run()
+    assert b'{"lease":"l","output":2}' in [request.body for request in fake.requests]

@@ -32,6 +32,9 @@ Outcome: TypeAlias = bytes
 class JobCancelled(asyncio.CancelledError):
     """The job was cancelled, or has moved to another worker. `except Exception` does not catch it."""
 
+    def __str__(self) -> str:
+        return "the attempt has ended; the logger apus.worker or `apus runs show` has the reason"
+
 
 class Unretryable(Exception):
     """Raise this exception, or a subclass, to fail the step regardless of its retry policy."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from ._address import Address
 from ._codec import encode
-from ._errors import ApusError, RequestTimeoutError, UnreachableError
+from ._errors import AccessError, ApusError, RequestTimeoutError, UnreachableError
 from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
 from ._runners import Runner
 from ._session import Request, Session
@@ -18,6 +18,8 @@ RELEASED: Outcome = b'"released":true'
 # With one more value of the maximum size, a full batch still fits a request.
 BATCH_BYTES: int = 512 << 10
 BATCH_VALUES: int = 1000
+# A token that has worked counts as revoked only after the nodes have rejected it for this long.
+REJECTION_SECONDS: int = 10
 
 
 @dataclass
@@ -101,11 +103,15 @@ class Lease:
 
     def lose(self) -> None:
         """Cancels the handler, because the node has revoked the lease."""
+        if self._beat_seconds and self._outcome is None and not self._is_lost:
+            logger.warning("%s was cancelled, timed out or lost its lease", self)
         self._is_lost = True
         self._cancel(None)
 
     def release(self) -> None:
         """Cancels the handler, and returns the job to the node unless it has an outcome."""
+        if self._beat_seconds and self._outcome is None:
+            logger.warning("releasing %s, because the worker is stopping", self)
         self._cancel(RELEASED)
 
     def _cancel(self, outcome: Outcome | None) -> None:
@@ -179,6 +185,7 @@ class Lease:
         """Repeats a request through any outage, because a new owner grants each lease a full period."""
         body = b"{%s}" % b",".join((self._member, *members))
         request = Request("POST", f"{self._actor.path}/job/{operation}", self._actor, body)
+        rejections = 0
         while not self._is_lost:
             try:
                 return (await self._session.fetch(request))["output"]
@@ -187,6 +194,9 @@ class Lease:
                 if is_lease_lost(error) and operation != "start":
                     self.lose()
                 is_outage = isinstance(error, RequestTimeoutError | UnreachableError)
+                if isinstance(error, AccessError):
+                    rejections += 1
+                    is_outage = rejections <= REJECTION_SECONDS
                 if not is_outage and error.group not in ("cluster", "internal", "node"):
                     raise
                 logger.warning("%s waits for a node: %s", self, error)

@@ -96,6 +96,16 @@ class Session:
     async def fetch(self, request: Request) -> Any:
         return (await self.send(request)).document
 
+    async def is_healthy(self, url: str, seconds: float) -> bool:
+        """Returns false if the node is silent or cannot serve. A proxy may not forward the check."""
+        try:
+            await self._attempt(url, Request("GET", "/healthz"), seconds)
+        except (httpx.TransportError, _ProxyError):
+            return False
+        except ApusError as error:
+            return not needs_failover(error)
+        return True
+
     async def send(self, request: Request) -> Reply:
         started = time.monotonic()
         timeout = self._timeout if request.timeout is None else request.timeout

@@ -1,9 +1,11 @@
 """Receives the offers of one task, and gives each a slot. This code runs on the worker's own event loop."""
 
 import asyncio
+import math
 import random
 import time
-from contextlib import aclosing, suppress
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,7 +15,7 @@ from ._address import Address
 from ._codec import encode
 from ._errors import AccessError, ApusError, InvalidRequestError, error_from, unexpected_response
 from ._job import logger
-from ._lease import Lease
+from ._lease import REJECTION_SECONDS, Lease
 from ._runners import Runner
 from ._session import Request, Session, is_event_stream
 from ._streams import server_events
@@ -22,6 +24,8 @@ from ._streams import server_events
 EXIT_SECONDS: float = 0.5
 FIRST_PAUSE_SECONDS: float = 0.05
 LONGEST_PAUSE_SECONDS: float = 2
+# The interval and the time limit of health checks. A stream alone shows a frozen node only after 45 seconds.
+PROBE_SECONDS: float = 3
 
 
 @dataclass(frozen=True)
@@ -71,17 +75,18 @@ class Subscription:
             lease.release()
 
     async def _receive_forever(self) -> None:
-        pause, logged = FIRST_PAUSE_SECONDS, ""
+        pause, logged, rejected_at = FIRST_PAUSE_SECONDS, "", math.inf
         while True:
             began = time.monotonic()
             try:
                 await self._receive()
-                logged = ""
+                logged, rejected_at = "", math.inf
             except ApusError as error:
-                # A function can return a valid token later.
-                can_renew = self._has_connected and self._link.has_token_function
+                rejected_at = min(rejected_at, began) if isinstance(error, AccessError) else math.inf
+                # A function can return a valid token later, and another node can accept the same token.
+                is_final = not self._link.has_token_function and began - rejected_at > REJECTION_SECONDS
                 if isinstance(error, InvalidRequestError) or (
-                    isinstance(error, AccessError) and not can_renew
+                    isinstance(error, AccessError) and (is_final or not self._has_connected)
                 ):
                     raise
                 if logged != error.code:
@@ -100,19 +105,38 @@ class Subscription:
         try:
             if not is_event_stream(reply.response):
                 raise unexpected_response(f"{reply.url} did not return a stream of jobs")
-            logger.info("connected to %s with %d slots for task %s", reply.url, slots, self._task)
+            if not self._is_draining:
+                logger.info("connected to %s with %d slots for task %s", reply.url, slots, self._task)
             self._has_connected = True
-            async with aclosing(server_events(session, reply.response)) as events:
+            async with self._watching(reply.url), aclosing(server_events(session, reply.response)) as events:
                 async for event in events:
                     if event.name == "error":
                         # Only the response to the next request shows whether the error is permanent.
                         logger.info("the stream of task %s ended: %s", self._task, error_from(event.data))
                     elif event.name == "message":
                         self._received(event.data)
-        except (httpx.HTTPError, ValueError):
+        except (httpx.HTTPError, TimeoutError, ValueError):
+            logger.info("lost the connection to %s for task %s", reply.url, self._task)
             session.router.node_failed(reply.url, time.monotonic())
         finally:
             await session.transport.release(reply.response)
+
+    @asynccontextmanager
+    async def _watching(self, url: str) -> AsyncIterator[None]:
+        """Interrupts the block with `TimeoutError` when the node fails a health check."""
+
+        async def watch() -> None:
+            await asyncio.sleep(PROBE_SECONDS)
+            while await self._link.session.is_healthy(url, PROBE_SECONDS):  # noqa: ASYNC110
+                await asyncio.sleep(PROBE_SECONDS)
+            deadline.reschedule(0)
+
+        async with asyncio.timeout(None) as deadline:
+            watcher = asyncio.create_task(watch())
+            try:
+                yield
+            finally:
+                watcher.cancel()
 
     def _received(self, event: dict[str, Any]) -> None:
         name = event.get("lease", "")

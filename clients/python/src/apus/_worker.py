@@ -177,7 +177,7 @@ class Worker:
         jobs = [job for subscription in subscriptions for job in subscription.jobs]
         if not jobs:
             return
-        logger.info("waiting up to %g s for %d jobs", self._drain_timeout, len(jobs))
+        logger.info("draining for up to %g s; unfinished jobs: %d", self._drain_timeout, len(jobs))
         finished = asyncio.create_task(asyncio.wait(jobs))
         stopped = asyncio.create_task(self._stopped(times=2))
         await asyncio.wait(
