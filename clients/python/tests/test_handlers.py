@@ -9,6 +9,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from servers import error_reply, event_reply, json_reply
 
 import apus
 from apus._pool import PooledTransport
@@ -49,6 +50,13 @@ def test_a_fake_step_rejects_the_same_values_as_a_worker():
         FakeStep().run(print_book, {"pages": 1})
     with pytest.raises(apus.Unretryable, match="cannot encode"):
         FakeStep().run(lambda job, input: object())
+
+
+def test_a_handler_can_declare_that_it_has_no_input():
+    def ping(job: apus.Job, input: None):
+        return "pong"
+
+    assert FakeStep().run(ping) == "pong"
 
 
 def test_invalid_registrations_are_rejected():
@@ -113,6 +121,10 @@ def test_the_pool_reads_every_framing_of_a_response(response, connections):
     assert exchange(response) == ([b"Ab", b"Ab"], connections)
 
 
+def test_the_pool_does_not_wait_for_the_end_of_an_unexpected_stream():
+    assert exchange(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n") == ([b"", b""], 2)
+
+
 @pytest.mark.parametrize(
     "response", [b"", b"SSH-2.0\r\n\r\n", b"HTTP/1.1 200\r\nContent-Length: 3\r\n\r\nAb"]
 )
@@ -127,3 +139,27 @@ def test_the_handler_of_the_manual_passes_the_test_of_the_manual(monkeypatch):
     names = {"__name__": "manual"}
     exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), names)
     names["test_transcode_resumes"]()
+
+
+def test_one_rejection_of_an_accepted_token_ends_neither_the_worker_nor_its_job(fake):
+    offer = 'data: {"type":"offer","lease":"l","kind":"a","key":["b"]}\n\n'
+    job = {"input": 1, "attempt": 1, "idempotencyKey": "k", "step": "s", "leaseMs": 3_600_000}
+    rejection = error_reply("access.unauthenticated", 401)
+    replies = {
+        "work": [event_reply(offer), rejection, event_reply("")],
+        "start": [rejection, json_reply({"output": job})],
+        "finish": [json_reply({"output": {}})],
+    }
+    worker = apus.Worker(fake.url, token="token", routing=False)
+    worker.task("t")(lambda job, input: input + 1)
+
+    def reply(request):
+        pending = replies.get(request.path.rsplit("/")[-1])
+        response = pending.pop(0) if pending else event_reply("")
+        if not any(replies.values()):
+            worker.stop()
+        return response
+
+    fake.replies = [reply] * 1000
+    worker.run()
+    assert b'{"lease":"l","output":2}' in [request.body for request in fake.requests]

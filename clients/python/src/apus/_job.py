@@ -32,6 +32,9 @@ Outcome: TypeAlias = bytes
 class JobCancelled(asyncio.CancelledError):
     """The job was cancelled, or has moved to another worker. `except Exception` does not catch it."""
 
+    def __str__(self) -> str:
+        return "the attempt has ended; the logger apus.worker or `apus runs show` has the reason"
+
 
 class Unretryable(Exception):
     """Raise this exception, or a subclass, to fail the step regardless of its retry policy."""
@@ -153,7 +156,9 @@ class Handler:
         forms = (function, inspect.unwrap(function), type(function).__call__)
         self.is_async: bool = any(map(inspect.iscoroutinefunction, forms))
         parameter = list(signature.parameters.values())[:2][-1]
-        self._input_type: Any = Any if parameter.annotation is parameter.empty else parameter.annotation
+        self._input_type: Any = (
+            Any if parameter.annotation in (parameter.empty, None) else parameter.annotation
+        )
 
     def call(self, job: Job | AsyncJob, assignment: Assignment) -> Any:
         return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
