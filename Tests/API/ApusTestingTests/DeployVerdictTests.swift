@@ -259,9 +259,12 @@ struct DeployVerdictTests {
         #expect(found.allSatisfy { $0.severity == .warning } == (isUnchanged && !needsDeclaration), comment)
         let warns = type == Dropped.self || type == AddedDefault.self || type == Removed.self && !isState
         #expect(found.isEmpty == (isUnchanged && !warns), comment)
-        // The same pair of types is also a rollback. A property that only the earlier release has is then lost.
-        let passesRollback = found.allSatisfy { $0.inRollback.severity == .warning }
-        #expect(passesRollback == (isUnchanged && type != AddedDefault.self), comment)
+        // Each pair of types is also a rollback. The data cannot decide it if the later release may have erased
+        // a property, or if the dropped property may have moved to the state's `seen`, which is nil.
+        let isDecidable = type != AddedDefault.self && !needsDeclaration
+        let inRollback = found.map(\.inRollback.severity)
+        #expect(inRollback.allSatisfy { $0 == .warning } == (isUnchanged && isDecidable), comment)
+        if isUnchanged { #expect(!inRollback.contains(.problem), comment) }
     }
 
     @Test("W83: a value that decodes as another value is undecided, and another spelling is not")
@@ -289,7 +292,7 @@ struct DeployVerdictTests {
             ("[1,2,1]", Set<Int>.self, "value"), ("[5,4,3,2,1]", Set<Int>.self, nil),
             (#"{"rate":4}"#, Fixed.self, "rate"), (#"{ "rate": 5 }"#, Fixed.self, nil),
             (#"{"count":"7"}"#, Lenient.self, "count"), (#"{"count":null}"#, Lenient.self, nil),
-            (" [\"\\u0061\"]\n", [String].self, nil), ("{}", NoInput.self, nil),
+            ("[ \"\\u0061\"\n]", [String].self, nil), ("{}", NoInput.self, nil),
         ]
         for (json, type, path) in cells {
             let found = DeployFinding.findings(in: Array(json.utf8), as: type, subject: "it").map(\.severity)
