@@ -4,7 +4,7 @@ package struct DeployFinding: Hashable, Sendable {
         /// The stored work would stop, or continue with other values.
         case problem
         /// The stored data cannot show whether the change is harmless. The check fails unless the operator
-        /// accepts this name.
+        /// accepts this name. A finding with an empty reason withdraws those with its name.
         case undecided(String)
         /// The stored work continues with the same values.
         case warning
@@ -35,8 +35,8 @@ package struct DeployFinding: Hashable, Sendable {
     package static func findings<Value: Codable>(
         in stored: [UInt8], as type: Value.Type, subject: String, state: StateCoding? = nil
     ) -> [DeployFinding] {
-        do { return try compare(state?.withCurrentNames(stored) ?? stored, with: type, subject, state) } catch
-        {
+        let json = state?.withCurrentNames(stored) ?? stored
+        do { return try compare(json, with: type, subject, state) } catch {
             return [Self("\(subject) cannot be decoded as \(type): \(PayloadCoding.explain(error))")]
         }
     }

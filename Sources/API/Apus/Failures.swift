@@ -33,20 +33,19 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     public func error<Failure: Error & Codable>(as type: Failure.Type) -> Failure? {
         guard let value else { return nil }
         let (recorded, asked) = (TypeName(value.type), TypeName(String(reflecting: type)))
-        guard recorded.path == asked.path else {
-            guard let reportFinding, !recorded.exists(alsoIn: asked.module) else { return nil }
-            let reason = """
-                a step failed with the error type \(recorded), which is private or no longer exists; if you \
-                renamed or moved it, `error(as:)` returns nil, so keep the old type and request it too
-                """
-            reportFinding(DeployFinding(reason, .undecided("\(recorded)")))
-            return nil
-        }
-        if let reportFinding {
+        let decode = { try? PayloadCoding.decode(type, from: value.json) }
+        if let reportFinding, recorded.path == asked.path {
+            reportFinding(DeployFinding("", .undecided("\(recorded)")))
             DeployFinding.findings(in: value.json, as: type, subject: "the recorded error of \"\(step)\"")
                 .forEach(reportFinding)
+        } else if let reportFinding, decode() != nil || !recorded.exists(alsoIn: asked.module) {
+            let reason = """
+                a step failed with \(recorded), but the replay does not request that type; if you renamed, \
+                moved or replaced it, `error(as:)` returns nil, so call it with both types
+                """
+            reportFinding(DeployFinding(reason, .undecided("\(recorded)")))
         }
-        return try? PayloadCoding.decode(type, from: value.json)
+        return recorded.path == asked.path ? decode() : nil
     }
 
     package init(
@@ -60,6 +59,10 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
         self.attempts = attempts
         self.timedOut = timedOut
         self.history = history
+        // Report a missing type now, because the code may request the error after the end of the replay.
+        if reportFinding != nil, value?.type.contains(where: "(<".contains) == false {
+            _ = error(as: ActorError.self)
+        }
     }
 
     public var description: String {

@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusWorkflowCore
 import Foundation
+import Synchronization
 import Testing
 
 @testable import Apus
@@ -188,6 +189,7 @@ private struct Declined: Error, Codable {
 }
 
 private struct Expired: Error, Codable {}
+private struct Blocked: Error, Codable { var country: String }
 
 /// A namespace that the runtime can find by name, because it is not private.
 enum Cards { struct Expired: Error, Codable {} }
@@ -389,7 +391,7 @@ struct DeployVerdictTests {
         #expect(found.allSatisfy { $0.severity == .warning } == isUnchanged, "\(found)")
     }
 
-    @Test("W83: a renamed or moved error type is reported, and an unrelated one is not", arguments: 0..<3)
+    @Test("W83: a renamed or moved error type is reported, and an unrelated one is not", arguments: 0..<4)
     func renamedErrorIsReported(index: Int) async throws {
         @Sendable func workflow<Thrown: Error, Caught: Error & Codable>(
             _ error: Thrown, _: Caught.Type
@@ -407,16 +409,18 @@ struct DeployVerdictTests {
         // The check cannot find a private type, so it stands for one that the new program lacks.
         let (old, new, before) = [
             (workflow(Expired(), Expired.self), workflow(Expired(), Cards.Expired.self), "declined"),
-            (workflow(Cards.Expired(), Expired.self), workflow(Cards.Expired(), Expired.self), "other"),
+            (workflow(Cards.Expired(), Blocked.self), workflow(Cards.Expired(), Blocked.self), "other"),
             (workflow(Expired(), Expired.self), workflow(Expired(), Expired.self), "declined"),
+            (workflow(Cards.Expired(), Cards.Expired.self), workflow(Expired(), Expired.self), "declined"),
         ][index]
+        let doubts: [String?] = ["Expired", nil, nil, "Cards.Expired"]
         let node = try await TestNode.running(old)
         try await node.advance(by: .minutes(1))
         let next = ClosureRegistry<Bool>(new)
         let found = try await node.check("job/a", with: next)
         try await node.deploy(switchingTo: next).client.job("a").send(true, to: \.go)
-        #expect(try await (node.settledSnapshot().state.notes == [before]) == (index > 0))
-        #expect(found.map(\.severity) == (index > 0 ? [] : [.undecided("Expired")]))
+        #expect(try await (node.settledSnapshot().state.notes == [before]) == (doubts[index] == nil))
+        #expect(found.map(\.severity) == (doubts[index].map { [.undecided($0)] } ?? []))
     }
 
     @Test("A private error type is recognized in another process, and after its module is renamed")
@@ -425,6 +429,30 @@ struct DeployVerdictTests {
         let failure = StepFailure(
             step: "", type: "", message: "", attempts: 1, timedOut: false, history: [], value: value)
         #expect(failure.error(as: Expired.self) != nil && failure.error(as: Cards.Expired.self) == nil)
+    }
+
+    @Test("W83: a missing error type is reported before the code requests the error, until a type matches")
+    func missingErrorTypeIsReported() async throws {
+        let found = Mutex<[DeployFinding]>([])
+        for name in ["App.Gone", String(reflecting: Cards.Expired.self)] {
+            let value = ErrorValue(type: name, json: Array("{}".utf8))
+            _ = StepFailure(
+                step: "", type: "", message: "", attempts: 1, timedOut: false, history: [], value: value,
+                reportFinding: { finding in found.withLock { $0.append(finding) } })
+        }
+        #expect(found.withLock { $0.map(\.severity) } == [.undecided("Gone")])
+
+        let workflow: ClosureActor.Body = { workflow in
+            do {
+                try await workflow.step("charge", retry: .never) { () -> Void in throw Expired() }
+            } catch let failure as StepFailure {
+                _ = (failure.error(as: Cards.Expired.self), failure.error(as: Expired.self))
+                _ = try await workflow.next("wait", from: \.go)
+            }
+        }
+        let node = try await TestNode.running(workflow)
+        try await node.advance(by: .minutes(1))
+        #expect(try await node.check("job/a", with: ClosureRegistry<Bool>(workflow)).isEmpty)
     }
 
     @Test("W83: a change passes exactly if a pending compensation keeps its closure", arguments: 0..<3)

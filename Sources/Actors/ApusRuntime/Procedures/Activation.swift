@@ -163,7 +163,7 @@ struct Activation: ActorProcedure {
         } catch {
             let reason =
                 error is DecodingError
-                ? PayloadCoding.explain(error) + "; restore the type, or add a state migration"
+                ? PayloadCoding.explain(error) + "; use Defaulted, restore the type, or add a state migration"
                 : actor.turns.failureRecord(of: error).message
             actor.replayCheck?.finish("the state cannot be read: \(reason)")
             if partition.actors.unreadableActors[actor.id] == nil {

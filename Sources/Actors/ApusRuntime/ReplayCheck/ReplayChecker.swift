@@ -133,7 +133,9 @@ package final class ReplayFindings: Sendable {
         func finish(_ problem: String?) {
             problem.map(add)
             findings.check.withLock { check in
-                if check.epoch == epoch { check.continuation.take()?.resume(returning: check.problems) }
+                let withdrawn = check.problems.filter(\.reason.isEmpty).map(\.severity)
+                let found = check.problems.filter { !withdrawn.contains($0.severity) }
+                if check.epoch == epoch { check.continuation.take()?.resume(returning: found) }
             }
         }
     }

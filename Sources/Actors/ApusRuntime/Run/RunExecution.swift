@@ -146,8 +146,8 @@ struct RunExecution {
             if run.state.core.history.isAtEnd { check.markOperationReached() }
             for name in run.state.core.history.recordedFormerNames {
                 let text = """
-                    the history still has the removed or renamed operation "\(name)"; keep its \
-                    declaration, and do not reuse the name later in the run, which this check cannot see
+                    the history has the removed or renamed operation "\(name)"; keep its declaration, and do \
+                    not reuse the name, which this check cannot see; a removed wait ends at the next wake
                     """
                 check.report(DeployFinding(text, .warning))
             }

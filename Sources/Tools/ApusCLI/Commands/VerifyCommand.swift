@@ -96,8 +96,7 @@ struct VerifyCommand: AsyncParsableCommand {
                 Console.printError(
                     "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
             }
-            Console.printError(
-                "not checked: logic, defaults, exchanged names or raw values, streams, clients")
+            Console.printError("not checked: logic, defaults, raw values, erased optionals, streams, clients")
             try report(check)
         }
     }
@@ -153,6 +152,7 @@ struct VerifyCommand: AsyncParsableCommand {
                     + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
             Console.print(warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
         }
+        if rollback, !check.hasPassed { Console.printError("stalled work resumes with the later release") }
         if !check.hasPassed { throw ExitCode(1) }
     }
 }
