@@ -50,12 +50,7 @@ final class GatewayContext: Sendable {
                 if let rejection = webhook.rejection(of: request, from: caller) { throw rejection }
             }
             request.setCaller(caller)
-            if let name = caller.name, let decision = request.operation.decision {
-                configuration.audit?.add(
-                    .init(
-                        caller: name, clientAddress: address(), command: decision, actor: "\(request.target)",
-                        outcome: "submitted"))
-            }
+            auditDecision(in: request, by: caller, from: address())
             if scope == .follow, !caller.scopes.contains(.read) {
                 return requestMonitor.submit(request) { reply($0.map(FollowerView.filterReply)) }
             }
@@ -102,6 +97,17 @@ final class GatewayContext: Sendable {
             trail.add(entry)
             reply(result)
         }
+    }
+
+    /// Adds an entry to the audit log if the request sends an approval or a denial.
+    private func auditDecision(
+        in request: ActorRequest, by caller: Caller, from address: @autoclosure () -> String
+    ) {
+        guard let name = caller.name, let decision = request.operation.decision else { return }
+        configuration.audit?.add(
+            .init(
+                caller: name, clientAddress: address(), command: decision, actor: "\(request.target)",
+                outcome: "submitted"))
     }
 
     /// Returns the name of the JSON member that a response contains while a chunked operation is incomplete,
