@@ -1,4 +1,5 @@
 import ApusBase
+import ApusCluster
 import ApusClusterCore
 import ApusGateway
 import ApusMesh
@@ -57,17 +58,18 @@ final class AccessFile: TokenRegistry {
 final class ClusterAccess: TokenRegistry {
     private struct Attachment {
         var control: any ControlPlane
-        var table: @Sendable () -> AccessTable?
+        var maps: MapCache
     }
 
-    /// The control plane and the token table, or nil until the node is a member.
+    /// The control plane and the partition map, or nil until the node is a member.
     private let attachment = Mutex<Attachment?>(nil)
 
-    func attach(_ control: any ControlPlane, table: @escaping @Sendable () -> AccessTable?) {
-        attachment.withLock { $0 = Attachment(control: control, table: table) }
+    func attach(_ control: any ControlPlane, maps: MapCache) {
+        attachment.withLock { $0 = Attachment(control: control, maps: maps) }
     }
 
-    var table: AccessTable? { attachment.withLock { $0 }?.table() }
+    var table: AccessTable? { attachment.withLock { $0 }?.maps.map?.access }
+    var isStale: Bool { attachment.withLock { $0 }?.maps.isConfirmed.load(ordering: .relaxed) != true }
 
     func add(_ grant: AccessGrant) async throws(ActorError) { try await propose([.grantAccess(grant)]) }
 

@@ -155,7 +155,7 @@ package final class MemberNode: Sendable {
         guard !isStopped else { return await member.stop() }
         let control = MemberControl(member)
         administrator.attach(control)
-        access.attach(control, table: { member.control.maps.map?.access })
+        access.attach(control, maps: member.control.maps)
         service.setService(member.service)
         peerSaver.withLock { $0 = Task { [self] in await savePeers(member) } }
     }

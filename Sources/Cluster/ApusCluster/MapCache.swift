@@ -23,7 +23,7 @@ package final class MapCache: Sendable {
     /// partition.
     let isIsolated = Atomic<Bool>(false)
     /// Whether this process is registered, and has recently reached a majority of the voters.
-    let isConfirmed: Atomic<Bool> = Atomic(false)
+    package let isConfirmed: Atomic<Bool> = Atomic(false)
     /// Whether this node's replicas have been in sync at some time since the process started.
     let hasCaughtUp = Atomic<Bool>(false)
     /// Whether this process has seen the cluster's bootstrap, and its replicas cannot take over yet.

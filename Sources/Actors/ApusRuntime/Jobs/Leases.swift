@@ -103,7 +103,9 @@ final class Leases {
         let lost: UInt64 = time(job.leaseMillis, after: state.renewedAt)
         let timeout: UInt64 =
             job.timeoutMillis == 0 ? .max : time(job.timeoutMillis, after: state.progressedAt)
-        return lost <= timeout ? (lost, .workerLost) : (timeout, .timedOut)
+        // Workers beat three times in each period. A timeout after a missed beat indicates a lost worker.
+        let isSilent: Bool = time(job.leaseMillis / 2, after: state.renewedAt) < timeout
+        return (min(lost, timeout), isSilent ? .workerLost : .timedOut)
     }
 
     /// Returns the reason to end an overdue attempt, or nil if its worker has renewed the lease meanwhile.

@@ -145,7 +145,7 @@ struct RemoteSteps {
                 )
             }
         case .error(let type, let message, let isRetryable, let millis):
-            let failure = FailureRecord(type: type, message: message)
+            let failure = FailureRecord(type: type, message: message.isEmpty ? type : message)
             fail(step, failure, isFinal: !isRetryable, after: millis.map { .milliseconds($0) })
         case .released:
             lose(step, FailureRecord.interrupted, "the worker stopped during attempt \(step.attempt)")

@@ -27,12 +27,15 @@ final class AccessGate: Sendable {
         }
         guard let digest = credentials.digest else { throw .tokenNeeded }
         if digest == operatorDigest { return Caller(operator: "operator") }
+        let isStale: Bool = registry.isStale
         guard let table = registry.table else { throw .tokensNotLoaded }
         if let jwt = credentials.jwt {
             guard let jwtCallers else { throw .jwtDisabled }
             return try jwtCallers.caller(jwt, table, now: now)
         }
-        guard let grant = table[digest], grant.isUnexpired(at: now) else { throw .tokenUnknown }
+        // Clients give up after a 401, so only a current table may report a token as unknown.
+        guard let grant = table[digest] else { throw isStale ? .tokensNotLoaded : .tokenUnknown }
+        guard grant.isUnexpired(at: now) else { throw .tokenUnknown }
         return Caller(grant)
     }
 

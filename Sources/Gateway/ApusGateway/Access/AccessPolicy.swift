@@ -54,8 +54,14 @@ package struct WeakToken: Error, CustomStringConvertible {
 package protocol TokenRegistry: Sendable {
     /// The current tokens, or `nil` until the node has loaded them.
     var table: AccessTable? { get }
+    /// Whether `table` may lack recent tokens, because the node is starting or cannot reach the voters.
+    var isStale: Bool { get }
     func add(_ grant: AccessGrant) async throws(ActorError)
     func revoke(_ digests: [[UInt8]]) async throws(ActorError)
+}
+
+extension TokenRegistry {
+    package var isStale: Bool { false }
 }
 
 /// An empty registry that rejects all changes, for a node that does not store tokens.

@@ -132,6 +132,16 @@ struct RemoteStepTests {
         }
     }
 
+    @Test("A timeout after a missed beat counts as a lost worker, and uses no retry")
+    func silentWorkerDoesNotTimeOut() async throws {
+        try await withSteps(timeout: .seconds(20)) { node in
+            try await node.create()
+            _ = try await node.take(as: "dead")
+            try await node.advance(seconds: 20)
+            #expect(try await node.take(as: "w").start["attempt"]?.integer == 2)
+        }
+    }
+
     @Test("Offers follow priorities and slots, and an ignored offer keeps its place")
     func offersFollowPrioritiesAndSlots() async throws {
         try await withSteps { node in
