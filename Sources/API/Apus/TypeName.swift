@@ -14,7 +14,7 @@ struct TypeName: CustomStringConvertible {
 
     /// Whether this program declares the type. The runtime cannot find private, local or generic types.
     func exists(alsoIn otherModule: Substring) -> Bool {
-        // In a mangled name, `XY` is any enclosing type, and `V`, `O` and `C` are a struct, an enum and a class.
+        // In a mangled name, `XY` is any enclosing type. `V`, `O` and `C` are struct, enum and class.
         let mangled = path.map { "\($0.utf8.count)\($0)" }.joined(separator: "XY")
         return [module, otherModule].contains { module in
             "VOC".contains { _typeByName("\(module.utf8.count)\(module)\(mangled)\($0)") != nil }

@@ -261,8 +261,8 @@ struct DeployVerdictTests {
         #expect(found.allSatisfy { $0.severity == .warning } == (isUnchanged && !needsDeclaration), comment)
         let warns = type == Dropped.self || type == AddedDefault.self || type == Removed.self && !isState
         #expect(found.isEmpty == (isUnchanged && !warns), comment)
-        // Each pair of types is also a rollback. The data cannot decide it if the later release may have erased
-        // a property, or if the dropped property may have moved to the state's `seen`, which is nil.
+        // Each pair of types is also a rollback. The data cannot decide it if the later release may have
+        // erased a property, or if the dropped property may have moved to the state's `seen`, which is nil.
         let isDecidable = type != AddedDefault.self && !needsDeclaration
         let inRollback = found.map(\.inRollback.severity)
         #expect(inRollback.allSatisfy { $0 == .warning } == (isUnchanged && isDecidable), comment)
