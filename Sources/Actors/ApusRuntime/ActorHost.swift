@@ -46,7 +46,7 @@ package final class ActorHost: ActorService {
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
         if settings.tunesAllocator { apus_allocator_configure() }
-        apus_guests_allow_handlers(settings.handlesTraps)
+        apus_traps_allow_handlers(settings.handlesTraps)
         var settings = settings
         if clock.isRealTime, settings.steppedSeed == nil { settings.runningClock = .shared }
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })

@@ -9,7 +9,7 @@ package enum KindReader {
     package static func read(_ kinds: [any ActorKindDefinition]) async -> [DeclaredKind] {
         let sorted: [any ActorKindDefinition] = kinds.sorted { $0.name < $1.name }
         // Without trap handling, a decoder that traps would end the process.
-        guard apus_guests_install() else { return sorted.map { $0.clientDeclaration { _ in .unknown } } }
+        guard apus_traps_install() else { return sorted.map { $0.clientDeclaration { _ in .unknown } } }
         return await withCheckedContinuation { continuation in
             Thread.start(name: "apus-types") {
                 continuation.resume(returning: sorted.map { $0.clientDeclaration(guardedShape) })
@@ -31,7 +31,7 @@ package enum KindReader {
                     let probe: @Sendable () -> TypeShape = {
                         TypeProbe.storedShape(of: type) { $0 is any Defaulted.Type }
                     }
-                    return apus_guests_install()
+                    return apus_traps_install()
                         ? GuardedCall.run(within: .seconds(10), probe) ?? .unknown : probe()
                 }
                 continuation.resume(returning: result)

@@ -28,7 +28,7 @@ static void say(const char *line) {
 
 static void on_deadline(int signal) {
     // The default action is not sufficient, because PID 1 in a container ignores such signals.
-    apus_guest_end_process(signal);
+    apus_traps_end_process(signal);
 }
 
 void apus_process_set_deadline(unsigned seconds) {
@@ -55,14 +55,14 @@ void apus_process_flush_output(void) {
     funlockfile(stdout);
 }
 
-uint64_t apus_guests_trap_count(void) { return atomic_load(&trap_total); }
+uint64_t apus_traps_count(void) { return atomic_load(&trap_total); }
 
-bool apus_guests_are_deadlocked(void) { return atomic_load(&is_deadlocked); }
+bool apus_shards_are_deadlocked(void) { return atomic_load(&is_deadlocked); }
 
-void apus_guests_declare_deadlock(void) {
+void apus_shards_declare_deadlock(void) {
     if (atomic_exchange(&is_deadlocked, true)) return;
     apus_process_set_deadline(deadlock_seconds);
-    apus_guests_ring();
+    apus_traps_ring();
     // Bypass the logger, because the trapped thread may hold its lock.
     say("apus: a thread is blocked, probably on a lock that trapped code still holds; "
         "exiting so that the node can be restarted\n");
@@ -108,7 +108,7 @@ static bool has_no_timeout(const struct blocked_call *call) {
     return call->number == SYS_futex && call->timeout == 0;
 }
 
-bool apus_guest_waits_indefinitely(const struct apus_guest_thread *thread) {
+bool apus_thread_waits_indefinitely(const struct apus_actor_thread *thread) {
     struct blocked_call call;
     return !read_call(thread->system_id, &call) || has_no_timeout(&call);
 }
@@ -149,14 +149,14 @@ static void *monitor(void *unused) {
     (void)unused;
     pthread_setname_np(pthread_self(), "apus-deadlock");
     while (sem_wait(&first_fault) != 0) {}
-    while (!apus_guests_are_deadlocked() && !examine_threads()) sleep(1);
-    apus_guests_declare_deadlock();
+    while (!apus_shards_are_deadlocked() && !examine_threads()) sleep(1);
+    apus_shards_declare_deadlock();
     apus_process_await_deadline();
 }
 
 bool apus_monitor_wake(void) { return atomic_load(&is_monitored) && sem_post(&first_fault) == 0; }
 
-void apus_guests_monitor(void) {
+void apus_traps_monitor(void) {
     static atomic_flag is_started = ATOMIC_FLAG_INIT;
     if (atomic_flag_test_and_set(&is_started)) return;
     sem_init(&first_fault, 0, 0);
@@ -165,12 +165,12 @@ void apus_guests_monitor(void) {
     if (pthread_create(&thread, NULL, monitor, NULL) == 0) pthread_detach(thread);
 }
 #else
-bool apus_guest_waits_indefinitely(const struct apus_guest_thread *thread) {
+bool apus_thread_waits_indefinitely(const struct apus_actor_thread *thread) {
     (void)thread;
     return false;
 }
 
-void apus_guests_monitor(void) {}
+void apus_traps_monitor(void) {}
 #endif
 
 /// `print` calls `description` while it holds the lock of the stream, which itself is intact.
@@ -183,7 +183,7 @@ static void release_stream(FILE *stream) {
 #endif
 }
 
-void apus_guest_note_trap(const struct apus_guest_thread *thread) {
+void apus_thread_note_trap(const struct apus_actor_thread *thread) {
     if (!thread->is_fatal) {
         release_stream(stdout);
         release_stream(stderr);

@@ -39,7 +39,7 @@ void apus_ledger_note_foreign_trap(void) { note(foreign_trap_record, 0); }
 #if defined(__linux__)
 /// Replaces the C library's function, which runs no handlers, to record the actor that calls it.
 __attribute__((weak)) void _exit(int status) {
-    const struct apus_guest_thread *thread = apus_guest_current();
+    const struct apus_actor_thread *thread = apus_thread_current();
     if (thread != NULL && thread->visit != 0 && thread->marker != NULL)
         note(exit_record, *thread->marker & ~(uint64_t)APUS_CODE_MASK);
     for (;;) syscall(SYS_exit_group, status);
@@ -57,7 +57,7 @@ bool apus_read_stat(int thread_id, char text[stat_bytes]) {
     return count > 0;
 }
 
-struct apus_memory_use apus_memory_use_of(const struct apus_guest_thread *thread) {
+struct apus_memory_use apus_memory_use_of(const struct apus_actor_thread *thread) {
     char text[stat_bytes];
     apus_read_stat(thread == NULL ? 0 : thread->system_id, text);
     // Fields 10 and 24 of proc_pid_stat(5). Field 2 is a name in parentheses, which can contain spaces.

@@ -17,7 +17,7 @@
 enum { lowest_priority = 19 };
 static const struct sched_param no_parameters;
 
-void apus_guest_yield_processor(const struct apus_guest_thread *thread) {
+void apus_thread_yield_processor(const struct apus_actor_thread *thread) {
     const int id = thread->system_id;
     char text[64];
     snprintf(text, sizeof text, "/proc/self/task/%d/comm", id);
@@ -41,5 +41,5 @@ void apus_adjust_priority(int id) {
     }
 }
 #else
-void apus_guest_yield_processor(const struct apus_guest_thread *thread) { (void)thread; }
+void apus_thread_yield_processor(const struct apus_actor_thread *thread) { (void)thread; }
 #endif

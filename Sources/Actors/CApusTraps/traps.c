@@ -26,7 +26,7 @@ enum { kept_stack_bytes = 256 << 10 };
 
 static struct sigaction earlier[trap_count];
 static int bell[2] = {-1, -1};
-__thread struct apus_guest_thread *apus_guest_here;
+__thread struct apus_actor_thread *apus_thread_here;
 
 /// The message that glibc sets before it aborts on memory corruption. Swift's runtime does not set it.
 static char **abort_message;
@@ -85,7 +85,7 @@ static _Unwind_Reason_Code find_caller_of_library(struct _Unwind_Context *contex
 }
 
 /// Records a backtrace by following Swift's frame pointers while they ascend the thread's stack.
-static void note_frames(struct apus_guest_thread *thread, int signal, const ucontext_t *context) {
+static void note_frames(struct apus_actor_thread *thread, int signal, const ucontext_t *context) {
     struct stack_position position = {program_counter(context), frame_pointer(context), false};
     // The C library omits frame pointers, so unwinding from `abort` needs the unwind tables.
     if (signal == SIGABRT) _Unwind_Backtrace(find_caller_of_library, &position);
@@ -108,7 +108,7 @@ static void note_frames(struct apus_guest_thread *thread, int signal, const ucon
 
 /// Whether the process can continue after the signal. Memory is intact if the cause is a Swift runtime check
 /// or a stack overflow.
-static bool may_go_on(const struct apus_guest_thread *thread, int signal, const siginfo_t *info,
+static bool may_go_on(const struct apus_actor_thread *thread, int signal, const siginfo_t *info,
                       const void *context) {
 #if !defined(__linux__)
     (void)thread, (void)info, (void)context;
@@ -137,7 +137,7 @@ enum { trap_flag = 1 << 8, steps_max = 2000000 };
 /// Infinite recursion usually overflows the stack inside the allocator, which must not stay locked. In that
 /// case, unprotects the stack reserve and single-steps the thread until it leaves the C library. Returns
 /// whether the thread should resume.
-static bool leaves_library(struct apus_guest_thread *thread, int signal, const siginfo_t *info,
+static bool leaves_library(struct apus_actor_thread *thread, int signal, const siginfo_t *info,
                            ucontext_t *context) {
     if (signal == SIGTRAP && info->si_code == TRAP_TRACE && thread->steps > 0) {
         if (thread->steps++ < steps_max && is_in_library(program_counter(context))) return true;
@@ -160,7 +160,7 @@ static bool leaves_library(struct apus_guest_thread *thread, int signal, const s
 #endif
 
 static void on_trap(int signal, siginfo_t *info, void *context) {
-    struct apus_guest_thread *thread = apus_guest_here;
+    struct apus_actor_thread *thread = apus_thread_here;
     if (thread != NULL && thread->visit != 0) {
         bool is_sound = may_go_on(thread, signal, info, context);
 #if defined(__linux__) && defined(__x86_64__)
@@ -179,11 +179,11 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
             // Ensure that the process exits, even if other threads block.
             apus_process_set_deadline(fatal_seconds);
         }
-        apus_guest_note_trap(thread);
+        apus_thread_note_trap(thread);
         // The watchdog attributes this trap, and the thread never runs again.
         if (thread->marker != NULL) *thread->marker = 0;
         thread->signal = signal;
-        apus_guests_ring();
+        apus_traps_ring();
         if (!is_sound) apus_process_await_deadline();
         for (;;) pause();
     }
@@ -196,12 +196,12 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
     if (info->si_code <= 0 || signal == SIGTRAP) raise(signal);
 }
 
-void apus_guests_ring(void) {
+void apus_traps_ring(void) {
     ssize_t written = write(bell[1], "!", 1);
     (void)written;
 }
 
-void apus_guests_wait(int milliseconds) {
+void apus_traps_wait(int milliseconds) {
     struct pollfd input = {.fd = bell[0], .events = POLLIN};
     char rings[64];
     if (poll(&input, 1, milliseconds) > 0) while (read(bell[0], rings, sizeof rings) > 0) {}
@@ -236,13 +236,13 @@ static void find_libraries(void) {}
 static pthread_mutex_t install_lock = PTHREAD_MUTEX_INITIALIZER;
 static bool is_allowed = true, is_installed;
 
-void apus_guests_allow_handlers(bool allows) {
+void apus_traps_allow_handlers(bool allows) {
     pthread_mutex_lock(&install_lock);
     is_allowed = allows;
     pthread_mutex_unlock(&install_lock);
 }
 
-bool apus_guests_install(void) {
+bool apus_traps_install(void) {
     pthread_mutex_lock(&install_lock);
     if (bell[0] < 0 && pipe(bell) == 0) {
         for (int end = 0; end < 2; end++) {
@@ -268,9 +268,9 @@ bool apus_guests_install(void) {
     return result;
 }
 
-struct apus_guest_thread *apus_guest_register(void) {
-    if (apus_guest_here != NULL) return apus_guest_here;
-    struct apus_guest_thread *thread = calloc(1, sizeof *thread);
+struct apus_actor_thread *apus_thread_register(void) {
+    if (apus_thread_here != NULL) return apus_thread_here;
+    struct apus_actor_thread *thread = calloc(1, sizeof *thread);
     if (thread == NULL) return NULL;
 #if defined(__linux__)
     thread->system_id = (int32_t)syscall(SYS_gettid);
@@ -291,11 +291,11 @@ struct apus_guest_thread *apus_guest_register(void) {
         sigaltstack(&stack, NULL);
         thread->signal_stack = memory;
     }
-    apus_guest_here = thread;
+    apus_thread_here = thread;
     return thread;
 }
 
-void apus_guest_keep_reserve(struct apus_guest_thread *thread) {
+void apus_thread_keep_reserve(struct apus_actor_thread *thread) {
     const size_t size = 64 << 10;
     if (thread->stack_high - thread->stack_low < 8 * size) return;
     if (mprotect((void *)thread->stack_low, size, PROT_NONE) != 0) return;
@@ -303,8 +303,8 @@ void apus_guest_keep_reserve(struct apus_guest_thread *thread) {
     thread->stack_low += size;
 }
 
-void apus_guest_retire(struct apus_guest_thread *thread) {
-    apus_guest_here = NULL;
+void apus_thread_retire(struct apus_actor_thread *thread) {
+    apus_thread_here = NULL;
     if (thread->marker != NULL) *thread->marker = 0;
     thread->marker = NULL;
     if (thread->signal_stack != NULL) {
@@ -319,24 +319,24 @@ void apus_guest_retire(struct apus_guest_thread *thread) {
     thread->reserve_low = 0;
 }
 
-void apus_guest_free(struct apus_guest_thread *thread) {
+void apus_thread_free(struct apus_actor_thread *thread) {
     free(thread);
 }
 
-void apus_guest_release_stack(const struct apus_guest_thread *thread) {
+void apus_thread_release_stack(const struct apus_actor_thread *thread) {
     // Keep the base of the stack, because other threads, such as a waiting caller, may reference it.
     uintptr_t end = (thread->stack_high - kept_stack_bytes) & ~(uintptr_t)0xFFFF;
     if (thread->stack_low == 0 || end <= thread->stack_low) return;
     madvise((void *)thread->stack_low, end - thread->stack_low, MADV_DONTNEED);
 }
 
-void apus_guest_end_process(int signal) {
+void apus_traps_end_process(int signal) {
     struct sigaction action;
     memset(&action, 0, sizeof action);
     action.sa_handler = SIG_DFL;
     sigaction(signal, &action, NULL);
     raise(signal);
     // The code that this thread was running did not cause the exit.
-    apus_guest_here = NULL;
+    apus_thread_here = NULL;
     _exit(128 + signal);
 }

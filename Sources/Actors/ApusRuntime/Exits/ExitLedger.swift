@@ -122,8 +122,8 @@ package final class ExitLedger: @unchecked Sendable {
 
     // MARK: Leaving evidence
 
-    /// Gives the calling thread a marker, unless none is free. `apus_guest_retire` frees it.
-    func attach(_ thread: UnsafeMutablePointer<apus_guest_thread>) {
+    /// Gives the calling thread a marker, unless none is free. `apus_thread_retire` frees it.
+    func attach(_ thread: UnsafeMutablePointer<apus_actor_thread>) {
         thread.pointee.marker = Self.threadMarkers.first { apus_marker_replace(words + $0, 0, 1) }
             .map { words + $0 }
     }
@@ -154,7 +154,7 @@ package final class ExitLedger: @unchecked Sendable {
     /// `exit()` runs this handler on the calling thread, which identifies the actor.
     private static let installExitHandler: Int32 = atexit {
         let owner = ExitLedger.processOwner.withLock { $0 }
-        guard let thread = apus_guest_current()?.pointee else { return owner?.note(.foreignThread) ?? () }
+        guard let thread = apus_thread_current()?.pointee else { return owner?.note(.foreignThread) ?? () }
         guard thread.visit != 0, let mark = thread.marker.map({ $0.pointee & ~3 }) else { return }
         let executor = thread.shard.map { Unmanaged<ShardExecutor>.fromOpaque($0).takeUnretainedValue() }
         let place =

@@ -13,7 +13,7 @@ struct MemoryGrowth {
 
     /// Returns true if the process has grown since the last call and by `thresholdBytes` in total, and the
     /// thread caused most of the page faults.
-    mutating func isCaused(by thread: UnsafePointer<apus_guest_thread>, _ process: apus_memory_use) -> Bool {
+    mutating func isCaused(by thread: UnsafePointer<apus_actor_thread>, _ process: apus_memory_use) -> Bool {
         guard process.resident_bytes > peakBytes else { return false }
         peakBytes = process.resident_bytes
         let faults = apus_memory_use_of(thread).page_faults

@@ -83,7 +83,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         _ access: DatabaseAccess, in turn: UInt64, _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
         // Compare as unsigned, because an unknown stack size is `SIZE_MAX`, which Swift imports as -1.
-        guard UInt(bitPattern: apus_guest_stack_left()) >= Self.stackBytesMin else {
+        guard UInt(bitPattern: apus_thread_stack_left()) >= Self.stackBytesMin else {
             throw DatabaseError(.limit, "the thread's stack is almost full; check for infinite recursion")
         }
         return try lock.withLock { (_) throws(DatabaseError) -> Value in

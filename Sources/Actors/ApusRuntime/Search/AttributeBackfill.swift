@@ -92,14 +92,14 @@ struct AttributeBackfill {
                     rest.removeAll(where: marked.contains)
                 }
                 guard !rest.isEmpty else { break }
-                let trapCount = apus_guests_trap_count()
+                let trapCount = apus_traps_count()
                 let batch = try await Thread.run(name: "apus-backfill") { [self, rest] in
                     try derive(rest, of: kind, in: partition)
                 }
                 rest = rest.dropFirst(batch.count)
                 if let blamed = batch.derived.last, blamed.hasTrapped {
                     let (isHang, isRepeated) = (
-                        apus_guests_trap_count() == trapCount, marked.contains(blamed.actor.id)
+                        apus_traps_count() == trapCount, marked.contains(blamed.actor.id)
                     )
                     let weight = isHang ? Self.hangWeight : 1
                     if isRepeated { repeatedTrapCounts[kind.name, default: 0] += weight }
@@ -151,7 +151,7 @@ struct AttributeBackfill {
         }
         let progress = Progress()
         let work: @Sendable () -> Bool = { [loaded, exits] in
-            let thread = apus_guest_current()
+            let thread = apus_thread_current()
             if let thread { exits?.attach(thread) }
             for (actor, _) in loaded {
                 if let thread { apus_marker_begin(thread, actor.address.exitMark) }
@@ -162,7 +162,7 @@ struct AttributeBackfill {
             }
             return true
         }
-        _ = apus_guests_install() ? GuardedCall.run(within: kind.options.turnTimeout, work) : work()
+        _ = apus_traps_install() ? GuardedCall.run(within: kind.options.turnTimeout, work) : work()
         let results = progress.results.withLock { $0 }
         let derived = results.compactMap { $0 }
         guard let blamed = loaded.dropFirst(results.count).first else { return (derived, count) }

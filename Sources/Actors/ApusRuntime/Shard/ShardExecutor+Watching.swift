@@ -82,7 +82,7 @@ extension ShardExecutor {
         return true
     }
 
-    private var owningThread: UnsafeMutablePointer<apus_guest_thread>? {
+    private var owningThread: UnsafeMutablePointer<apus_actor_thread>? {
         UnsafeMutablePointer(bitPattern: ownerThread.load(ordering: .acquiring))
     }
 
@@ -170,7 +170,7 @@ extension ShardExecutor {
                     detachedThreads[number] = nil
                     watchdogState.trapCount += 1
                     let trap = Trap(of: detached.thread)
-                    if !trap.isFatal { apus_guest_release_stack(detached.thread) }
+                    if !trap.isFatal { apus_thread_release_stack(detached.thread) }
                     lost.append((detached, .trapped(trap)))
                 } else if !detached.wasAbandoned,
                     let limit = detached.userCode.blockingTimeLimit(isTurn: detached.isTurn),
@@ -260,9 +260,9 @@ extension ShardExecutor {
                     SuspectedDeadlock.applies(to: $0.thread, initialTrapCount: initialTrapCount)
                 })
             {
-                apus_guests_declare_deadlock()
+                apus_shards_declare_deadlock()
             }
-            return apus_guests_are_deadlocked() ? 0 : overdue.count
+            return apus_shards_are_deadlocked() ? 0 : overdue.count
         }
     }
 }

@@ -53,7 +53,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// The ownership counter: even in runtime code, odd in user code. The returning thread and the watchdog
     /// race to increment an odd value with a compare-and-swap, and the winner gets the executor.
     let ownerCounter = Atomic<UInt64>(0)
-    /// The address of the owning thread's `apus_guest_thread`.
+    /// The address of the owning thread's `apus_actor_thread`.
     let ownerThread = Atomic<UInt>(0)
     /// The user code that is running. Valid while `ownerCounter` is odd.
     private(set) var currentCall: UserCodeCall?
@@ -72,7 +72,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// The watchdog's last observation of this executor. Only the `ShardWatchdog` thread accesses it.
     var watchdogState = WatchedShard()
     /// The process-wide trap count when the executor was created.
-    let initialTrapCount = apus_guests_trap_count()
+    let initialTrapCount = apus_traps_count()
     /// When the shard became blocked, in microseconds of `RunningClock`; 0 if it is not blocked.
     let blockedSince = Atomic<UInt64>(0)
     /// Randomizes the order of ready jobs in simulations; nil for FIFO order.
@@ -126,7 +126,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     }
 
     private func stepOnCurrentThread() -> Bool {
-        guard let thread = apus_guest_register() else { return false }
+        guard let thread = apus_thread_register() else { return false }
         let outer = (thread.pointee.shard, thread.pointee.visit)
         (thread.pointee.shard, thread.pointee.visit) = (UnsafeRawPointer(identity), 0)
         defer { (thread.pointee.shard, thread.pointee.visit) = outer }
@@ -149,7 +149,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     /// Whether the calling thread owns the executor and is not in user code.
     var isCurrent: Bool {
-        guard let thread = apus_guest_current() else { return false }
+        guard let thread = apus_thread_current() else { return false }
         return thread.pointee.visit == 0 && thread.pointee.shard == UnsafeRawPointer(identity)
     }
 
@@ -227,7 +227,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Switches from user code to runtime code, where the watchdog cannot detach the thread. The result's
     /// `ownsExecutor` is false if the calling thread does not own the executor.
     func enterRuntime() -> Entry {
-        guard let thread = apus_guest_current(), thread.pointee.shard == UnsafeRawPointer(identity) else {
+        guard let thread = apus_thread_current(), thread.pointee.shard == UnsafeRawPointer(identity) else {
             return Entry(ownsExecutor: false)
         }
         let number = thread.pointee.visit
@@ -268,7 +268,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     }
 
     private func beginUserCode(_ visit: UserCodeCall) {
-        guard let thread = apus_guest_current() else { return }
+        guard let thread = apus_thread_current() else { return }
         self.currentCall = visit
         apus_marker_begin(thread, visit.userCode.exitMark)
         let number = ownerCounter.load(ordering: .relaxed) &+ 1
@@ -279,7 +279,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Marks the end of user code.
     /// - Returns: whether the thread still owns the executor.
     private func endUserCode() -> Bool {
-        guard let thread = apus_guest_current() else { return true }
+        guard let thread = apus_thread_current() else { return true }
         apus_marker_end(thread)
         let number = thread.pointee.visit
         let isStillOwner = ownerCounter.compareExchange(
@@ -292,7 +292,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     @discardableResult
     private func reclaimOwnership(unlessAbandoned: Bool = false) -> Bool {
-        guard !endUserCode(), let thread = apus_guest_current() else { return true }
+        guard !endUserCode(), let thread = apus_thread_current() else { return true }
         let claim = OwnershipClaim(visit: thread.pointee.visit)
         // The wait behind other actors' work must not count toward this turn's time limit.
         let wasAbandoned = detachedThreads.withLock { threads in
@@ -324,10 +324,10 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     /// The body of each shard thread: waits for ownership, runs rounds until it loses it, and repeats.
     func runThread(_ spare: SpareThread) {
-        guard let thread = apus_guest_register() else { return }
-        apus_guest_keep_reserve(thread)
+        guard let thread = apus_thread_register() else { return }
+        apus_thread_keep_reserve(thread)
         exits?.attach(thread)
-        defer { apus_guest_retire(thread) }
+        defer { apus_thread_retire(thread) }
         while waitForOwnership(spare) {
             thread.pointee.shard = UnsafeRawPointer(identity)
             ownerThread.store(UInt(bitPattern: thread), ordering: .relaxed)
@@ -436,7 +436,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         case .call(let body):
             body()
             // `runFirstJob` can return without ownership.
-            return apus_guest_current()?.pointee.visit ?? 0 == 0
+            return apus_thread_current()?.pointee.visit ?? 0 == 0
         case .claim(let claim): return !grant(claim)
         }
         return true

@@ -13,7 +13,7 @@ final class Canceller: Sendable {
         var tasks = Deque<Task<Void, Never>>()
         var idleThreads: [Parker] = []
         var threadCount = 0
-        /// The `apus_guest_thread` addresses of the threads that are cancelling a task.
+        /// The `apus_actor_thread` addresses of the threads that are cancelling a task.
         var busyThreads: Set<UInt> = []
     }
 
@@ -33,7 +33,7 @@ final class Canceller: Sendable {
     }
 
     private func run() {
-        guard let thread = apus_guest_register() else { return }
+        guard let thread = apus_thread_register() else { return }
         let parker = Parker()
         let id = UInt(bitPattern: thread)
         while true {
@@ -62,7 +62,7 @@ final class Canceller: Sendable {
     func takeTraps() -> [Trap] {
         queue.withLock { queue in
             let trapped = queue.busyThreads.compactMap {
-                UnsafeMutablePointer<apus_guest_thread>(bitPattern: $0)
+                UnsafeMutablePointer<apus_actor_thread>(bitPattern: $0)
             }
             .filter { $0.pointee.signal != 0 }
             for thread in trapped { queue.busyThreads.remove(UInt(bitPattern: thread)) }

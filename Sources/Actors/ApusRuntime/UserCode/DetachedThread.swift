@@ -4,7 +4,7 @@ import Synchronization
 /// A thread that is still in user code after its shard has moved to another thread.
 struct DetachedThread: @unchecked Sendable {
     // `@unchecked Sendable`: the thread descriptor is never freed, and is only read.
-    let thread: UnsafeMutablePointer<apus_guest_thread>
+    let thread: UnsafeMutablePointer<apus_actor_thread>
     /// The code that the thread is running. It is retained here because the thread may never return.
     let userCode: any UserCode
     let isTurn: Bool
@@ -21,7 +21,7 @@ struct DetachedThread: @unchecked Sendable {
     mutating func abandon() {
         guard !wasAbandoned else { return }
         wasAbandoned = true
-        apus_guest_yield_processor(thread)
+        apus_thread_yield_processor(thread)
     }
 }
 

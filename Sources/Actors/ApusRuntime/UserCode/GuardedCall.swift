@@ -6,7 +6,7 @@ import Synchronization
 /// Runs one call of user code on a dedicated thread, so that a trap or a hang does not affect the caller.
 final class GuardedCall<Value: Sendable>: Sendable {
     private let result = Mutex<Value?>(nil)
-    /// The address of the thread's `apus_guest_thread`, which is never freed.
+    /// The address of the thread's `apus_actor_thread`, which is never freed.
     private let thread = Atomic<UInt>(0)
     private let completionSignal = Parker()
 
@@ -18,14 +18,14 @@ final class GuardedCall<Value: Sendable>: Sendable {
     }
 
     private func perform(_ body: () -> Value) {
-        guard let thread = apus_guest_register() else { return }
-        apus_guest_keep_reserve(thread)
+        guard let thread = apus_thread_register() else { return }
+        apus_thread_keep_reserve(thread)
         self.thread.store(UInt(bitPattern: thread), ordering: .releasing)
         thread.pointee.visit = 1
         let value = body()
         thread.pointee.visit = 0
         result.withLock { $0 = value }
-        apus_guest_retire(thread)
+        apus_thread_retire(thread)
         completionSignal.unpark()
     }
 
@@ -35,7 +35,7 @@ final class GuardedCall<Value: Sendable>: Sendable {
         while true {
             completionSignal.park(micros: 1_000)
             if let value = result.withLock({ $0 }) { return value }
-            let thread = UnsafeMutablePointer<apus_guest_thread>(
+            let thread = UnsafeMutablePointer<apus_actor_thread>(
                 bitPattern: thread.load(ordering: .acquiring))
             if thread?.pointee.signal ?? 0 != 0 || RunningClock.shared.micros > deadline { return nil }
         }

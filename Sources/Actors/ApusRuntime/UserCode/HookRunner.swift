@@ -90,13 +90,13 @@ final class HookRunner: Sendable {
 
     private final class Worker: Sendable {
         let parker = Parker()
-        /// The address of the thread's `apus_guest_thread`. An abandoned thread keeps it allocated.
+        /// The address of the thread's `apus_actor_thread`. An abandoned thread keeps it allocated.
         let thread = Atomic<UInt>(0)
 
-        deinit { apus_guest_free(.init(bitPattern: thread.load(ordering: .acquiring))) }
+        deinit { apus_thread_free(.init(bitPattern: thread.load(ordering: .acquiring))) }
 
         var trap: Trap? {
-            UnsafeMutablePointer<apus_guest_thread>(bitPattern: thread.load(ordering: .acquiring))
+            UnsafeMutablePointer<apus_actor_thread>(bitPattern: thread.load(ordering: .acquiring))
                 .flatMap { $0.pointee.signal == 0 ? nil : Trap(of: $0) }
         }
     }
@@ -127,7 +127,7 @@ final class HookRunner: Sendable {
     ) {
         ticksMax = Int(blockingLimit / .microseconds(Self.tickMicros))
         (self.name, self.failure, self.logger, self.timeout) = (name, failure, logger, timeout)
-        apus_guests_install()
+        apus_traps_install()
     }
 
     /// Queues a call of the hook. `reply` is called once on an arbitrary thread, and receives the error or
@@ -151,9 +151,9 @@ final class HookRunner: Sendable {
     }
 
     private func runWorker(_ worker: Worker) {
-        guard let thread = apus_guest_register() else { return }
-        apus_guest_keep_reserve(thread)
-        defer { apus_guest_retire(thread) }
+        guard let thread = apus_thread_register() else { return }
+        apus_thread_keep_reserve(thread)
+        defer { apus_thread_retire(thread) }
         let (exits, label) = (ExitLedger.processOwner.withLock { $0 }, strdup(name))
         defer { free(label) }
         exits?.attach(thread)
@@ -191,7 +191,7 @@ final class HookRunner: Sendable {
     }
 
     private func invoke(
-        _ hookCall: HookCall, on thread: UnsafeMutablePointer<apus_guest_thread>
+        _ hookCall: HookCall, on thread: UnsafeMutablePointer<apus_actor_thread>
     ) -> HookOutcome {
         thread.pointee.visit = 1
         defer { thread.pointee.visit = 0 }
@@ -240,10 +240,10 @@ final class HookRunner: Sendable {
             logger.critical("\(name) \(loss.description)")
             if let trap, trap.isFatal { ShardWatchdog.endProcess(trap.signal) }
             if trap == nil,
-                let thread = UnsafePointer<apus_guest_thread>(
+                let thread = UnsafePointer<apus_actor_thread>(
                     bitPattern: worker.thread.load(ordering: .acquiring))
             {
-                apus_guest_yield_processor(thread)
+                apus_thread_yield_processor(thread)
             }
             return hookCall.reply(failure)
         }

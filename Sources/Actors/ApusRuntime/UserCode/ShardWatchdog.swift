@@ -34,7 +34,7 @@ final class ShardWatchdog: Sendable {
             defer { watched.isStarted = true }
             return !watched.isStarted
         }
-        if apus_guests_install() { apus_guests_monitor() }
+        if apus_traps_install() { apus_traps_monitor() }
         guard mustStart else { return }
         // Create the queue now, before memory can be corrupted or a thread's priority can be lowered.
         _ = LogQueue.shared
@@ -45,20 +45,20 @@ final class ShardWatchdog: Sendable {
     func wakeEarly() {
         guard isPollingSlowly.load(ordering: .relaxed), isPollingSlowly.exchange(false, ordering: .relaxed)
         else { return }
-        apus_guests_ring()
+        apus_traps_ring()
     }
 
     /// Writes the queued log lines, and terminates the process with a signal.
     static func endProcess(_ signal: Int32) {
         LogQueue.shared.flush()
-        apus_guest_end_process(signal)
+        apus_traps_end_process(signal)
     }
 
     /// The exit status after a deadlock: `EX_SOFTWARE` of sysexits(3).
     private static let deadlockStatus: Int32 = 70
 
     /// Exits the process once every shard has committed its records, including the record of the trap. If a
-    /// shard is blocked, the deadline set by `apus_guests_declare_deadlock` ends the process instead.
+    /// shard is blocked, the deadline set by `apus_shards_declare_deadlock` ends the process instead.
     private static func exitWhenCommitted(_ executors: ArraySlice<ShardExecutor>) {
         guard let executor = executors.first else {
             LogQueue.shared.flush()
@@ -86,14 +86,14 @@ final class ShardWatchdog: Sendable {
                         "a task cancellation handler trapped: \($0.description)")
                 }
             }
-            if !isExiting, apus_guests_are_deadlocked(), !Trap.isSymbolizing {
+            if !isExiting, apus_shards_are_deadlocked(), !Trap.isSymbolizing {
                 isExiting = true
                 Self.exitWhenCommitted(executors[...])
             }
             isPollingSlowly.store(!isBusy, ordering: .relaxed)
             let millis = isBusy ? Self.pollMillis : Self.idlePollMillis
             RunningClock.shared.tick(nextWithinMicros: UInt64(millis) * 1_000)
-            apus_guests_wait(millis)
+            apus_traps_wait(millis)
             wasWoken = !isBusy && !isPollingSlowly.load(ordering: .relaxed)
         }
     }

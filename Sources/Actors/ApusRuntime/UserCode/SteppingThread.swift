@@ -18,12 +18,12 @@ package final class SteppingThread: Sendable {
         let completionSignal = Parker()
         let round = Mutex<(@Sendable () -> Bool)?>(nil)
         let isBusy = Mutex<Bool?>(nil)
-        /// The address of the thread's `apus_guest_thread`, which is never freed.
+        /// The address of the thread's `apus_actor_thread`, which is never freed.
         let thread = Atomic<UInt>(0)
         let isStopped = Atomic<Bool>(false)
 
         func run() {
-            guard let thread = apus_guest_register() else { return }
+            guard let thread = apus_thread_register() else { return }
             self.thread.store(UInt(bitPattern: thread), ordering: .releasing)
             while !isStopped.load(ordering: .acquiring) {
                 if let round = round.withLock({ $0.take() }) {
@@ -42,7 +42,7 @@ package final class SteppingThread: Sendable {
     /// The polling interval for traps. A signal handler cannot signal a condition variable.
     private static let trapPollMicros: UInt64 = 1_000
 
-    package init() { apus_guests_install() }
+    package init() { apus_traps_install() }
 
     /// Stops the thread after the last round.
     package func stop() {
@@ -65,7 +65,7 @@ package final class SteppingThread: Sendable {
             current.completionSignal.park(micros: Self.trapPollMicros)
             if let isBusy = current.isBusy.withLock({ $0.take() }) { return .done(isBusy: isBusy) }
             let address = current.thread.load(ordering: .acquiring)
-            guard let thread = UnsafeMutablePointer<apus_guest_thread>(bitPattern: address),
+            guard let thread = UnsafeMutablePointer<apus_actor_thread>(bitPattern: address),
                 thread.pointee.signal != 0
             else { continue }
             runner.withLock { $0 = nil }

@@ -2,7 +2,7 @@ import CApusTraps
 
 /// Detects a thread that is blocked on a lock held by a trapped thread, so that its actor is not blamed.
 ///
-/// A trapped thread never releases its locks. `apus_guests_monitor` detects this for locks that record their
+/// A trapped thread never releases its locks. `apus_traps_monitor` detects this for locks that record their
 /// owner. For others, such as semaphores and dispatch queues, any indefinite wait after a trap is assumed to
 /// be a deadlock. If that is wrong, the wait recurs after the restart with no preceding trap, and the actor
 /// is quarantined.
@@ -16,20 +16,20 @@ struct SuspectedDeadlock {
     /// - Parameter initialTrapCount: the number of traps in the process when the shard was created.
     /// - Returns: whether the thread may be waiting for a lock that a trapped thread holds.
     mutating func examine(
-        _ thread: UnsafePointer<apus_guest_thread>, initialTrapCount: UInt64, now: UInt64
+        _ thread: UnsafePointer<apus_actor_thread>, initialTrapCount: UInt64, now: UInt64
     ) -> Bool {
-        if apus_guests_are_deadlocked() { return true }
+        if apus_shards_are_deadlocked() { return true }
         guard Self.applies(to: thread, initialTrapCount: initialTrapCount) else {
             suspectedAt = nil
             return false
         }
         let start = suspectedAt ?? now
         suspectedAt = start
-        if now - start >= Self.confirmationMicros { apus_guests_declare_deadlock() }
+        if now - start >= Self.confirmationMicros { apus_shards_declare_deadlock() }
         return true
     }
 
-    static func applies(to thread: UnsafePointer<apus_guest_thread>, initialTrapCount: UInt64) -> Bool {
-        apus_guests_trap_count() > initialTrapCount && apus_guest_waits_indefinitely(thread)
+    static func applies(to thread: UnsafePointer<apus_actor_thread>, initialTrapCount: UInt64) -> Bool {
+        apus_traps_count() > initialTrapCount && apus_thread_waits_indefinitely(thread)
     }
 }

@@ -25,10 +25,10 @@ struct Trap: Sendable {
     private static let engineSources = String(
         #filePath.dropLast("Actors/ApusRuntime/UserCode/Trap.swift".count))
 
-    init(of thread: UnsafeMutablePointer<apus_guest_thread>) {
+    init(of thread: UnsafeMutablePointer<apus_actor_thread>) {
         signal = thread.pointee.signal
         isFatal = thread.pointee.is_fatal
-        addresses = (0..<thread.pointee.frame_count).map { apus_guest_frame(thread, $0) }
+        addresses = (0..<thread.pointee.frame_count).map { apus_thread_frame(thread, $0) }
     }
 
     var description: String { sourceLocation.isEmpty ? cause : "\(cause), \(sourceLocation)" }

@@ -9,7 +9,7 @@
 ///
 /// 1. `ShardExecutor` marks its thread as being in user code around each job and in `runContained`. User
 ///    code accesses the shard's state only through `enterRuntime`, which clears the mark.
-/// 2. A trap raises a signal. If the thread is marked, the handler that `apus_guests_install` registers saves
+/// 2. A trap raises a signal. If the thread is marked, the handler that `apus_traps_install` registers saves
 ///    the stack addresses, wakes `ShardWatchdog`, and suspends the thread forever. A trap on an unmarked
 ///    thread crashes the process: it is in the runtime itself, or in user code that has left these executors,
 ///    such as a detached task.

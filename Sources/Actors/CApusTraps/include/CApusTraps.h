@@ -7,9 +7,9 @@
 /// The state of a thread that runs user code, as visible to other threads.
 ///
 /// A trap in user code (an overflow, an index out of range, infinite recursion) stops only the thread: it
-/// blocks permanently in the signal handler, and `apus_guests_wait` returns. A trap in runtime code
+/// blocks permanently in the signal handler, and `apus_traps_wait` returns. A trap in runtime code
 /// terminates the process as usual.
-struct apus_guest_thread {
+struct apus_actor_thread {
     /// The shard whose executor the thread owns, or owned when it entered user code; NULL if none.
     const void *shard;
     /// The sequence number of the current call into user code; 0 in runtime code.
@@ -34,73 +34,73 @@ struct apus_guest_thread {
     const char *name;
 };
 
-/// Sets whether `apus_guests_install` may install signal handlers. Installed handlers are not removed.
-void apus_guests_allow_handlers(bool allows);
+/// Sets whether `apus_traps_install` may install signal handlers. Installed handlers are not removed.
+void apus_traps_allow_handlers(bool allows);
 
 /// Installs the signal handlers for traps once, if that is allowed. Returns whether they are installed.
-bool apus_guests_install(void);
+bool apus_traps_install(void);
 
-/// Waits until a thread traps, `apus_guests_ring` is called, or the timeout expires.
-void apus_guests_wait(int milliseconds);
+/// Waits until a thread traps, `apus_traps_ring` is called, or the timeout expires.
+void apus_traps_wait(int milliseconds);
 
-/// Wakes the caller of `apus_guests_wait`.
-void apus_guests_ring(void);
+/// Wakes the caller of `apus_traps_wait`.
+void apus_traps_ring(void);
 
-/// Registers the calling thread to run user code. The result is valid until `apus_guest_free`.
-struct apus_guest_thread *apus_guest_register(void);
+/// Registers the calling thread to run user code. The result is valid until `apus_thread_free`.
+struct apus_actor_thread *apus_thread_register(void);
 
 /// Reserves the end of the stack, so that after a stack overflow the thread can still return from code that
 /// holds a process-wide lock.
-void apus_guest_keep_reserve(struct apus_guest_thread *thread);
+void apus_thread_keep_reserve(struct apus_actor_thread *thread);
 
 /// Unregisters the calling thread before it exits.
-void apus_guest_retire(struct apus_guest_thread *thread);
+void apus_thread_retire(struct apus_actor_thread *thread);
 
 /// Frees the state of a retired thread. No other thread may still read it.
-void apus_guest_free(struct apus_guest_thread *thread);
+void apus_thread_free(struct apus_actor_thread *thread);
 
-extern __thread struct apus_guest_thread *apus_guest_here __attribute__((tls_model("initial-exec")));
+extern __thread struct apus_actor_thread *apus_thread_here __attribute__((tls_model("initial-exec")));
 
 /// Returns the calling thread's state, or NULL if the thread is not registered.
-static inline struct apus_guest_thread *apus_guest_current(void) { return apus_guest_here; }
+static inline struct apus_actor_thread *apus_thread_current(void) { return apus_thread_here; }
 
 /// Returns the calling thread's remaining stack space in bytes, or a large value if it is unknown.
-static inline size_t apus_guest_stack_left(void) {
-    if (apus_guest_here == NULL || apus_guest_here->stack_low == 0) return SIZE_MAX;
+static inline size_t apus_thread_stack_left(void) {
+    if (apus_thread_here == NULL || apus_thread_here->stack_low == 0) return SIZE_MAX;
     uintptr_t here = (uintptr_t)__builtin_frame_address(0);
-    return here > apus_guest_here->stack_low ? here - apus_guest_here->stack_low : 0;
+    return here > apus_thread_here->stack_low ? here - apus_thread_here->stack_low : 0;
 }
 
 /// A code address on the stack of a thread that has trapped. Index 0 is the innermost frame.
-static inline uintptr_t apus_guest_frame(const struct apus_guest_thread *thread, int32_t index) {
+static inline uintptr_t apus_thread_frame(const struct apus_actor_thread *thread, int32_t index) {
     return thread->frames[index];
 }
 
 /// Lowers the thread's scheduling priority so that it uses only idle processor time.
-void apus_guest_yield_processor(const struct apus_guest_thread *thread);
+void apus_thread_yield_processor(const struct apus_actor_thread *thread);
 
 /// Releases the stack memory that infinite recursion consumed in a trapped thread.
-void apus_guest_release_stack(const struct apus_guest_thread *thread);
+void apus_thread_release_stack(const struct apus_actor_thread *thread);
 
 /// Terminates the process with `signal`, as if no handler were installed.
-void apus_guest_end_process(int signal);
+void apus_traps_end_process(int signal);
 
 // MARK: Deadlocks after a trap
 
 /// The number of threads of the process that have trapped.
-uint64_t apus_guests_trap_count(void);
+uint64_t apus_traps_count(void);
 
 /// Starts a thread that, from the first trap on, looks for threads that wait for a trapped thread's lock.
-void apus_guests_monitor(void);
+void apus_traps_monitor(void);
 
 /// Whether the thread is in a futex wait without a timeout. True if unknown on Linux; false elsewhere.
-bool apus_guest_waits_indefinitely(const struct apus_guest_thread *thread);
+bool apus_thread_waits_indefinitely(const struct apus_actor_thread *thread);
 
-/// Reports a deadlock on the standard error, sets a deadline for the process, and ends `apus_guests_wait`.
-void apus_guests_declare_deadlock(void);
+/// Reports a deadlock on the standard error, sets a deadline for the process, and ends `apus_traps_wait`.
+void apus_shards_declare_deadlock(void);
 
 /// Whether a deadlock was declared.
-bool apus_guests_are_deadlocked(void);
+bool apus_shards_are_deadlocked(void);
 
 /// Terminates the process within `seconds` by SIGALRM, or with status 142 if it is PID 1.
 void apus_process_set_deadline(unsigned seconds);
@@ -117,12 +117,12 @@ void apus_process_flush_output(void);
 enum { APUS_CODE_RUNNING = 2, APUS_CODE_BLOCKING = 3, APUS_CODE_MASK = 3 };
 
 /// Shows that the thread runs the code of the actor with this mark.
-static inline void apus_marker_begin(const struct apus_guest_thread *thread, uint64_t mark) {
+static inline void apus_marker_begin(const struct apus_actor_thread *thread, uint64_t mark) {
     if (thread->marker != NULL) __atomic_store_n(thread->marker, mark | APUS_CODE_RUNNING, __ATOMIC_RELAXED);
 }
 
 /// Shows that the code has returned. The mark stays, because the code may have started a detached task.
-static inline void apus_marker_end(const struct apus_guest_thread *thread) {
+static inline void apus_marker_end(const struct apus_actor_thread *thread) {
     if (thread->marker == NULL) return;
     uint64_t mark = __atomic_load_n(thread->marker, __ATOMIC_RELAXED) & ~(uint64_t)APUS_CODE_MASK;
     __atomic_store_n(thread->marker, mark, __ATOMIC_RELAXED);
@@ -146,7 +146,7 @@ struct apus_memory_use {
 };
 
 /// Returns the counters of a thread, or of the process for NULL. They are zero on systems other than Linux.
-struct apus_memory_use apus_memory_use_of(const struct apus_guest_thread *thread);
+struct apus_memory_use apus_memory_use_of(const struct apus_actor_thread *thread);
 
 // MARK: Symbols
 
