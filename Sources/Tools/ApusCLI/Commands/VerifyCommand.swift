@@ -152,7 +152,11 @@ struct VerifyCommand: AsyncParsableCommand {
                     + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
             Console.print(warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
         }
-        if rollback, !check.hasPassed { Console.printError("stalled work resumes with the later release") }
+        if rollback, !check.hasPassed {
+            Console.printError(
+                "do not change the earlier release as advised above; let these runs end first, or deploy the "
+                    + "later release again, which resumes stalled runs and parked actors")
+        }
         if !check.hasPassed { throw ExitCode(1) }
     }
 }
