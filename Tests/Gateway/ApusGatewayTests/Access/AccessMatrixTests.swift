@@ -15,6 +15,8 @@ private final class StubCluster: ClusterAdministration {
 
 private final class FakeTokenRegistry: TokenRegistry {
     private let accessTable = Mutex(AccessTable())
+    let isStale: Bool
+    init(isStale: Bool) { self.isStale = isStale }
     var table: AccessTable? { accessTable.withLock { $0 } }
     func add(_ grant: AccessGrant) async throws(ActorError) { accessTable.withLock { _ = $0.add(grant) } }
     func revoke(_ digests: [[UInt8]]) async throws(ActorError) {
@@ -28,6 +30,7 @@ struct AccessMatrixTests {
 
     static func withGateway(
         isClosed: Bool = true, rate: Int? = nil, verifier: FakeVerifier = FakeVerifier(),
+        hasStaleTokens: Bool = false,
         _ body: (RunningGateway, (_ json: String) async throws -> String) async throws -> Void
     ) async throws {
         var configuration = GatewayConfiguration()
@@ -51,8 +54,8 @@ struct AccessMatrixTests {
         configuration.audit = AuditTrail(path: folder + "/audit.jsonl", logger: logger)
         let service = FakeActorService()
         let gateway = try await ClientGateway.start(
-            service: service, cluster: StubCluster(), access: FakeTokenRegistry(), host: "127.0.0.1", port: 0,
-            configuration: configuration, logger: logger)
+            service: service, cluster: StubCluster(), access: FakeTokenRegistry(isStale: hasStaleTokens),
+            host: "127.0.0.1", port: 0, configuration: configuration, logger: logger)
         let running = RunningGateway(service: service, gateway: gateway)
         do {
             try await body(running) { json in
@@ -147,6 +150,18 @@ struct AccessMatrixTests {
     private static let toolCall =
         #"{"jsonrpc":"2.0","id":1,"method":"tools/call","#
         + #""params":{"name":"counter_count","arguments":{"key":"a"}}}"#
+
+    @Test("Only a node with current tokens rejects a token as unknown", arguments: [false, true])
+    func onlyCurrentTokensRejectAToken(isStale: Bool) async throws {
+        try await Self.withGateway(hasStaleTokens: isStale) { running, issue in
+            let known = try await issue(Self.grant("read"))
+            for (token, status) in [(known, 200), (known + "x", isStale ? 503 : 401)] {
+                let http = try await running.connect()
+                let answer = try await http.request("GET", "/whoami", nil, headers: [Self.bearer(token)])
+                #expect(answer.status == status, "\(answer.body)")
+            }
+        }
+    }
 
     @Test("Each route requires its scopes, with a JWT in a header or a stored token in the query")
     func routesRequireTheirScopes() async throws {
