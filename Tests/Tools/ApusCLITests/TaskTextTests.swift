@@ -13,7 +13,7 @@ struct TaskTextTests {
         }
         let lines = TaskDocument.table(of: [unserved, served], listsWorkers: true)
         let expected = [
-            "TASK WAITING OLDEST WAIT RUNNING SLOTS WORKERS", "embed 3 12 s 0 0 none", "transcode 0 - 1 2 1",
+            "TASK WAITING OLDEST WAIT RUNNING SLOTS WORKERS", "embed 3 12.0 s 0 0 none", "transcode 0 - 1 2 1",
             "",
             "WORKER RUNNING SLOTS", "w-1 1 2",
         ]
