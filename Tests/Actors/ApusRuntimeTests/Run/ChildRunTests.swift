@@ -83,6 +83,11 @@ struct ChildRunTests {
         let (end, _) = try await WorkflowHarness { Factory($0) }.run { node -> [String] in
             try await node.create("supplier", "bell")
             try await node.create("assembly", "a")
+            // Otherwise the assembly can give up on the wheel, and cancel it, before the wheel is ordered.
+            try await node.waitFor("the order") { node.effects.distinctNames.contains("ordered wheel") }
+            try await node.waitFor("the wheel is on its way") {
+                try await node.describe("supplier", "wheel").status == "sleeping"
+            }
             try await node.waitFor("the end of the assembly") {
                 node.clock.advance(by: .seconds(1))
                 let status = try await node.describe("assembly", "a").status
