@@ -84,7 +84,11 @@ struct ChildRunTests {
             try await node.create("supplier", "bell")
             try await node.create("assembly", "a")
             // Otherwise the assembly can give up on the wheel, and cancel it, before the wheel is ordered.
-            try await node.waitFor("the order") { node.effects.distinctNames.contains("ordered wheel") }
+            try await node.waitFor("the order") {
+                // Only a request restarts a crashed node.
+                _ = try await node.describe("assembly", "a")
+                return node.effects.distinctNames.contains("ordered wheel")
+            }
             try await node.waitFor("the wheel is on its way") {
                 try await node.describe("supplier", "wheel").status == "sleeping"
             }
@@ -115,7 +119,11 @@ struct ChildRunTests {
             for (queue, body) in [("doubts", "1"), ("protests", #""no""#), ("doubts", "2"), ("doubts", "3")] {
                 try await node.send("buyer", "b", queue, body)
             }
-            try await node.waitFor("the order") { node.effects.distinctNames.contains("ordered wheel") }
+            try await node.waitFor("the order") {
+                // Only a request restarts a crashed node.
+                _ = try await node.describe("buyer", "b")
+                return node.effects.distinctNames.contains("ordered wheel")
+            }
             try await node.waitFor("the wheel is on its way") {
                 try await node.describe("supplier", "wheel").status == "sleeping"
             }
