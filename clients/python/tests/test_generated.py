@@ -36,7 +36,9 @@ def tools():
 
 def write_types(node, option, path):
     command = Path(os.environ["APUS_PROGRAMS"], "apus")
-    path.write_text(run(command, "types", option, "--node", node.url, cwd=path.parent, APUS_ACCESS_TOKEN=TOKEN))
+    path.write_text(
+        run(command, "types", option, "--node", node.url, cwd=path.parent, APUS_ACCESS_TOKEN=TOKEN)
+    )
 
 
 def test_python_types_pass_the_checkers_and_drive_the_actors(library, tmp_path):
