@@ -13,9 +13,8 @@ struct TaskTextTests {
         }
         let lines = TaskDocument.table(of: [unserved, served], listsWorkers: true)
         let expected = [
-            "TASK WAITING OLDEST WAIT RUNNING SLOTS WORKERS", "embed 3 12.0 s 0 0 none", "transcode 0 - 1 2 1",
-            "",
-            "WORKER RUNNING SLOTS", "w-1 1 2",
+            "TASK WAITING OLDEST WAIT RUNNING SLOTS WORKERS", "embed 3 12.0 s 0 0 none",
+            "transcode 0 - 1 2 1", "", "WORKER RUNNING SLOTS", "w-1 1 2",
         ]
         #expect(lines.map { $0.split(separator: " ").joined(separator: " ") } == expected)
     }
