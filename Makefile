@@ -95,7 +95,7 @@ ifdef FILTER
 	@$(MAKE) --no-print-directory build
 	$(TEST) --no-parallel --filter '$(subst ','\'',$(value FILTER))'
 else
-	@echo "On two cores, a first run takes about 35 minutes: half to build and half to test."
+	@echo "On two cores, a first run takes about 40 minutes: half to build and half to test."
 	@./Scripts/install-missing binutils curl nginx-light python3 python3-venv
 	@$(MAKE) --no-print-directory -j 2 lint build
 	./Scripts/run-tests $(TEST_FOLDER)/debug
