@@ -76,6 +76,7 @@ public enum ApusNode {
             dataDirectory: command.data, host: listen.host, port: listen.port,
             cluster: command.membership.configuration)
         configuration.ownsProcess = true
+        try configuration.checkDataDirectory()
         try command.threads.apply(to: &configuration)
         try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion

@@ -99,6 +99,7 @@ extension ApusNode {
         node.settings.idleOverride = configuration.idle
         node.settings.handlesTraps = configuration.handlesTraps
         node.settings.tunesAllocator = false
+        try node.checkDataDirectory()
         if let bytes = configuration.memoryBytesMax { node.settings.fit(memoryBytes: bytes) }
         if let count = configuration.runningStepsMax { node.settings.runningStepsMax = count }
         node.gateway.access.trustsRemoteClients = configuration.isOpen
