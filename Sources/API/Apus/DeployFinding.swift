@@ -4,22 +4,35 @@ package struct DeployFinding: Hashable, Sendable {
         /// The stored work would stop, or continue with other values.
         case problem
         /// The stored data cannot show whether the change is harmless. The check fails unless the operator
-        /// accepts this name. A finding with an empty reason withdraws those with its name.
+        /// accepts this name.
         case undecided(String)
         /// The stored work continues with the same values.
         case warning
+        /// Nothing is reported. If `resolves` is set, the undecided findings with that name are withdrawn.
+        case compatible(resolves: String? = nil)
     }
 
-    package let reason: String
-    package let severity: Severity
-    private var rollbackReason: String?
-    private var rollbackSeverity: Severity?
+    package private(set) var reason: String
+    package private(set) var severity: Severity
+    private var rollbackReason: String
+    private var rollbackSeverity: Severity
 
-    /// The finding to report if the code is an earlier release.
-    package var inRollback: DeployFinding { Self(rollbackReason ?? reason, rollbackSeverity ?? severity) }
+    /// The finding to report if the code is an earlier release, which the operator must not change.
+    package var inRollback: DeployFinding {
+        var finding: DeployFinding = self
+        (finding.reason, finding.severity) = (rollbackReason, rollbackSeverity)
+        return finding
+    }
 
-    package init(_ reason: String, _ severity: Severity = .problem) {
-        (self.reason, self.severity) = (reason, severity)
+    /// - Parameter advice: The change of the code that avoids the finding. A rollback omits it.
+    package init(
+        _ reason: String, _ severity: Severity = .problem, advice: String? = nil, inRollback: Severity? = nil
+    ) {
+        (self.reason, self.severity) = (advice.map { "\(reason); \($0)" } ?? reason, severity)
+        let remedy = "; let this work end first, or deploy the later release again to resume it"
+        (rollbackReason, rollbackSeverity) = (
+            reason + (severity == .problem ? remedy : ""), inRollback ?? severity
+        )
     }
 
     /// Returns advice for a stored property that a state type does not decode.
@@ -62,10 +75,23 @@ package struct DeployFinding: Hashable, Sendable {
         }
         // A missing property is new, except in a rollback, where the later release may have erased it.
         for name in Set(trace.all.flatMap { $0.missingNames.intersection($0.children.keys) }).sorted() {
-            found.append(Self("\(subject) lacks \"\(name)\", so the code reads its default", .warning))
-            found[found.count - 1].rollbackSeverity = .undecided(name)
+            let reason = "\(subject) lacks \"\(name)\", so the code reads its default"
+            found.append(Self(reason, .warning, inRollback: .undecided(name)))
         }
         return found
+    }
+
+    /// Reports the optional properties that an operation's result lacks. A nil is not stored, so a rollback
+    /// cannot tell it from a property that the later release removed, and the schema test omits these types.
+    static func absentOptionals<Value: Codable>(
+        in json: [UInt8], as type: Value.Type, subject: String
+    ) -> [Self] {
+        let objects: [DecodingTrace] = (try? PayloadCoding.trace(type, in: json).all) ?? []
+        return Set(objects.flatMap { $0.missingNames.subtracting($0.children.keys) }).sorted().map { name in
+            let reason =
+                "\(subject) lacks \"\(name)\"; if the later release removed it, the code reads a wrong nil"
+            return Self(reason, .compatible(), inRollback: .undecided(name))
+        }
     }
 
     /// Judges a stored property that the code does not read. If the code also requests `missing` members, the

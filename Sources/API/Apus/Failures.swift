@@ -35,15 +35,14 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
         let (recorded, asked) = (TypeName(value.type), TypeName(String(reflecting: type)))
         let decode = { try? PayloadCoding.decode(type, from: value.json) }
         if let reportFinding, recorded.path == asked.path {
-            reportFinding(DeployFinding("", .undecided("\(recorded)")))
+            reportFinding(
+                DeployFinding("the replay requests \(recorded)", .compatible(resolves: "\(recorded)")))
             DeployFinding.findings(in: value.json, as: type, subject: "the recorded error of \"\(step)\"")
                 .forEach(reportFinding)
         } else if let reportFinding, decode() != nil || !recorded.exists(alsoIn: asked.module) {
-            let reason = """
-                a step failed with \(recorded), but the replay does not request that type; if you renamed, \
-                moved or replaced it, `error(as:)` returns nil, so call it with both types
-                """
-            reportFinding(DeployFinding(reason, .undecided("\(recorded)")))
+            let reason = "a step failed with \(recorded), but the replay does not request that type"
+            let advice = "if you renamed, moved or replaced it, call `error(as:)` with both types"
+            reportFinding(DeployFinding(reason, .undecided("\(recorded)"), advice: advice))
         }
         return recorded.path == asked.path ? decode() : nil
     }

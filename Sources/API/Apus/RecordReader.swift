@@ -25,7 +25,13 @@ struct RecordReader: Sendable {
         _ type: Value.Type, from bytes: [UInt8], message: TakenMessage? = nil
     ) throws -> Value {
         let value = try read(type, message: message) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
-        if driver.reportFinding != nil, let type = type as? any Codable.Type { check(bytes, as: type) }
+        guard let report = driver.reportFinding, let type = type as? any Codable.Type else { return value }
+        check(bytes, as: type)
+        // Users cannot remove the properties of the agents' own types.
+        if message == nil, !String(reflecting: type).hasPrefix("ApusAgents.") {
+            DeployFinding.absentOptionals(in: bytes, as: type, subject: "the result of \"\(name)\"").forEach(
+                report)
+        }
         return value
     }
 

@@ -26,7 +26,7 @@ extension Workflow {
     /// Returns the code version that this run follows from this point.
     ///
     /// The first visit records `latest`, and every replay returns that value. A run that passed this point
-    /// before the call existed gets 1.
+    /// before the call existed gets 1, also if it is still waiting directly after it.
     ///
     /// ```swift
     /// if try await workflow.version("fraud-check", latest: 2) > 1 {
@@ -41,7 +41,8 @@ extension Workflow {
     /// Skips a recorded operation that the code no longer contains.
     ///
     /// Keep this call in place of the operation until no run has it in its history. A run that must
-    /// compensate a removed step waits for code that has the step's `rollback:` closure.
+    /// compensate a removed step waits for code that has the step's `rollback:` closure. A sleep that has
+    /// begun keeps its deadline.
     ///
     /// If a deploy interrupted the removed step, the run stalls before the next step, which might repeat the
     /// effect. Rename a step with `formerly:`, or use ``removed(_:was:abandoningAttempt:)``.

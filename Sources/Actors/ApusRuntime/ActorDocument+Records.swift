@@ -81,7 +81,7 @@ extension RunDocument {
         (waits, awaits) = (diagnosis.waits.nonEmpty, diagnosis.awaitedRuns.nonEmpty)
         failedBranches = diagnosis.failedBranches.nonEmpty?.map { $0.failure.document(path: $0.path) }
         (output, steering) = (run.output.map(JSONValue.encoded), run.commandDocuments)
-        open = run.openOperations.nonEmpty?.map { operation in
+        open = run.displayedOperations.nonEmpty?.map { operation in
             let (kind, count) = (operation.kind, operation.count)
             let attempt: JSONMembers = ["attempts": count, "attemptStartedAt": operation.startedAt.instant]
             let common: JSONMembers = [

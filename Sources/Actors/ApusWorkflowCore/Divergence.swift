@@ -51,29 +51,32 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     /// Describes the mismatch and its remedy.
     /// - Parameter isCodeUnchanged: whether the running code is known to have recorded the history.
     package func message(isCodeUnchanged: Bool) -> String {
-        let removal = #"replace it with `try await workflow.removed("…", was: …)`"#
         switch reason {
-        case .nameReused, .nameReserved, .limit, .attemptRemoved: return mismatch
-        case _ where isCodeUnchanged:
-            return "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
-        case .kind, .branches: return mismatch
-        case .unvisited: return "\(mismatch); if you removed an operation, \(removal)"
-        case .unexpected(let asked, _):
-            return """
-                \(mismatch); if you added an operation, guard it with `if try await workflow.version("…", \
-                latest: 2) > 1`; if you removed one, \(removal)
-                """ + (asked == .step ? "; if you renamed a step, pass its old name as `formerly:`" : "")
+        case .nameReused, .nameReserved, .limit, .attemptRemoved: mismatch
+        case _ where isCodeUnchanged: "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
+        default: advice.map { "\(mismatch); \($0)" } ?? mismatch
         }
     }
 
-    private var mismatch: String {
+    /// The declaration that makes changed code match the history.
+    package var advice: String? {
+        let removal = #"replace it with `try await workflow.removed("…", was: …)`"#
+        if case .unvisited = reason { return "if you removed an operation, \(removal)" }
+        guard case .unexpected(let asked, _) = reason else { return nil }
+        return """
+            if you added an operation, guard it with `if try await workflow.version("…", latest: 2) > 1`; \
+            if you removed one, \(removal)
+            """ + (asked == .step ? "; if you renamed a step, pass its old name as `formerly:`" : "")
+    }
+
+    package var mismatch: String {
         let place = path.components.isEmpty ? "the run" : "\"\(path)\""
         return switch reason {
         case .kind(let recorded, let asked):
             "at \(place) the history has a \(recorded) and the code asks for a \(asked)"
         case .unexpected(let asked, let recorded):
             """
-            at \(place) the code asks for a new \(asked), but the history has \
+            at \(place) the code asks for a new \(asked == .next ? "wait" : "\(asked)"), but the history has \
             \(Self.quotedList(recorded)) next
             """
         case .unvisited(let recorded): "\(place) ended, but the history also has \(Self.quotedList(recorded))"

@@ -36,6 +36,8 @@ package struct HistoryPath: Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { components.map(\.description).joined(separator: "/") }
 
+    func isUnder(_ scope: HistoryPath) -> Bool { components.starts(with: scope.components) }
+
     func write(to writer: inout ByteWriter) {
         writer.varint(components.count)
         for component in components {

@@ -7,6 +7,12 @@ extension WorkflowCore {
             && (item.unvisitedChildCount > 0 || isReplayOnly(scope) || hasEnded(scope))
     }
 
+    /// Returns whether a recorded operation is unfinished, and the last one in a scope that has not ended.
+    func isInProgress(_ name: String, in scope: Node) -> Bool {
+        items[Int(scope.index)].unvisitedChildCount == 1 && !hasEnded(scope)
+            && node(named: name, in: scope).map { recordedOperation(at: $0)?.isOpen ?? true } == true
+    }
+
     /// Returns whether the history records the end of a scope or of an enclosing scope.
     private func hasEnded(_ scope: Node) -> Bool {
         var index = Int(scope.index)
@@ -40,7 +46,6 @@ extension WorkflowCore {
         guard recorded == kind || entry == nil && recorded == .join && [.race, .attempt].contains(kind) else {
             throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
         }
-        recordedFormerNames.insert(name)
         items[Int(scope.index)].unvisitedChildCount -= 1
         if let entry { advancePast(entry, at: child) }
         markSubtreeVisited(child)
@@ -62,7 +67,6 @@ extension WorkflowCore {
         {
             throw Divergence(path: path(of: current), reason: .nameReserved)
         }
-        if node(named: formerly, in: scope) != nil, used == formerly { recordedFormerNames.insert(formerly) }
         reservedNames[scope.index, default: []].insert(used == name ? formerly : name)
     }
 

@@ -44,8 +44,6 @@ package struct WorkflowCore: Sendable {
     var removedAttempts: [Node: HistoryPath] = [:]
     /// The names that `removed` and `formerly:` have reserved in this execution, by the index of their scope.
     var reservedNames: [Int32: Set<String>] = [:]
-    /// The removed operations and former names that this execution has found in the history.
-    package internal(set) var recordedFormerNames: Set<String> = []
     package private(set) var nextSequence: UInt64 = 1
     /// The node indexes of pending compensations, by sequence number.
     var dueRollbacks: [UInt64: Int32] = [:]
@@ -355,6 +353,10 @@ package struct WorkflowCore: Sendable {
             components[place] = items[index].component
         }
         return HistoryPath(components)
+    }
+
+    package func path(of name: String, in scope: Node) -> HistoryPath {
+        path(of: .name(name), under: scope.index)
     }
 
     private func path(of component: PathComponent, under parent: Int32) -> HistoryPath {

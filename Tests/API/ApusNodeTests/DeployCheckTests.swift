@@ -115,6 +115,9 @@ struct DeployCheckTests {
         let renamed = try await check(Renamed(), isRollback: true, accept: ["leaf"])
         #expect(renamed.problems.map { $0.reason.hasSuffix("--accept 'page'") } == [true])
         #expect(try await check(Renamed(), isRollback: true, accept: ["page"]).hasPassed)
+        let undecodable = try await check(ChangedRegistry(), isRollback: true).problems.map(\.reason)
+        #expect(renamed.undecidedCount == 1 && undecodable.contains { $0.contains("later release again") })
+        #expect(!undecodable.contains { $0.contains("state migration") })
         edited.shelf.migrations = Original().shelf.migrations + ["ALTER TABLE books RENAME title TO name"]
         #expect(try await check(edited).problems.map { $0.reason.contains("`onWake` throws") } == [true])
         var changed = ChangedRegistry()

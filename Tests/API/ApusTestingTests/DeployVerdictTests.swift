@@ -194,20 +194,6 @@ private struct Blocked: Error, Codable { var country: String }
 /// A namespace that the runtime can find by name, because it is not private.
 enum Cards { struct Expired: Error, Codable {} }
 
-extension TestNode {
-    /// Returns the deploy check's findings for one actor.
-    fileprivate func check(_ path: String, with registry: some Registry) async throws -> [DeployFinding] {
-        let request = ActorRequest(
-            target: try #require(ActorAddress(path: path)), operation: .read(ReadSavedRun()))
-        guard case .document(let line) = try await restartableHost.instance.host.perform(request) else {
-            throw ActorError.internalError
-        }
-        let run = try SavedRun(line: line.text)
-        return try await ReplayChecker(RegistryReader.kinds(of: registry), cluster: run.clusterID).findings(
-            of: run)
-    }
-}
-
 @Suite("The deploy check's verdicts", .timeLimit(.minutes(3)))
 struct DeployVerdictTests {
     private static let versions: [any Quote.Type] = [
@@ -258,12 +244,14 @@ struct DeployVerdictTests {
         )
         // A state must declare a removal, because it looks like a rename once the defaults are stored.
         let needsDeclaration = isState && type == Dropped.self
-        #expect(found.allSatisfy { $0.severity == .warning } == (isUnchanged && !needsDeclaration), comment)
+        let forward = found.filter { $0.severity != .compatible() }
+        #expect(forward.allSatisfy { $0.severity == .warning } == (isUnchanged && !needsDeclaration), comment)
         let warns = type == Dropped.self || type == AddedDefault.self || type == Removed.self && !isState
-        #expect(found.isEmpty == (isUnchanged && !warns), comment)
+        #expect(forward.isEmpty == (isUnchanged && !warns), comment)
         // Each pair of types is also a rollback. The data cannot decide it if the later release may have
         // erased a property, or if the dropped property may have moved to the state's `seen`, which is nil.
-        let isDecidable = type != AddedDefault.self && !needsDeclaration
+        let lacksOptional = type == AddedOptional.self && place == "stepResult"
+        let isDecidable = type != AddedDefault.self && !needsDeclaration && !lacksOptional
         let inRollback = found.map(\.inRollback.severity)
         #expect(inRollback.allSatisfy { $0 == .warning } == (isUnchanged && isDecidable), comment)
         if isUnchanged { #expect(!inRollback.contains(.problem), comment) }

@@ -33,7 +33,7 @@ public enum RegistrySchema {
             let schemas = Dictionary(uniqueKeysWithValues: kinds.map { ($0.name, KindSchema($0, shape)) })
             let changes: [String] = (recorded ?? [:]).sorted { $0.key < $1.key }.flatMap { name, entries in
                 let found = schemas[name].map { SchemaComparison(from: entries, to: $0).breakingChanges }
-                return (found ?? [ReplayChecker.missingKindMessage(kind: name)]).map { "\(name): \($0)" }
+                return (found ?? [ReplayChecker.missingKind(name).reason]).map { "\(name): \($0)" }
             }
             return (schemas.mapValues(\.entries), changes)
         }

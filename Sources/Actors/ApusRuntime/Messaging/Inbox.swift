@@ -163,7 +163,7 @@ final class Inbox {
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             if actor.overflowTarget != nil, mayBlock(place) { return .held }
         }
-        let missing = PendingWork(message)?.missingDeclaration(in: kind)
+        let missing = PendingWork(message)?.missingDeclaration(in: kind)?.reason
         switch message.content {
         case .call where message.createsTarget: break
         case .call(let action, _)

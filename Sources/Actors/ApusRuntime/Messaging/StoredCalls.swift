@@ -171,7 +171,7 @@ final class StoredCalls {
                 queue: queue, body: Payload(input), timeoutMillis: nil, options: options)
         }
         if let kind = shard.kinds[message.target.kind.name] {
-            let missing = PendingWork(message)?.missingDeclaration(in: kind)
+            let missing = PendingWork(message)?.missingDeclaration(in: kind)?.reason
             if deferIfUndeclared(message, place, because: missing) { return }
             operation = kind.storedNames.resolve(operation)
         }
@@ -205,7 +205,7 @@ final class StoredCalls {
     private func incompatibility(of message: ActorMessage, after error: ActorError) -> String? {
         let name = message.target.kind.name
         guard let kind = shard.kinds[name] else {
-            return message.hasUnregisteredTarget ? nil : ReplayChecker.missingKindMessage(kind: name)
+            return message.hasUnregisteredTarget ? nil : ReplayChecker.missingKind(name).reason
         }
         guard error.isTypeMismatch else { return nil }
         // Decode the input again to tell an incompatible input from an error that the action threw. No trap

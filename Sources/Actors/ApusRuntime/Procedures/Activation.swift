@@ -161,11 +161,12 @@ struct Activation: ActorProcedure {
             actor.deferUntilUpgrade(after: error)
             installParkedInstance(error, state: stored.state)
         } catch {
-            let reason =
-                error is DecodingError
-                ? PayloadCoding.explain(error) + "; use Defaulted, restore the type, or add a state migration"
-                : actor.turns.failureRecord(of: error).message
-            actor.replayCheck?.finish("the state cannot be read: \(reason)")
+            let advice =
+                error is DecodingError ? "use Defaulted, restore the type, or add a state migration" : nil
+            let cause =
+                advice == nil ? actor.turns.failureRecord(of: error).message : PayloadCoding.explain(error)
+            actor.replayCheck?.finish("the state cannot be read: \(cause)", advice: advice)
+            let reason: String = DeployFinding(cause, advice: advice).reason
             if partition.actors.unreadableActors[actor.id] == nil {
                 shard.logger.error("cannot decode the stored state of \(address): \(reason)")
                 markUnreadable(Parking.unreadableStatePrefix + reason.prefix(bytes: 512))

@@ -32,8 +32,8 @@ enum PendingWork {
         }
     }
 
-    /// Returns an error message if the kind does not declare the action or queue, and nil otherwise.
-    func missingDeclaration(in kind: any ActorKindDefinition) -> String? {
+    /// Returns a finding if the kind does not declare the action or queue.
+    func missingDeclaration(in kind: any ActorKindDefinition, prefix: String = "") -> DeployFinding? {
         let (noun, name, isDeclared) =
             switch self {
             case .action(let name, _): ("action", name, kind.actions.contains(kind.storedNames.action(name)))
@@ -41,14 +41,14 @@ enum PendingWork {
             case .creation: ("", "", true)
             }
         guard !isDeclared else { return nil }
-        return
-            "the code has no \(noun) \"\(name)\"; if you renamed it, declare it with `formerly: \"\(name)\"`"
+        let advice = "if you renamed it, declare it with `formerly: \"\(name)\"`"
+        return DeployFinding("\(prefix)the code has no \(noun) \"\(name)\"", advice: advice)
     }
 
     /// Returns the reason that the kind cannot process the work, or nil if it can. This runs user-defined
     /// decoders.
     func problem(in kind: any ActorKindDefinition) -> String? {
-        if let missing = missingDeclaration(in: kind) { return missing }
+        if let missing = missingDeclaration(in: kind) { return missing.reason }
         switch self {
         case .action(let name, let input):
             do { try kind.validate(input: input, of: kind.storedNames.action(name)) } catch {
@@ -70,6 +70,7 @@ enum PendingWork {
     /// Returns the problem of the work, or else the members of its value that the kind does not read.
     /// - Parameter failure: The start of the problem's text.
     func findings(in kind: any ActorKindDefinition, failure: String) -> [DeployFinding] {
+        if let missing = missingDeclaration(in: kind, prefix: "\(failure): ") { return [missing] }
         if let problem = problem(in: kind) { return [DeployFinding("\(failure): \(problem)")] }
         let (type, bytes, subject): ((any Codable.Type)?, [UInt8], String) =
             switch self {
@@ -121,7 +122,7 @@ struct CodeCompatibility: ActorProcedure {
             (problems, updated) = checksums.compare(with: stored, applied: applied)
         }
         for problem in problems {
-            actor.replayCheck?.add(problem)
+            actor.replayCheck?.report(DeployFinding(problem))
             if actor.kind.stateCoding.markReported(path: problem) {
                 shard.logger.error("\(address): \(problem)")
             }
@@ -143,8 +144,9 @@ struct CodeCompatibility: ActorProcedure {
     func refreshStatus() {
         var reason = parts.schedules.table.blockedReason
         for (queue, _) in parts.queues.mailbox.counts where reason == nil && !actor.hasRunEnded {
-            reason = PendingWork.message(queue: queue, body: []).missingDeclaration(in: actor.kind)
-                .map { "a queued message is waiting: \($0)" }
+            reason =
+                PendingWork.message(queue: queue, body: [])
+                .missingDeclaration(in: actor.kind, prefix: "a queued message is waiting: ")?.reason
         }
         if run.status == .destroyed { reason = nil }
         actor.commit.awaitsDeploy = reason != nil

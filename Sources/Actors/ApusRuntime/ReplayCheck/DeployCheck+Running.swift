@@ -54,23 +54,24 @@ extension DeployCheck {
     ) -> [DeployFinding] {
         let name = message.target.kind.name
         guard let kind = kinds.first(where: { $0.name == name }) else {
-            return [DeployFinding(ReplayChecker.missingKindMessage(kind: name))]
+            return [ReplayChecker.missingKind(name)]
         }
         return PendingWork(message)?.findings(in: kind, failure: "a message in transit cannot be delivered")
             ?? []
     }
 
     private mutating func add(_ findings: [DeployFinding], of actor: ActorAddress) {
-        var (problems, warnings): ([String], [String]) = ([], [])
+        var (problems, undecided, warnings): ([String], [String], [String]) = ([], [], [])
         for finding in isRollback == true ? findings.map(\.inRollback) : findings {
             switch finding.severity {
             case .problem: problems.append(finding.reason)
             case .undecided(let name) where accepted?.contains(name) != true:
-                problems.append("undecided: \(finding.reason); if this is harmless, pass --accept '\(name)'")
-            default: warnings.append(finding.reason)
+                undecided.append("undecided: \(finding.reason); if this is harmless, pass --accept '\(name)'")
+            case .undecided, .warning: warnings.append(finding.reason)
+            case .compatible: break
             }
         }
-        add(problems: problems, warnings: warnings, of: actor)
+        add(problems: problems, undecided: undecided, warnings: warnings, of: actor)
     }
 }
 

@@ -81,7 +81,11 @@ extension StoredActor {
     func wakeableCopy(reopensRun: Bool = false) throws -> StoredActor {
         var record = try runRecord() ?? RunRecord(status: .pending, since: createdAt, startedAt: createdAt)
         (record.parking, record.crashWakeCount) = (nil, 0)
-        if record.status.isSuspended || reopensRun { (record.status, record.output) = (.running, nil) }
+        // The stored status of a run that was executing is outdated.
+        let isExecuting: Bool = WakeTime(stored: wakeAt) == .interrupted && record.status == .waiting
+        if record.status.isSuspended || isExecuting || reopensRun {
+            (record.status, record.output) = (.running, nil)
+        }
         var actor = self
         (actor.run, actor.wakeAt) = (record.encoded(), WakeTime.atOnce.storedValue)
         return actor

@@ -51,7 +51,7 @@ package final class ReplayChecker {
 
     package func problems(of run: SavedRun) async throws -> [String] {
         // A saved run lacks the database and the blobs that `onWake` may read.
-        let ignored: [DeployFinding.Severity] = [.warning, .undecided("onWake")]
+        let ignored: [DeployFinding.Severity] = [.warning, .compatible(), .undecided("onWake")]
         return try await findings(of: run).filter { !ignored.contains($0.severity) }.map(\.reason)
     }
 
@@ -68,9 +68,7 @@ package final class ReplayChecker {
         of stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader
     ) async throws -> [DeployFinding] {
         let name = stored.address.kind.name
-        guard let kind = kinds.first(where: { $0.name == name }) else {
-            return [DeployFinding(Self.missingKindMessage(kind: name))]
-        }
+        guard let kind = kinds.first(where: { $0.name == name }) else { return [Self.missingKind(name)] }
         func activate(_ actor: StoredActor) async -> [DeployFinding] {
             let timeout = kind.migrations.isEmpty ? Self.timeout : Self.migrationTimeout
             return await withCheckedContinuation { continuation in
@@ -92,11 +90,9 @@ package final class ReplayChecker {
         messages; after the deploy, start it with `apus runs restart`
         """
 
-    package static func missingKindMessage(kind: String) -> String {
-        """
-        the program has no kind "\(kind)"; if you renamed it, add `.kind("…", formerly: "\(kind)")` to its \
-        `formerNames`
-        """
+    package static func missingKind(_ kind: String) -> DeployFinding {
+        let advice = #"if you renamed it, add `.kind("…", formerly: "\#(kind)")` to its `formerNames`"#
+        return DeployFinding("the program has no kind \"\(kind)\"", advice: advice)
     }
 }
 
@@ -116,8 +112,6 @@ package final class ReplayFindings: Sendable {
         let findings: ReplayFindings
         let epoch: Epoch
 
-        func add(_ problem: String) { report(DeployFinding(problem)) }
-
         func report(_ finding: DeployFinding) {
             findings.check.withLock {
                 if $0.epoch == epoch, !$0.problems.contains(finding) { $0.problems.append(finding) }
@@ -130,11 +124,13 @@ package final class ReplayFindings: Sendable {
         }
 
         /// Adds `problem`, if any, and returns the collected problems to the waiting checker.
-        func finish(_ problem: String?) {
-            problem.map(add)
+        func finish(_ problem: String?, advice: String? = nil) {
+            if let problem { report(DeployFinding(problem, advice: advice)) }
             findings.check.withLock { check in
-                let withdrawn = check.problems.filter(\.reason.isEmpty).map(\.severity)
-                let found = check.problems.filter { !withdrawn.contains($0.severity) }
+                var found: [DeployFinding] = check.problems
+                for case .compatible(let name?) in found.map(\.severity) {
+                    found.removeAll { [.undecided(name), .compatible(resolves: name)].contains($0.severity) }
+                }
                 if check.epoch == epoch { check.continuation.take()?.resume(returning: found) }
             }
         }

@@ -89,7 +89,7 @@ struct ChildRuns {
         return ParentLink(
             actor: run.host.runName(actor),
             run: run.executionName(in: scope),
-            path: HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
+            path: run.state.core.history.path(of: name, in: scope))
     }
 
     /// Runs `body` on the shard. Throws `RunClosed` if `scope` is closed.

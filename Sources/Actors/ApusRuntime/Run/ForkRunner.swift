@@ -71,6 +71,7 @@ struct ForkRunner {
     }
 
     func start(_ request: ForkRequest, _ call: OpenOperation<ForkResult>) throws {
+        run.review?.fork(request, isRace: request.rule.isRace)
         let (node, recorded) = try run.visit(
             request.name, request.rule.isRace ? .race : .join, in: request.scope)
         let asked = request.branches.map(\.name)

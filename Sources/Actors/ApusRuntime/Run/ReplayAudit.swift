@@ -40,7 +40,7 @@ struct ReplayAudit {
         let state = run.state.audit ?? State()
         run.state.audit = state
         let parent = run.state.core.history.path(of: scope)
-        let path = HistoryPath(parent.components + [.name(name)])
+        let path = run.state.core.history.path(of: name, in: scope)
         guard !state.hasFinding, !state.checkedPaths.contains(path) else { return }
         if let first = state.expectedOperations.removeValue(forKey: parent) {
             state.checkedPaths.insert(path)

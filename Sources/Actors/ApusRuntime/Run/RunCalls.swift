@@ -11,8 +11,8 @@ struct RunCalls {
     let run: RunContext
 
     func send(_ name: String, in scope: Node, _ post: OutgoingPost, _ call: OpenOperation<Void>) throws {
+        run.review?.call(name, in: scope, to: post.target, hasTimeout: false)
         let (node, recorded) = try run.visit(name, .send, in: scope)
-        if case .send(let sent)? = recorded { checkTarget(post.target, of: name, against: sent) }
         guard recorded == nil else { return call.succeed() }
         var post = post
         post.trace = run.traces.trace(at: node)
@@ -39,8 +39,8 @@ struct RunCalls {
         _ name: String, in scope: Node, _ outgoing: OutgoingCall, _ within: Duration?,
         _ call: OpenOperation<[UInt8]?>
     ) throws {
+        run.review?.call(name, in: scope, to: outgoing.target, hasTimeout: within != nil)
         let (node, recorded) = try run.visit(name, .call, in: scope)
-        if case .call(let sent, _, _)? = recorded { checkTarget(outgoing.target, of: name, against: sent) }
         let needsRun =
             outgoing.action == OperationDefinition.awaitRun.action
             || OutgoingCall.queue(requestedBy: outgoing.action) != nil
@@ -50,9 +50,11 @@ struct RunCalls {
             guard within != nil else { throw run.waits.stallForMissingTimeout(at: node) }
             call.resume(.success(nil))
         case .call(let sent, let deadline, .waiting):
-            // Apply the current code's timeout, which a deployment may have added or removed.
-            let deadline = within.map { deadline ?? (run.now + $0).rawValue }
-            awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
+            // Use the recorded deadline or lack of one, unless a deploy has removed the timeout (W107).
+            if within == nil, deadline != nil {
+                run.host.record([run.addEntry(.call(sent, deadline: nil, .waiting), at: node)])
+            }
+            awaitResponse(to: sent, needsRun: needsRun, within == nil ? nil : deadline, at: node, call)
         default:
             if let options = OutgoingCall.request(in: outgoing.action)?.options,
                 case let needed = options == MessageOptions() ? FormatVersion.v3 : .v4,
@@ -76,16 +78,6 @@ struct RunCalls {
                 awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
             }
         }
-    }
-
-    /// Reports a changed target to a deploy check, because later operations may need the same actor.
-    private func checkTarget(_ target: ActorAddress, of name: String, against sent: SentMessage) {
-        guard let check = run.host.replayCheck, sent.target != "\(target)" else { return }
-        let reason = """
-            "\(name)" now addresses another actor than in the history, for example because an added or \
-            removed `uuid()` or `random()` changes later values; guard the change with `version`
-            """
-        check.report(DeployFinding(reason, .undecided(name)))
     }
 
     /// Adds a message to the outbox. While the outbox is full, tries again every 250 ms.

@@ -63,6 +63,8 @@ struct RunContext: Sendable {
     var catchUp: CatchUp { CatchUp(run: self) }
     var leftovers: LeftoverMessages { LeftoverMessages(run: self) }
     var messages: RunMessages { RunMessages(run: self) }
+    /// The review of this replay by a deploy check. It is nil in normal execution.
+    var review: ReplayReview? { host.replayCheck.map { ReplayReview(run: self, check: $0) } }
 
     // MARK: Operations
 
@@ -114,7 +116,10 @@ struct RunContext: Sendable {
     }
 
     @discardableResult
-    func stall(_ divergence: Divergence) -> RunClosed { stall(explain(divergence)) }
+    func stall(_ divergence: Divergence) -> RunClosed {
+        host.replayCheck?.finish(divergence.mismatch, advice: divergence.advice)
+        return stall(explain(divergence))
+    }
 
     func explain(_ divergence: Divergence) -> String {
         divergence.message(isCodeUnchanged: host.isCodeUnchanged)
@@ -139,7 +144,10 @@ struct RunContext: Sendable {
             let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
             throw isRepeat && execution.countCallAfterEnd() ? RunClosed() : stall(error)
         }
-        guard let place else { throw RunClosed() }
+        guard let place else {
+            review?.stop(at: name, in: scope)
+            throw RunClosed()
+        }
         publishPosition(at: place.node)
         return place
     }

@@ -142,25 +142,7 @@ struct RunExecution {
     // MARK: Ending
 
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
-        if let check = host.replayCheck {
-            if run.state.core.history.isAtEnd { check.markOperationReached() }
-            for name in run.state.core.history.recordedFormerNames {
-                let text = """
-                    the history has the removed or renamed operation "\(name)"; keep its declaration, and do \
-                    not reuse the name, which this check cannot see; a removed wait ends at the next wake
-                    """
-                check.report(DeployFinding(text, .warning))
-            }
-            if let problem = incompatibility(of: result) { return check.finish(problem) }
-            let isRollingBack = run.state.core.rollbackCause != nil
-            for node in run.compensations.unregistered(under: .root) {
-                let path = run.state.core.history.path(of: node)
-                let step = path.components.dropLast().last?.description ?? ""
-                let text = "the run stalls if it must compensate \"\(step)\", which has no `rollback:` now"
-                check.report(DeployFinding(text, isRollingBack ? .problem : .undecided(step)))
-            }
-            return check.finish(nil)
-        }
+        if let review = run.review { return review.finish(with: result) }
         guard !run.state.core.isClosed else { return }
         if let failure = run.state.core.rollbackCause { return unwind(because: failure) }
         switch result {
@@ -204,18 +186,6 @@ struct RunExecution {
         if last == nil { run.state.execution.task = nil }
         run.steps.releaseMemory()
         recordEnd(RunChange(operations: entry.map { [$0] } ?? []))
-    }
-
-    /// Returns the reason why the replayed code is incompatible with the history, or nil if it is compatible.
-    private func incompatibility(of result: Result<[UInt8], any Error>) -> String? {
-        // Skip the check during a rollback, whose replay only registers compensations and stops at the
-        // failure.
-        if run.state.core.rollbackCause != nil { return nil }
-        do throws(Divergence) { try run.state.core.history.leaveRun() } catch { return error.description }
-        // An error at the end of the history is expected: the code may have wrapped `RunClosed`.
-        guard case .failure(let error) = result, !run.state.core.history.isAtEnd else { return nil }
-        let failure = host.turns.failureRecord(of: error)
-        return "the run would fail: \(failure.type): \(failure.message)"
     }
 
     /// Runs the compensations. Then performs the pending rewind or restart, if any, and otherwise ends the

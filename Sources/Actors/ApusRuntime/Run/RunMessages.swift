@@ -18,8 +18,12 @@ struct RunMessages {
     func next(
         _ request: MessageWaitRequest, _ call: OpenOperation<(node: Node, taken: [TakenMessage])>
     ) throws {
+        run.review?.wait(request)
+        // A wait that began without a timeout does not get one from a deploy (W107).
+        let hasBegun: Bool =
+            request.timeout != nil && run.state.core.wasWaiting(at: request.name, in: request.scope)
         let (node, recorded) = try run.visit(request.name, .next, in: request.scope)
-        var deadline = request.timeout.map { (run.now + $0).rawValue }
+        var deadline = hasBegun && recorded == nil ? nil : request.timeout.map { (run.now + $0).rawValue }
         if case .next(let recordedDeadline, let taken) = recorded {
             if var taken {
                 for index in taken.indices {
@@ -63,7 +67,7 @@ struct RunMessages {
             if !messages.isEmpty { return didTake(messages) }
             if isOverdue { return timeOut() }
         }
-        if recorded == nil, deadline != nil {
+        if recorded.map({ $0 != .next(deadline: deadline, taken: nil) }) ?? (deadline != nil) {
             run.host.record([run.addEntry(.next(deadline: deadline, taken: nil), at: node)])
         }
         run.waits.add(

@@ -152,7 +152,8 @@ struct ScopeRunner {
     func version(_ name: String, in scope: Node, latest: UInt64) throws -> UInt64 {
         try run.requireOpen(scope)
         // A run that passed this point before the marker existed uses version 1, which needs no entry.
-        if run.state.core.history.hasPassed(name, in: scope) { return 1 }
+        run.review?.requireKnownWaits(at: name, in: scope)
+        if run.state.core.hasPassed(name, in: scope) { return 1 }
         let (node, recorded) = try run.visit(name, .version, in: scope)
         guard case .version(let version) = recorded else {
             stage(.version(latest), at: node)
@@ -186,18 +187,28 @@ struct ScopeRunner {
         run.publishPosition(at: scope)
     }
 
-    func skipRemoved(_ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool) throws {
+    func skipRemoved(
+        _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool,
+        _ call: OpenOperation<Void>
+    ) throws {
         try run.requireOpen(scope)
+        run.review?.declaration(of: name, in: scope, abandons: kind != .sleep && !abandonsAttempts)
+        // A sleep that has begun keeps its deadline, so that its end does not depend on the next wake (W107).
+        if kind == .sleep, run.state.core.isInProgress(name, in: scope) {
+            return try run.waits.sleep(name, in: scope, until: .after(.zero), call)
+        }
         // During a rollback, always abandon the removed step's attempts, because they would not be retried.
         let abandons = abandonsAttempts || run.state.core.rollbackCause != nil
         do throws(Divergence) {
             try run.state.core.history.skipRemoved(name, kind, in: scope, abandonsAttempts: abandons)
         } catch { throw run.stall(error) }
+        call.succeed()
     }
 
     /// Reserves both names of a renamed step, or stalls the run if the history has two steps with them.
     func reserve(_ former: String, for step: StepRequest) throws(RunClosed) {
         try run.requireOpen(step.scope)
+        run.review?.declaration(of: former, in: step.scope, abandons: false)
         let used = run.steps.name(of: step)
         do throws(Divergence) {
             try run.state.core.history.reserve(step.name, formerly: former, used: used, in: step.scope)

@@ -33,6 +33,7 @@ struct StepRunner {
             let (node, recorded) = try run.visit(name(of: request), .step, in: request.scope)
             start(request, at: node, recorded, continuation)
         } catch {
+            run.review?.step(request)
             run.compensations.register(interrupted: request)
             continuation.resume(throwing: error)
         }

@@ -174,8 +174,8 @@ final class WorkflowDriver: RunDriver {
     @concurrent func skipRemoved(
         _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool
     ) async throws {
-        try await run.performImmediately {
-            try self.scopes.skipRemoved(name, kind, in: scope, abandonsAttempts: abandonsAttempts)
+        try await run.performOperation {
+            try self.scopes.skipRemoved(name, kind, in: scope, abandonsAttempts: abandonsAttempts, $0)
         }
     }
 

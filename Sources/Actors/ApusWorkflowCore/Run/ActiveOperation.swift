@@ -1,8 +1,7 @@
 import ApusBase
 
-/// An operation of an unfinished join or race that has no history entry yet.
-///
-/// These values are used only to show a run's progress to operators. Replay never reads them.
+/// An operation in progress, with the facts that the history does not record. Operators see the operations
+/// of unfinished joins and races, and a replay reads all of them as a `StoredPosition`.
 package struct ActiveOperation: Hashable, Sendable {
     package enum Kind: UInt8, Sendable {
         case join = 1, race, branch, step, rollback, next, wait
@@ -20,7 +19,8 @@ package struct ActiveOperation: Hashable, Sendable {
     package var path: HistoryPath
     package var kind: Kind
     package var status: Status
-    /// The number of branches of a join or race, or the number of a step's current attempt; otherwise 0.
+    /// The number of branches of a join or race, or the number of a step's current attempt, or the
+    /// `terms` of a wait; otherwise 0.
     package var count: UInt64
     /// When a step's current attempt started, in microseconds since 1970; otherwise 0.
     package var startedAt: UInt64
@@ -30,6 +30,11 @@ package struct ActiveOperation: Hashable, Sendable {
     ) {
         (self.path, self.kind, self.status) = (path, kind, status)
         (self.count, self.startedAt) = (count, startedAt)
+    }
+
+    /// Returns a nonzero hash of a wait's queues or retry limit, with which a deploy check detects a change.
+    package static func terms(queues: [String] = [], retries: Int? = nil) -> UInt64 {
+        queues.reduce(UInt64(clamping: retries ?? .max)) { $0 &+ XXH64.hash(Array($1.utf8)) } % 16_381 + 1
     }
 
     func write(to writer: inout ByteWriter) {
@@ -59,6 +64,14 @@ package struct ActiveOperation: Hashable, Sendable {
     }
 }
 
+extension RunRecord {
+    /// The open operations that neither the history nor `detail` shows to operators.
+    package var displayedOperations: [ActiveOperation] {
+        guard !status.isSuspended, openOperations.first?.status == .running else { return [] }
+        return openOperations.filter { $0.kind != .wait || $0.count == 0 }
+    }
+}
+
 extension RunCore {
     /// Clears the record's open operations and diagnosis, which older format versions cannot store.
     package mutating func clearOpenOperations() {
@@ -67,10 +80,10 @@ extension RunCore {
 
     /// Lists unfinished joins and races, their branches, and the steps and waits in progress.
     ///
-    /// The list is empty for a sequential run, whose `detail` names its only open operation. If the list is
-    /// too large, steps, waits and branches are dropped first.
+    /// If the list is too large, all steps and waits are dropped first, and then branches.
     var openOperations: [ActiveOperation] {
-        guard !forks.isEmpty, forks.count <= ActiveOperation.countMax else { return [] }
+        guard !forks.isEmpty else { return listedWaits }
+        guard forks.count <= ActiveOperation.countMax else { return [] }
         // Exclude finished forks, which a replay reenters only to register compensations.
         let open = forks.filter { history.recordedOperation(at: $0.key) == nil }.sorted {
             $0.key.index < $1.key.index
@@ -86,14 +99,13 @@ extension RunCore {
                 ActiveOperation(.branch, at: history.path(of: branch), ActiveOperation.Status(outcome))
             }
         }
-        if steps.count + waits.count <= ActiveOperation.countMax {
-            operations += runningSteps + unrecordedWaits
-        }
+        let leaves = steps.count + waits.count <= ActiveOperation.countMax ? runningSteps + listedWaits : []
         var bytes = 0
-        return operations.prefix { operation in
+        let fitting = (operations + leaves).prefix { operation in
             bytes += operation.path.description.utf8.count + 16
             return bytes <= ActiveOperation.listBytesMax
         }
+        return Array(bytes <= ActiveOperation.listBytesMax ? fitting : fitting.prefix(operations.count))
     }
 
     private var runningSteps: [ActiveOperation] {
@@ -104,14 +116,20 @@ extension RunCore {
         }
     }
 
-    private var unrecordedWaits: [ActiveOperation] {
-        waits.sorted { $0.key < $1.key }.compactMap { _, wait in
-            guard history.recordedOperation(at: wait.node) == nil else { return nil }
+    private var listedWaits: [ActiveOperation] {
+        waits.sorted { $0.key < $1.key }.compactMap { ticket, wait in
+            let node: Node = steps[ticket]?.node ?? wait.node
+            var (kind, terms) = (ActiveOperation.Kind.wait, UInt64(0))
             switch wait.goal {
-            case .message: return ActiveOperation(.next, at: history.path(of: wait.node), .waiting)
-            case .room: return ActiveOperation(.wait, at: history.path(of: wait.node), .waiting)
+            case .message(let queues, _):
+                if history.recordedOperation(at: node) == nil { kind = .next }
+                terms = ActiveOperation.terms(queues: queues)
+            case .room: break
+            case _ where steps[ticket] != nil || !forks.isEmpty && history.recordedOperation(at: node) != nil:
+                terms = ActiveOperation.terms(retries: steps[ticket]?.retry.retries)
             default: return nil
             }
+            return ActiveOperation(kind, at: history.path(of: node), .waiting, count: terms)
         }
     }
 }

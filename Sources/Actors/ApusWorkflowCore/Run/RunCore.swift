@@ -56,6 +56,7 @@ package struct RunCore: ~Copyable, Sendable {
     package internal(set) var waits: [Ticket: Wait] = [:]
     /// The unfinished joins and races.
     package private(set) var forks: [Node: Fork] = [:]
+    package private(set) var storedPosition: StoredPosition = StoredPosition()
     /// The number of steps in the `held` phase.
     var heldStepCount = 0
     /// Whether a replay is pending for a reason other than a crash.
@@ -119,13 +120,21 @@ package struct RunCore: ~Copyable, Sendable {
         _ name: String, _ kind: OperationKind, in scope: Node
     ) throws(Divergence) -> (node: Node, recorded: HistoryOperation?)? {
         let place = try history.visit(.name(name), kind: kind, in: scope)
-        return history.mayVisit(place.node, place.recorded) ? place : nil
+        var mayVisit: Bool = history.mayVisit(place.node, place.recorded)
+        if !storedPosition.unreachedWaits.isEmpty, place.recorded.map({ $0.isOpen && kind == .next }) ?? true
+        {
+            let path: HistoryPath = history.path(of: place.node)
+            if kind.isScope, storedPosition.waits(under: path) { mayVisit = true }
+            storedPosition.reach(path, kind, executes: mayVisit)
+        }
+        return mayVisit ? place : nil
     }
 
     /// Starts an execution from the top. Recorded operations return their recorded results (W2, W5).
     package mutating func begin() {
-        needsReplay = false
+        (needsReplay, storedPosition) = (false, StoredPosition())
         guard record.status == .rollingBack || record.failure != nil else {
+            storedPosition = StoredPosition(record, history)
             record.status = .running
             return
         }
@@ -286,7 +295,11 @@ package struct RunCore: ~Copyable, Sendable {
         let activity = RunActivity(steps: steps, waits: waits, forks: forks, history: history)
         record.status = rollbackCause == nil ? activity.status : .rollingBack
         (record.detail, record.statusChangedAt) = (activity.detail, activity.startedAt)
-        (record.openOperations, record.diagnosis) = (openOperations, activity.diagnosis)
+        record.diagnosis = activity.diagnosis
+        if hasReplayedAllBranches { storedPosition = StoredPosition() }
+        // Keep the stored position until a replay has reached it.
+        guard storedPosition.unreachedWaits.isEmpty, !isClosed, !needsReplay else { return }
+        record.openOperations = openOperations
     }
 }
 
@@ -324,7 +337,7 @@ extension RunCore {
     package mutating func stall(_ reason: String, isQuarantined: Bool, at time: Timestamp) {
         let isNew = record.detail != reason
         let since = isNew ? time : Timestamp(rawValue: record.statusChangedAt)
-        transition(to: .stalled, at: since, detail: reason, failure: rollbackCause)
+        transition(to: .stalled, at: since, detail: reason, failure: rollbackCause, keepsPosition: true)
         (self.isQuarantined, needsReplay) = (isQuarantined, false)
     }
 
@@ -333,11 +346,13 @@ extension RunCore {
 
     /// Pauses the run. `why` is a human-readable note that names the requester.
     package mutating func pause(_ why: String, at time: Timestamp) {
-        transition(to: .paused, at: time, detail: why, failure: rollbackCause ?? record.failure)
+        transition(
+            to: .paused, at: time, detail: why, failure: rollbackCause ?? record.failure, keepsPosition: true)
     }
 
     package mutating func resume(at time: Timestamp) {
-        transition(to: record.failure == nil ? .running : .rollingBack, at: time, failure: record.failure)
+        let status: StoredRunStatus = record.failure == nil ? .running : .rollingBack
+        transition(to: status, at: time, failure: record.failure, keepsPosition: true)
     }
 
     /// Cancels the run with a rollback.
@@ -388,10 +403,12 @@ extension RunCore {
     }
 
     private mutating func transition(
-        to status: StoredRunStatus, at time: Timestamp, detail: String = "", failure: FailureRecord? = nil
+        to status: StoredRunStatus, at time: Timestamp, detail: String = "", failure: FailureRecord? = nil,
+        keepsPosition: Bool = false
     ) {
+        let position: [ActiveOperation] = keepsPosition ? record.openOperations : []
         record = record.transitioned(to: status, since: time.rawValue, detail: detail, failure: failure)
-        isChanged = true
+        (record.openOperations, isChanged) = (position, true)
     }
 }
 

@@ -93,7 +93,7 @@ extension FailureRecord {
 
 extension HistoryPath {
     /// The operation's own name, without the scopes and loop iterations around it.
-    var name: String {
+    package var name: String {
         for case .name(let name) in components.reversed() { return name }
         return ""
     }

@@ -64,7 +64,7 @@ package struct RunRecord: Hashable, Sendable {
     package var links = RunLinks()
     package var inputDigest = InputDigest.empty
     package var pendingCommand: PendingCommand?
-    /// The operations of unfinished joins and races, as of the last `RunCore.updateStatus` call.
+    /// The waits and the unfinished joins and races, as of the last `RunCore.updateStatus` call.
     package var openOperations: [ActiveOperation] = []
     package var diagnosis = RunDiagnosis()
 

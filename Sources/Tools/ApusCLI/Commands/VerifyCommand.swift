@@ -18,6 +18,12 @@ struct VerifyCommand: AsyncParsableCommand {
             The command exits with status 1 if it finds a problem or cannot decide.
             """)
 
+    private static let limits: String = """
+        not checked: logic, closures, arguments of recorded operations, uuid() and random() values, \
+        operations that no run has reached, retry delays, step timeouts, limits, task names, message \
+        filters, batch sizes, failFast, endOfParent, defaults, raw values, optionals erased from states or \
+        messages, schedule names, streams, clients
+        """
     private static let partitionsPerBatch: Int = 64
     private static let bytesPerBatch: Int = 8 << 20
 
@@ -96,7 +102,7 @@ struct VerifyCommand: AsyncParsableCommand {
                 Console.printError(
                     "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
             }
-            Console.printError("not checked: logic, defaults, raw values, erased optionals, streams, clients")
+            Console.printError(Self.limits)
             try report(check)
         }
     }
@@ -144,18 +150,14 @@ struct VerifyCommand: AsyncParsableCommand {
                 lines(check.problems), lines(check.warnings ?? []).map { "warning: \($0)" }
             )
             let ignored = check.ignoredDeclarations
-            let verdict = check.problems.contains { $0.reason.hasPrefix("undecided") } ? " or undecided" : ""
+            let undecided: Int = check.undecidedCount ?? 0
             let summary =
                 check.hasPassed
                 ? warnings.isEmpty ? "all compatible" : "compatible, with warnings"
-                : "\(check.incompatibleCount) incompatible\(verdict)"
+                : "\(check.incompatibleCount - undecided) incompatible"
+                    + (undecided == 0 ? "" : ", \(undecided) undecided")
                     + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
             Console.print(warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
-        }
-        if rollback, !check.hasPassed {
-            Console.printError(
-                "do not change the earlier release as advised above; let these runs end first, or deploy the "
-                    + "later release again, which resumes stalled runs and parked actors")
         }
         if !check.hasPassed { throw ExitCode(1) }
     }

@@ -33,15 +33,20 @@ package struct DeployCheck: Codable, Sendable {
     package private(set) var warnings: [Problem]?
     /// The names of the undecided findings that the operator has accepted.
     package var accepted: [String]?
+    /// The number of actors in `incompatibleCount` whose findings are all undecided.
+    package private(set) var undecidedCount: Int?
 
     package init(cluster: String, kinds: [String]) { (self.cluster, self.kinds) = (cluster, kinds) }
 
     package var hasPassed: Bool { problems.isEmpty && ignoredDeclarations.isEmpty }
 
-    package mutating func add(problems found: [String], warnings noted: [String], of actor: ActorAddress) {
-        if !found.isEmpty { incompatibleCount += 1 }
+    package mutating func add(
+        problems found: [String], undecided: [String], warnings noted: [String], of actor: ActorAddress
+    ) {
+        if !found.isEmpty || !undecided.isEmpty { incompatibleCount += 1 }
+        if found.isEmpty, !undecided.isEmpty { undecidedCount = (undecidedCount ?? 0) + 1 }
         var all = warnings ?? []
-        Self.add(found, of: actor, to: &problems)
+        Self.add(found + undecided, of: actor, to: &problems)
         Self.add(noted, of: actor, to: &all)
         warnings = all
     }

@@ -1,0 +1,86 @@
+/// The waits and branches that a run had reached before its current execution began (W106).
+///
+/// The history alone cannot show them, because a wait without a timeout, a queued step and a finished branch
+/// of an open join have no entry.
+package struct StoredPosition: Sendable {
+    package private(set) var operations: [ActiveOperation] = []
+    /// The waits without an entry that the replay has not reached yet.
+    package private(set) var unreachedWaits: [ActiveOperation] = []
+
+    /// Whether the waits are known. A large join lists only itself and its branches.
+    package var isComplete: Bool {
+        operations.last.map { ![.join, .race, .branch].contains($0.kind) } ?? true
+    }
+
+    /// Returns whether a scope is in a branch that has returned or thrown.
+    package func hasFinished(_ scope: HistoryPath) -> Bool {
+        operations.contains { $0.kind == .branch && $0.status != .running && scope.isUnder($0.path) }
+    }
+
+    /// Returns whether the run was waiting at or under `path`, which the replay has not reached before.
+    func waits(under path: HistoryPath) -> Bool { unreachedWaits.contains { $0.mayBeUnder(path) } }
+
+    /// Removes the wait at a new operation. If that executes, also removes the waits that it replaces.
+    mutating func reach(_ path: HistoryPath, _ kind: OperationKind, executes: Bool) {
+        let scope = HistoryPath(path.components.dropLast())
+        unreachedWaits.removeAll { wait in
+            if kind.isScope, wait.mayBeUnder(path) { return false }
+            return wait.path == path
+                || wait.mayBeUnder(scope) && (executes || kind == .next && wait.isUnnamed)
+        }
+    }
+}
+
+extension StoredPosition {
+    init(_ record: RunRecord, _ history: WorkflowCore) {
+        operations = record.openOperations
+        unreachedWaits = operations.filter { $0.status == .waiting && history.isUnrecorded($0.path) }
+        // Release 0.4 stored only a description of a sequential wait. It is outdated after a crash.
+        if operations.isEmpty, record.status == .waiting, record.crashWakeCount == 0,
+            record.detail.hasPrefix("a message in")
+        {
+            unreachedWaits = [ActiveOperation(.next, at: HistoryPath([]), .waiting)]
+        }
+    }
+}
+
+extension RunCore {
+    /// Returns whether the run was waiting at an operation that has no entry.
+    package func wasWaiting(at name: String, in scope: Node) -> Bool {
+        !storedPosition.unreachedWaits.isEmpty
+            && storedPosition.waits(under: history.path(of: name, in: scope))
+    }
+
+    /// Returns whether the run was still inside a recorded operation.
+    package func isInProgress(_ name: String, in scope: Node) -> Bool {
+        history.isInProgress(name, in: scope) && !storedPosition.waits(under: history.path(of: scope))
+    }
+
+    /// Returns whether older code, which had no operation with this name, has already passed this point.
+    package func hasPassed(_ name: String, in scope: Node) -> Bool {
+        let path: HistoryPath = history.path(of: scope)
+        return history.hasPassed(name, in: scope)
+            || history.node(named: name, in: scope) == nil
+                && (storedPosition.waits(under: path) || storedPosition.hasFinished(path))
+    }
+}
+
+extension ActiveOperation {
+    fileprivate var isUnnamed: Bool { path.components.isEmpty }
+    fileprivate func mayBeUnder(_ scope: HistoryPath) -> Bool { isUnnamed || path.isUnder(scope) }
+}
+
+extension WorkflowCore {
+    /// Returns whether an operation has no entry, and none of its scopes has ended.
+    fileprivate func isUnrecorded(_ path: HistoryPath) -> Bool {
+        var item: Item? = items[0]
+        for component in path.components {
+            if item?.entry?.operation.isOpen == false { return false }
+            if case .loop(let current, _, _)? = item?.entry?.operation, component != .iteration(current) {
+                return false
+            }
+            item = item?.children[component].map { items[Int($0)] }
+        }
+        return item?.entry == nil
+    }
+}

@@ -1,0 +1,254 @@
+import Apus
+import ApusBase
+import ApusClient
+import ApusProtocol
+import ApusTesting
+import ApusWorkflowCore
+import Testing
+
+private typealias Flow = Workflow<Subject>
+
+/// A workflow in two releases. Its second argument is true in the later release.
+private struct Change: Sendable {
+    let name: String
+    /// Whether the check names this change as not checked, so that it passes although the effects differ.
+    let isUnchecked: Bool
+    let body: @Sendable (inout Flow, Bool) async throws -> Void
+
+    init(
+        _ name: String, isUnchecked: Bool = false,
+        _ body: @escaping @Sendable (inout Flow, Bool) async throws -> Void
+    ) {
+        (self.name, self.isUnchecked, self.body) = (name, isUnchecked, body)
+    }
+}
+
+/// Executes the change that its key names. The variant `control` keeps the earlier release.
+private struct Subject: DurableActor {
+    struct State: DurableState { var effects: [String] = [] }
+    struct Queues: Declarations { let go = Queue<Bool>(), other = Queue<Bool>(), noise = Queue<Bool>() }
+    var isDeployed = false
+
+    func run(_ workflow: inout Flow) async throws {
+        let key = workflow.key.parts
+        guard let change = changes.first(where: { $0.name == key[0] }) else {
+            return try await workflow.wait()
+        }
+        try await change.body(&workflow, isDeployed && key[1] != "control")
+        try await workflow.note("end")
+    }
+}
+
+private struct Subjects: Registry { var subject = Subject() }
+
+extension Workflow where Definition == Subject {
+    /// Records an effect with its time.
+    fileprivate mutating func note(_ effect: String) async throws {
+        try await turn(effect) { $0.state.effects.append("\(effect) at \($0.now.rawValue / 60_000_000)") }
+    }
+
+    fileprivate mutating func wait(
+        _ name: String = "wait", hours: Int? = nil, isOther: Bool = false
+    ) async throws {
+        guard let hours else {
+            _ = try await next(name, from: isOther ? \.other : \.go)
+            return
+        }
+        _ = try await next(name, from: isOther ? \.other : \.go, within: .hours(hours))
+    }
+
+    fileprivate mutating func guarded(_ isNew: Bool) async throws {
+        if isNew, try await version("guard", latest: 2) > 1 { try await note("new") }
+    }
+
+    fileprivate mutating func failing(retries: Int?, minutes: Int = 4) async throws {
+        let policy = RetryPolicy(
+            retries: retries, initial: .minutes(minutes), factor: 1, cap: .minutes(minutes))
+        try? await step("flaky", retry: policy) { () -> Void in
+            if StepAttempt.current?.number ?? 0 < 9 { throw Outage() }
+        }
+    }
+
+    fileprivate mutating func awaitChild(_ key: String = "idle", hours: Int? = nil) async throws {
+        guard let hours else { return try await awaitRun("child", \Subjects.subject, key) }
+        _ = try await awaitRun("child", \Subjects.subject, key, within: .hours(hours))
+    }
+}
+
+private struct Outage: Error {}
+private let waiting = Branch<Subject, NoOutput>("waiting") { try await $0.wait() }
+private let sleeping = Branch<Subject, NoOutput>("sleeping") { try await $0.sleep("nap", for: .hours(1)) }
+private let unserved = RemoteTask<Int, Int>("unserved")
+
+private let changes: [Change] = [
+    // A wait without a timeout.
+    Change("unchanged") { run, _ in try await run.wait() },
+    Change("version before wait") { run, isNew in
+        try await run.guarded(isNew)
+        try await run.wait()
+    },
+    Change("version before fresh loop") { run, isNew in
+        try await run.guarded(isNew)
+        try await run.loop("loop") { loop -> LoopStep<NoOutput> in
+            try await loop.guarded(isNew)
+            try await loop.wait()
+            return .done
+        }
+    },
+    Change("operation before wait") { run, isNew in
+        if isNew { try await run.note("new") }
+        try await run.wait()
+    },
+    Change("removed wait") { run, isNew in if !isNew { try await run.wait() } },
+    Change("declared removal of wait") { run, isNew in
+        if isNew { try await run.removed("wait", was: .next) } else { try await run.wait() }
+    },
+    Change("wait becomes sleep") { run, isNew in
+        if isNew { try await run.sleep("wait", for: .hours(1)) } else { try await run.wait() }
+    },
+    Change("other queue") { try await $0.wait(isOther: $1) },
+    Change("added timeout") { try await $0.wait(hours: $1 ? 1 : nil) },
+    // A wait with a timeout.
+    Change("changed timeout") { try await $0.wait(hours: $1 ? 3 : 1) },
+    Change("removed timeout") { try await $0.wait(hours: $1 ? nil : 1) },
+    Change("other queue with timeout") { try await $0.wait(hours: 3, isOther: $1) },
+    Change("renamed wait with timeout") { try await $0.wait($1 ? "new" : "old", hours: 1) },
+    Change("declared removal of wait with timeout") { run, isNew in
+        if isNew { try await run.removed("wait", was: .next) } else { try await run.wait(hours: 1) }
+    },
+    Change("message filter", isUnchecked: true) { run, isNew in
+        _ = try await run.next("wait", from: \.go) { _ in !isNew }
+    },
+    // A sleep.
+    Change("changed sleep") { try await $0.sleep("nap", for: .hours($1 ? 3 : 1)) },
+    Change("removed sleep") { run, isNew in if !isNew { try await run.sleep("nap", for: .hours(1)) } },
+    Change("declared removal of sleep") { run, isNew in
+        if isNew {
+            try await run.removed("nap", was: .sleep)
+        } else {
+            try await run.sleep("nap", for: .hours(1))
+        }
+    },
+    // A step between attempts, and a queued step.
+    Change("same retry limit") { run, _ in try await run.failing(retries: 5) },
+    Change("exhausted retry limit") { try await $0.failing(retries: $1 ? 1 : nil) },
+    Change("lowered retry limit") { try await $0.failing(retries: $1 ? 5 : nil) },
+    Change("raised retry limit") { try await $0.failing(retries: $1 ? 7 : 5) },
+    Change("retry delay", isUnchecked: true) { try await $0.failing(retries: 5, minutes: $1 ? 9 : 4) },
+    Change("declared removal of retrying step") { run, isNew in
+        if isNew { try await run.removed("flaky", was: .step) } else { try await run.failing(retries: 5) }
+    },
+    Change("version before remote step") { run, isNew in
+        try await run.guarded(isNew)
+        _ = try await run.step("job", on: unserved, input: 1)
+    },
+    // A call, here to a run that never ends.
+    Change("added call timeout") { try await $0.awaitChild(hours: $1 ? 1 : nil) },
+    Change("changed call timeout") { try await $0.awaitChild(hours: $1 ? 3 : 1) },
+    Change("removed call timeout") { try await $0.awaitChild(hours: $1 ? nil : 1) },
+    // An open join or race.
+    Change("unchanged race") { run, _ in _ = try await run.race("fork", waiting, sleeping) },
+    Change("unchanged stoppable work") { run, _ in
+        try await run.run("fork", until: \.other) { try await $0.wait() }
+    },
+    Change("added branch") { run, isNew in
+        _ = isNew ? try await run.race("fork", waiting, sleeping) : try await run.race("fork", waiting)
+    },
+    Change("removed branch") { run, isNew in
+        if isNew {
+            _ = try await run.join("fork", sleeping)
+        } else {
+            _ = try await run.join("fork", waiting, sleeping)
+        }
+    },
+    Change("join becomes race") { run, isNew in
+        if isNew {
+            _ = try await run.race("fork", waiting, sleeping)
+        } else {
+            _ = try await run.join("fork", waiting, sleeping)
+        }
+    },
+    Change("version in branches") { run, isNew in
+        try await run.forEach("fork", over: [true, false]) { branch, waits in
+            try await branch.guarded(isNew)
+            if waits { try await branch.wait() }
+        }
+    },
+    Change("operation in finished branch") { run, isNew in
+        try await run.forEach("fork", over: [true, false]) { branch, waits in
+            if waits { try await branch.wait() } else if isNew { try await branch.note("new") }
+        }
+    },
+    Change("version in large join") { run, isNew in
+        try await run.forEach("fork", over: Array(0..<65)) { branch, item in
+            if item == 0 { try await branch.guarded(isNew) }
+            try await branch.wait()
+        }
+    },
+    Change("concurrency of join", isUnchecked: true) { run, isNew in
+        _ = try await run.join("fork", limit: isNew ? 2 : 1, waiting, sleeping)
+    },
+]
+
+@Suite("The deploy check's verdicts for pending operations", .timeLimit(.minutes(3)))
+struct PendingVerdictTests {
+    @Test("W106 to W108: a change passes exactly if the run has the same effects, whenever its actor wakes")
+    func verdictsAreTrue() async throws {
+        let node = try await TestNode(Subjects(), timeout: .seconds(120))
+        let (variants, next) = (
+            ["control", "quiet", "woken", "paused"], Subjects(subject: Subject(isDeployed: true))
+        )
+        try await node.client.subject("idle").create()
+        for change in changes {
+            for variant in variants { try await node.client.subject(change.name, variant).create() }
+        }
+        try await node.advance(by: .minutes(10))
+        var verdicts: [String: [DeployFinding]] = [:]
+        for change in changes {
+            try await node.client.subject(change.name, "paused").steer(.pause(reason: ""))
+            for variant in ["control", "quiet", "paused"] {
+                let path = node.client.subject(change.name, variant).address.description
+                verdicts[change.name + variant] = try await node.check(path, with: next)
+            }
+        }
+        try await node.settle()
+        try node.deploy(next)
+        for change in changes { try await node.client.subject(change.name, "paused").steer(.resume) }
+        try await node.advance(by: .minutes(1))
+        for change in changes { try await node.client.subject(change.name, "woken").send(true, to: \.noise) }
+        try await node.advance(by: .hours(2))
+        for change in changes {
+            for variant in variants {
+                try await node.client.subject(change.name, variant).send(true, to: \.go)
+            }
+        }
+        try await node.advance(by: .hours(2))
+        for change in changes {
+            var outcomes: [[String]] = []
+            for variant in variants {
+                let end = try await node.client.subject(change.name, variant).snapshot()
+                outcomes.append(end.state.effects + [end.run?.status ?? ""])
+            }
+            let (isSame, found) = (Set(outcomes).count == 1, verdicts[change.name + "quiet"] ?? [])
+            let passes = found.allSatisfy { $0.severity == .warning }
+            let comment: Comment = "\(change.name): \(outcomes), \(found.map(\.reason))"
+            #expect(change.isUnchecked ? passes && !isSame : passes == isSame, comment)
+            #expect(
+                verdicts[change.name + "paused"] == found && verdicts[change.name + "control"] == [], comment)
+            #expect(!found.contains { $0.inRollback.reason.contains("`version`") }, comment)
+        }
+    }
+
+    @Test(
+        "W106: a wait that release 0.4 stored is recognized, except after a crash",
+        arguments: [WakeTime.never, .interrupted])
+    func earlierWaitIsRecognized(wake: WakeTime) throws {
+        var core = RunCore(
+            RunRecord(status: .waiting, since: 1, detail: "a message in \"go\"", startedAt: 1), wake: wake)
+        core.begin()
+        let before = core.hasPassed("before", in: .root)
+        _ = try core.visit("wait", .next, in: .root)
+        let after = core.hasPassed("after", in: .root)
+        #expect(before == (wake == .never) && !after)
+    }
+}
