@@ -30,9 +30,8 @@ package struct DeployFinding: Hashable, Sendable {
     ) {
         (self.reason, self.severity) = (advice.map { "\(reason); \($0)" } ?? reason, severity)
         let remedy = "; let this work end first, or deploy the later release again to resume it"
-        (rollbackReason, rollbackSeverity) = (
-            reason + (severity == .problem ? remedy : ""), inRollback ?? severity
-        )
+        rollbackReason = severity == .problem ? reason + remedy : reason
+        rollbackSeverity = inRollback ?? severity
     }
 
     /// Returns advice for a stored property that a state type does not decode.
@@ -45,27 +44,37 @@ package struct DeployFinding: Hashable, Sendable {
 
     /// Checks that `type` decodes a stored value, reads all of it, and does not change it. Runs user code.
     /// - Parameter state: The coding of a state; nil for a value that is never rewritten, such as a message.
+    /// - Parameter isResult: Whether the value is an operation's result, whose type the schema test omits.
     package static func findings<Value: Codable>(
-        in stored: [UInt8], as type: Value.Type, subject: String, state: StateCoding? = nil
+        in stored: [UInt8], as type: Value.Type, subject: String, state: StateCoding? = nil,
+        isResult: Bool = false
     ) -> [DeployFinding] {
         let json = state?.withCurrentNames(stored) ?? stored
-        do { return try compare(json, with: type, subject, state) } catch {
+        do { return try compare(json, with: type, subject, state, isResult) } catch {
             return [Self("\(subject) cannot be decoded as \(type): \(PayloadCoding.explain(error))")]
         }
     }
 
     private static func compare<Value: Codable>(
-        _ json: [UInt8], with type: Value.Type, _ subject: String, _ state: StateCoding?
+        _ json: [UInt8], with type: Value.Type, _ subject: String, _ state: StateCoding?, _ isResult: Bool
     ) throws -> [DeployFinding] {
         let value = try PayloadCoding.decodeWithPaths(type, from: json)
-        if (try? PayloadCoding.encode(value)) == json || value is NoInput || value is NoOutput { return [] }
+        let isExact: Bool = (try? PayloadCoding.encode(value)) == json
+        if isExact && !isResult || value is NoInput || value is NoOutput { return [] }
         let trace = try PayloadCoding.trace(type, in: json)
+        // A nil is not stored, so a rollback cannot tell it from a property that the later release removed.
+        let absent = isResult ? trace.all.flatMap { $0.missingNames.subtracting($0.children.keys) } : []
+        var found = Set(absent).sorted().map { name in
+            let reason = "\(subject) lacks \"\(name)\", which is nil or was removed by the later release"
+            return Self(reason, .compatible(), inRollback: .undecided(name))
+        }
+        if isExact { return found }
         var unread = try UnreadValues(in: json, trace, removed: state?.removals ?? [])
         // Ignore the members that the type encodes without decoding them.
         let plain = try? PayloadCoding.encode(trace.value as? Value ?? value)
         let lost = plain.flatMap { try? unread.reattach(to: $0, of: type, isTurn: false) } ?? []
         let unidentified = Set(lost + (unread.tree?.unidentifiedPaths ?? []).map(\.dotted))
-        var found = unidentified.union(unread.paths).sorted().map { path in
+        found += unidentified.union(unread.paths).sorted().map { path in
             let finding = Self(unread: path, in: subject, missing: Set(trace.all.flatMap(\.missingNames)))
             return state == nil ? finding : finding.inState(type, path, isKept: !unidentified.contains(path))
         }
@@ -79,19 +88,6 @@ package struct DeployFinding: Hashable, Sendable {
             found.append(Self(reason, .warning, inRollback: .undecided(name)))
         }
         return found
-    }
-
-    /// Reports the optional properties that an operation's result lacks. A nil is not stored, so a rollback
-    /// cannot tell it from a property that the later release removed, and the schema test omits these types.
-    static func absentOptionals<Value: Codable>(
-        in json: [UInt8], as type: Value.Type, subject: String
-    ) -> [Self] {
-        let objects: [DecodingTrace] = (try? PayloadCoding.trace(type, in: json).all) ?? []
-        return Set(objects.flatMap { $0.missingNames.subtracting($0.children.keys) }).sorted().map { name in
-            let reason =
-                "\(subject) lacks \"\(name)\"; if the later release removed it, the code reads a wrong nil"
-            return Self(reason, .compatible(), inRollback: .undecided(name))
-        }
     }
 
     /// Judges a stored property that the code does not read. If the code also requests `missing` members, the

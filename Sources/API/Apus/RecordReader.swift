@@ -25,22 +25,21 @@ struct RecordReader: Sendable {
         _ type: Value.Type, from bytes: [UInt8], message: TakenMessage? = nil
     ) throws -> Value {
         let value = try read(type, message: message) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
-        guard let report = driver.reportFinding, let type = type as? any Codable.Type else { return value }
-        check(bytes, as: type)
+        guard driver.reportFinding != nil, let type = type as? any Codable.Type else { return value }
         // Users cannot remove the properties of the agents' own types.
-        if message == nil, !String(reflecting: type).hasPrefix("ApusAgents.") {
-            DeployFinding.absentOptionals(in: bytes, as: type, subject: "the result of \"\(name)\"").forEach(
-                report)
-        }
+        check(bytes, as: type, isResult: message == nil && !String(reflecting: type).hasPrefix("ApusAgents."))
         return value
     }
 
     /// Reports the findings of a recorded value, if a deploy check is replaying the run.
-    func check<Value: Codable>(_ bytes: [UInt8], as type: Value.Type, isLoopState: Bool = false) {
+    func check<Value: Codable>(
+        _ bytes: [UInt8], as type: Value.Type, isLoopState: Bool = false, isResult: Bool = false
+    ) {
         guard let report = driver.reportFinding else { return }
         let subject = "\(isLoopState ? "the state of the loop" : "the recorded value of") \"\(name)\""
         let coding: StateCoding? = isLoopState ? .shared(for: type) : nil
-        DeployFinding.findings(in: bytes, as: type, subject: subject, state: coding).forEach(report)
+        DeployFinding.findings(in: bytes, as: type, subject: subject, state: coding, isResult: isResult)
+            .forEach(report)
     }
 
     /// Returns the result of `decode`. If decoding fails, stalls the run and throws.

@@ -22,44 +22,40 @@ struct ReplayReview {
         return position.operations.first { $0.path == path && $0.count > 0 }
     }
 
-    private func doubt(_ name: String, _ change: String, advice: String = "guard the change with `version`") {
+    private func doubt(_ name: String, _ change: String, advice: String? = "guard the change with `version`")
+    {
         check.report(DeployFinding("\"\(name)\" \(change)", .undecided(name), advice: advice))
     }
 
-    private func compareTimeout(of name: String, recorded deadline: UInt64?, hasTimeout: Bool) {
+    private func compareTimeout(of name: String, _ deadline: UInt64?, _ hasTimeout: Bool) {
         if deadline != nil, !hasTimeout { doubt(name, "is waiting with a timeout, which the code removes") }
         guard deadline == nil, hasTimeout else { return }
-        check.report(
-            DeployFinding("\"\(name)\" began without a timeout, and continues without one", .warning))
+        check.report(DeployFinding("\"\(name)\" began without a timeout, and does not get one", .warning))
     }
 
-    /// Reports a new `version` call or timeout in a join that is too large to list its waits.
+    /// Reports a `version` call or a timeout that may be new, in a join that is too large to list its waits.
     func requireKnownWaits(at name: String, in scope: Node) {
-        guard !position.isComplete, history.branch(of: scope) != .root,
-            history.node(named: name, in: scope) == nil,
+        guard !position.isComplete, history.branch(of: scope) != .root, entry(name, in: scope) == nil,
             history.unvisitedOperations(in: scope).isEmpty
         else { return }
-        doubt(
-            name, "may apply to waiting branches of a large join",
-            advice: "if it is new, let the join end first")
+        doubt(name, "also applies to the waiting branches of a large join, if it is new", advice: nil)
     }
 
     func wait(_ request: MessageWaitRequest) {
         let (name, scope, hasTimeout) = (request.name, request.scope, request.timeout != nil)
-        var isOtherQueue = listing(name, in: scope).map {
-            $0.count != ActiveOperation.terms(queues: request.queues)
-        }
+        var queues: [String] = request.queues
         switch entry(name, in: scope) {
-        case .next(_, let taken?):
-            isOtherQueue = taken.contains {
-                !request.queues.contains(run.host.kind.storedNames.queue($0.queue))
-            }
-        case .next(let deadline, nil): compareTimeout(of: name, recorded: deadline, hasTimeout: hasTimeout)
-        case _ where run.state.core.wasWaiting(at: name, in: scope):
-            compareTimeout(of: name, recorded: nil, hasTimeout: hasTimeout)
+        case .next(_, let taken?): queues = taken.map { run.host.kind.storedNames.queue($0.queue) }
+        case .next(let deadline, nil): compareTimeout(of: name, deadline, hasTimeout)
+        case _ where run.state.core.wasWaiting(at: name, in: scope): compareTimeout(of: name, nil, hasTimeout)
         default: if hasTimeout { requireKnownWaits(at: name, in: scope) }
         }
-        if isOtherQueue == true { doubt(name, "now reads other queues") }
+        let isListed = listing(name, in: scope).map {
+            $0.count == ActiveOperation.terms(queues: request.queues)
+        }
+        if isListed == false || !queues.allSatisfy(request.queues.contains) {
+            doubt(name, "reads other queues")
+        }
     }
 
     func call(_ name: String, in scope: Node, to target: ActorAddress, hasTimeout: Bool) {
@@ -67,52 +63,45 @@ struct ReplayReview {
         case .call(let sent, _, _) where sent.target != "\(target)",
             .send(let sent) where sent.target != "\(target)":
             doubt(name, "now addresses another actor, for example because of an added or removed `uuid()`")
-        case .call(_, let deadline, .waiting):
-            compareTimeout(of: name, recorded: deadline, hasTimeout: hasTimeout)
+        case .call(_, let deadline, .waiting): compareTimeout(of: name, deadline, hasTimeout)
         default: break
         }
     }
 
     func step(_ request: StepRequest) {
-        let name: String = run.steps.name(of: request)
+        let (name, scope) = (run.steps.name(of: request), request.scope)
         guard run.state.core.rollbackCause == nil,
-            case .step(.retrying(_, let uncounted), let attempts, let failures, _) = entry(
-                name, in: request.scope)
+            case .step(.retrying(_, let uncounted), let attempts, let failures, _) = entry(name, in: scope)
         else { return }
         let terms: UInt64 = ActiveOperation.terms(retries: request.retry.retries)
-        if listing(name, in: request.scope).map({ $0.status == .waiting && $0.count != terms }) == true
+        if listing(name, in: scope).map({ $0.status == .waiting && $0.count != terms }) == true
             || request.retry.isExhausted(after: attempts - min(attempts, uncounted))
         {
-            doubt(name, "is between attempts, and has another retry limit now, which can make it fail")
+            doubt(name, "is between attempts, and its changed retry limit can change its outcome")
         }
-        if failures.last?.isLeased == true, request.job == nil {
-            doubt(name, "runs on a worker, but is local now")
-        }
+        if failures.last?.isLeased == true, request.job == nil { doubt(name, "is running on a worker") }
     }
 
     func fork(_ request: ForkRequest, isRace: Bool) {
         guard let old = listing(request.name, in: request.scope),
             old.count != request.branches.count || isRace != (old.kind == .race)
         else { return }
-        doubt(
-            request.name, "is in progress, and has other branches or another kind when its actor next wakes")
+        doubt(request.name, "is in progress, and changes its branches or kind when its actor next wakes")
     }
 
     /// Reviews `removed` or `formerly:`. `abandons` is true if the operation would end without consent.
     func declaration(of name: String, in scope: Node, abandons: Bool) {
         guard history.node(named: name, in: scope) != nil else { return }
+        let reason = "the history has the removed or renamed operation \"\(name)\""
         let advice = "keep its declaration, and do not reuse the name, which this check cannot see"
-        check.report(
-            DeployFinding("the history has the removed or renamed \"\(name)\"", .warning, advice: advice))
+        check.report(DeployFinding(reason, .warning, advice: advice))
         guard abandons, run.state.core.isInProgress(name, in: scope) else { return }
         doubt(name, "is in progress, and is abandoned when its actor next wakes")
     }
 
     /// Reviews an operation at which the replay stops.
     func stop(at name: String, in scope: Node) {
-        guard run.state.core.rollbackCause == nil, position.hasFinished(history.path(of: scope)),
-            entry(name, in: scope) == nil
-        else { return }
+        guard position.hasFinished(history.path(of: scope)), entry(name, in: scope) == nil else { return }
         doubt(name, "is new in a finished branch, and executes when its actor next wakes")
     }
 
@@ -131,9 +120,7 @@ struct ReplayReview {
         }
         for wait in position.unreachedWaits where wait.kind == .next {
             let name: String = wait.path.name.isEmpty ? "next" : wait.path.name
-            doubt(
-                name,
-                "is waiting for a message, but the code does something else there when its actor next wakes")
+            doubt(name, "waits for a message, but the code does something else when its actor next wakes")
         }
         for node in run.compensations.unregistered(under: .root) {
             let step: String = history.path(of: node).components.dropLast().last?.description ?? ""

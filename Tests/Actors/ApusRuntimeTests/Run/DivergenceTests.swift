@@ -41,7 +41,7 @@ struct DivergenceTests {
                 try await workflow.step("first") { log.record("first") }
                 _ = try await workflow.next("wait", from: \.jobs)
                 try await workflow.step("third") { log.record("beyond") }
-            }, expectedPhrases: [#""wait""#, "new next", "step second"]),
+            }, expectedPhrases: [#""wait""#, "new wait", "step second"]),
         Change(
             name: "an inserted step",
             code: { workflow, log in
