@@ -4,22 +4,34 @@ package struct DeployFinding: Hashable, Sendable {
         /// The stored work would stop, or continue with other values.
         case problem
         /// The stored data cannot show whether the change is harmless. The check fails unless the operator
-        /// accepts this name. A finding with an empty reason withdraws those with its name.
+        /// accepts this name.
         case undecided(String)
         /// The stored work continues with the same values.
         case warning
+        /// Nothing is reported. If `resolves` is set, the undecided findings with that name are withdrawn.
+        case compatible(resolves: String? = nil)
     }
 
-    package let reason: String
-    package let severity: Severity
-    private var rollbackReason: String?
-    private var rollbackSeverity: Severity?
+    package private(set) var reason: String
+    package private(set) var severity: Severity
+    private var rollbackReason: String
+    private var rollbackSeverity: Severity
 
-    /// The finding to report if the code is an earlier release.
-    package var inRollback: DeployFinding { Self(rollbackReason ?? reason, rollbackSeverity ?? severity) }
+    /// The finding to report if the code is an earlier release, which the operator must not change.
+    package var inRollback: DeployFinding {
+        var finding: DeployFinding = self
+        (finding.reason, finding.severity) = (rollbackReason, rollbackSeverity)
+        return finding
+    }
 
-    package init(_ reason: String, _ severity: Severity = .problem) {
-        (self.reason, self.severity) = (reason, severity)
+    /// - Parameter advice: The change of the code that avoids the finding. A rollback omits it.
+    package init(
+        _ reason: String, _ severity: Severity = .problem, advice: String? = nil, inRollback: Severity? = nil
+    ) {
+        (self.reason, self.severity) = (advice.map { "\(reason); \($0)" } ?? reason, severity)
+        let remedy = "; let this work end first, or deploy the later release again to resume it"
+        rollbackReason = severity == .problem ? reason + remedy : reason
+        rollbackSeverity = inRollback ?? severity
     }
 
     /// Returns advice for a stored property that a state type does not decode.
@@ -32,27 +44,37 @@ package struct DeployFinding: Hashable, Sendable {
 
     /// Checks that `type` decodes a stored value, reads all of it, and does not change it. Runs user code.
     /// - Parameter state: The coding of a state; nil for a value that is never rewritten, such as a message.
+    /// - Parameter isResult: Whether the value is an operation's result, whose type the schema test omits.
     package static func findings<Value: Codable>(
-        in stored: [UInt8], as type: Value.Type, subject: String, state: StateCoding? = nil
+        in stored: [UInt8], as type: Value.Type, subject: String, state: StateCoding? = nil,
+        isResult: Bool = false
     ) -> [DeployFinding] {
         let json = state?.withCurrentNames(stored) ?? stored
-        do { return try compare(json, with: type, subject, state) } catch {
+        do { return try compare(json, with: type, subject, state, isResult) } catch {
             return [Self("\(subject) cannot be decoded as \(type): \(PayloadCoding.explain(error))")]
         }
     }
 
     private static func compare<Value: Codable>(
-        _ json: [UInt8], with type: Value.Type, _ subject: String, _ state: StateCoding?
+        _ json: [UInt8], with type: Value.Type, _ subject: String, _ state: StateCoding?, _ isResult: Bool
     ) throws -> [DeployFinding] {
         let value = try PayloadCoding.decodeWithPaths(type, from: json)
-        if (try? PayloadCoding.encode(value)) == json || value is NoInput || value is NoOutput { return [] }
+        let isExact: Bool = (try? PayloadCoding.encode(value)) == json
+        if isExact && !isResult || value is NoInput || value is NoOutput { return [] }
         let trace = try PayloadCoding.trace(type, in: json)
+        // A nil is not stored, so a rollback cannot tell it from a property that the later release removed.
+        let absent = isResult ? trace.all.flatMap { $0.missingNames.subtracting($0.children.keys) } : []
+        var found = Set(absent).sorted().map { name in
+            let reason = "\(subject) lacks \"\(name)\", which is nil or was removed by the later release"
+            return Self(reason, .compatible(), inRollback: .undecided(name))
+        }
+        if isExact { return found }
         var unread = try UnreadValues(in: json, trace, removed: state?.removals ?? [])
         // Ignore the members that the type encodes without decoding them.
         let plain = try? PayloadCoding.encode(trace.value as? Value ?? value)
         let lost = plain.flatMap { try? unread.reattach(to: $0, of: type, isTurn: false) } ?? []
         let unidentified = Set(lost + (unread.tree?.unidentifiedPaths ?? []).map(\.dotted))
-        var found = unidentified.union(unread.paths).sorted().map { path in
+        found += unidentified.union(unread.paths).sorted().map { path in
             let finding = Self(unread: path, in: subject, missing: Set(trace.all.flatMap(\.missingNames)))
             return state == nil ? finding : finding.inState(type, path, isKept: !unidentified.contains(path))
         }
@@ -62,8 +84,8 @@ package struct DeployFinding: Hashable, Sendable {
         }
         // A missing property is new, except in a rollback, where the later release may have erased it.
         for name in Set(trace.all.flatMap { $0.missingNames.intersection($0.children.keys) }).sorted() {
-            found.append(Self("\(subject) lacks \"\(name)\", so the code reads its default", .warning))
-            found[found.count - 1].rollbackSeverity = .undecided(name)
+            let reason = "\(subject) lacks \"\(name)\", so the code reads its default"
+            found.append(Self(reason, .warning, inRollback: .undecided(name)))
         }
         return found
     }
