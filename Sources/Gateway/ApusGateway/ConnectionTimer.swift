@@ -33,6 +33,9 @@ final class ConnectionTimer {
         arm()
     }
 
+    /// Replaces the default interval of keep-alive comments, from the next recorded activity.
+    func setHeartbeat(_ interval: Duration?) { deadlines.requestedHeartbeat = interval }
+
     func recordUpgrade() {
         deadlines.recordUpgrade(now: Self.now(loop))
         arm()

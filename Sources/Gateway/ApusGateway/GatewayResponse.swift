@@ -141,6 +141,9 @@ struct GatewayResponse {
         // Disable buffering in nginx, which would delay events until several kilobytes accumulate.
         head.headers.add(name: "x-accel-buffering", value: "no")
         head.headers.add(name: "x-request-id", value: exchange.requestID)
+        if let millis = exchange.heartbeatMillis {
+            head.headers.add(name: "x-keep-alive-ms", value: "\(millis)")
+        }
         if !exchange.keepAlive || !hasChunks { head.headers.add(name: "connection", value: "close") }
         return head
     }

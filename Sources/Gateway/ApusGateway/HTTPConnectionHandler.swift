@@ -316,6 +316,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         context?.write(wrapOutboundOut(.head(head)), promise: nil)
         if exchange.method == .HEAD { return endStream() }
         guard action == .nothing else { return apply(action) }
+        activity.timer.setHeartbeat(exchange.heartbeatMillis.map { .milliseconds($0) })
         // Write a keep-alive comment, because some clients report the headers only once body data arrives.
         write(body.acceptsComment ? EventStream.keepAliveComment : ByteBuffer(), units: 0)
     }

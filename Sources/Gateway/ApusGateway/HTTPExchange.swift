@@ -19,6 +19,8 @@ final class HTTPExchange {
     let timeLeftHeader: String?
     /// The `Last-Event-ID` header of a reconnecting client.
     let lastEventID: String?
+    /// The interval that the client requested for the keep-alive comments of an event stream.
+    let heartbeatMillis: Int?
     let trace: TraceContext?
     let expectsContinue: Bool
     /// Whether the request has the method and `Accept` header of a browser's `EventSource`.
@@ -82,6 +84,7 @@ final class HTTPExchange {
         idempotencyKey = headers.idempotencyKey
         timeLeftHeader = headers.timeLeft
         lastEventID = headers.lastEventID
+        heartbeatMillis = headers.keepAliveInterval.flatMap { Int($0) }.map { min(max($0, 1_000), 20_000) }
         trace = headers.hasTrace ? Self.trace(head.headers) : nil
         var credentials = peer
         credentials.setToken(Self.accessToken(head, headers))

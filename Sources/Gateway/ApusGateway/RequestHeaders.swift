@@ -10,6 +10,7 @@ struct RequestHeaders {
     private(set) var expect: String?
     private(set) var host: String?
     private(set) var idempotencyKey: String?
+    private(set) var keepAliveInterval: String?
     private(set) var lastEventID: String?
     private(set) var origin: String?
     private(set) var requestID: String?
@@ -33,6 +34,7 @@ struct RequestHeaders {
             case "last-event-id": lastEventID = lastEventID ?? value
             case "origin": origin = origin ?? value
             case "traceparent": hasTrace = true
+            case "x-keep-alive-ms": keepAliveInterval = keepAliveInterval ?? value
             case "x-request-id": requestID = requestID ?? value
             case "x-time-left-ms": timeLeft = timeLeft ?? value
             case "content-encoding", "transfer-encoding", "content-transfer-encoding", "content-range",

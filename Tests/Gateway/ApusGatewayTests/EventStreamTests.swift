@@ -100,6 +100,18 @@ extension RawConnection {
         }
     }
 
+    @Test("A client can request more frequent keep-alive comments, at most one per second")
+    func clientChoosesKeepAliveInterval() async throws {
+        var configuration = GatewayConfiguration()
+        configuration.deadlines.heartbeat = .seconds(3_600)
+        try await RunningGateway.with(configuration) { running in
+            let connection = try await running.connect()
+            let head = try await connection.openEventStream(Self.path, headers: ["X-Keep-Alive-Ms: -5"])
+            #expect(head.headers["x-keep-alive-ms"] == "1000")
+            for _ in 0..<2 { #expect(try await connection.takeChunk() == ":\n\n") }
+        }
+    }
+
     @Test("A42: a slow subscriber is disconnected, and a slow reader of changes catches up")
     func slowSubscriberIsDisconnected() async throws {
         var configuration = GatewayConfiguration()

@@ -101,6 +101,7 @@ class FakeNode(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.replies = []
         self.map = error_reply("cluster.alone", 409)
+        self.health = None
         self.requests = []
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
@@ -117,6 +118,8 @@ class FakeHandler(BaseHTTPRequestHandler):
         self.body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         if self.path == "/cluster/map":
             reply = self.server.map
+        elif self.path == "/healthz" and self.server.health:
+            reply = self.server.health
         else:
             self.server.requests.append(self)
             reply = self.server.replies.pop(0) if self.server.replies else None

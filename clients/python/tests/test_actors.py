@@ -28,6 +28,12 @@ class Change(pydantic.BaseModel):
     amount: int = pydantic.Field(serialization_alias="delta")
 
 
+def test_a_request_that_outlasts_its_polls_is_sent_once(client, monkeypatch):
+    monkeypatch.setattr("apus._actor.POLL_MILLISECONDS", 1)
+    counter = client.actor("counter", "polled")
+    assert [counter.request("requests", {"delta": 1})["count"] for _ in range(3)] == [1, 2, 3]
+
+
 def test_actions_and_queues_accept_and_return_typed_values(client):
     counter = client.actor("counter", "typed")
     assert counter.call("increment", 4) == 4

@@ -128,6 +128,62 @@ def test_an_open_stream_can_be_silent_for_longer_than_an_attempt(fake, actor, mo
     assert list(actor.call_stream("export")) == [1, 2]
 
 
+def test_a_stream_leaves_a_node_whose_keep_alive_comments_stop(fake, monkeypatch):
+    thaw = threading.Event()
+
+    def freeze(request):
+        request.wfile.write(
+            b"HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\nX-Keep-Alive-Ms: 100\r\n\r\n"
+        )
+        request.wfile.write(b"id: 1\ndata: 1\n\n")
+        thaw.wait(120)
+        request.wfile.write(b"event: end\ndata: null\n\n")
+
+    monkeypatch.setattr("apus._session.STREAM_SILENCE_SECONDS", 600)
+    with FakeNode() as other, apus.Client([fake.url, other.url], timeout=120) as client:
+        fake.replies, other.replies = [freeze], [event_reply("data: 2\n\nevent: end\ndata: null\n\n")]
+        assert list(client.actor("counter", "a").call_stream("export")) == [1, 2]
+        thaw.set()
+        assert (fake.headers("X-Keep-Alive-Ms"), other.headers("Last-Event-ID")) == (["2000"], ["1"])
+
+
+WAITS = {
+    "result": (lambda actor: actor.result(), json_reply({"output": 1})),
+    "request": (lambda actor: actor.request("q", 0), json_reply({"status": "completed", "response": 1})),
+}
+
+
+@pytest.mark.parametrize("wait", WAITS)
+def test_a_long_wait_keeps_its_node_and_the_first_time_limit(fake, wait):
+    function, reply = WAITS[wait]
+    with FakeNode() as other, apus.Client([fake.url, other.url], timeout=120) as client:
+        fake.health, fake.replies = json_reply({}), [json_reply({"status": "timedOut"})] * 5 + [reply]
+        assert function(client.actor("order", "a")) == 1
+    assert fake.headers("X-Time-Left-Ms") == ["5000"] * 6 and len(set(fake.headers("Idempotency-Key"))) == 1
+    assert all("timeoutMs" in request.path + request.body.decode() for request in fake.requests)
+
+
+def test_a_wait_that_only_times_out_at_the_node_raises_an_error(fake, actor):
+    fake.replies = [lambda request: time.sleep(0.1) or json_reply({"status": "timedOut"})] * 100
+    with pytest.raises(apus.RequestTimeoutError):
+        actor.result(timeout=0.5)
+
+
+def test_waits_and_subscriptions_leave_a_node_that_is_cut_off(fake):
+    def idle(request):
+        request.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\n\r\n:\n\n")
+        # Block until the client disconnects.
+        request.rfile.read()
+
+    fake.health = error_reply("node.cut_off", 503)
+    cases = [(function, json_reply({"status": "timedOut"}), reply) for function, reply in WAITS.values()]
+    cases.append((lambda actor: next(actor.events("said")).value, idle, event_reply("data: 1\n\n")))
+    for function, first, second in cases:
+        with FakeNode() as other, apus.Client([fake.url, other.url], timeout=120) as client:
+            fake.replies, other.replies = [first, second], [second]
+            assert function(client.actor("order", "a")) == 1 and other.replies == []
+
+
 def test_a_token_cannot_add_a_header(fake):
     with apus.Client(fake.url, token="a\r\nX: y") as client, pytest.raises(ValueError, match="Authorization"):
         client.actor("counter", "a").describe()

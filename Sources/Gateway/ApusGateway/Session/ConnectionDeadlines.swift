@@ -47,6 +47,8 @@ package struct ConnectionDeadlines: Sendable {
 
     private let settings: Settings
     package private(set) var activity = Activity.handshake
+    /// Replaces `Settings.heartbeat` for the current event stream.
+    package var requestedHeartbeat: Duration?
     private var timerStart: Duration
     private var writePendingSince: Duration?
 
@@ -95,7 +97,7 @@ package struct ConnectionDeadlines: Sendable {
         case .handshake: settings.handshake
         case .partialHead, .partialMessage: settings.partialMessage
         case .betweenRequests, .answering: settings.keepAlive
-        case .streaming: settings.heartbeat
+        case .streaming: requestedHeartbeat ?? settings.heartbeat
         case .open: settings.ping
         case .pinged: settings.pong
         }

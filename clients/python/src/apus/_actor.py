@@ -2,15 +2,17 @@
 
 import math
 from dataclasses import replace
-from typing import Any, Literal
+from typing import Any, Literal, TypeAlias
 
 from ._address import Address, path_segment
 from ._blobs import AsyncBlobs
 from ._codec import Result, decode, encode
 from ._documents import ActorInfo, CommandResult, Event, StreamEvent
-from ._session import Request, Session
+from ._session import POLL_MILLISECONDS, Request, Session
 from ._session import idempotency_key as valid_key
 from ._streams import AsyncStream, ServerEvent, follow
+
+Start: TypeAlias = Literal["beginning", "oldest", "latest"]
 
 
 class AsyncActor:
@@ -101,17 +103,20 @@ class AsyncActor:
         idempotency_key: str | None = None,
     ) -> Result:
         """Sends a message to a completable queue, and returns the reply. A timeout leaves it queued."""
-        message = _message(body, wait=True, priority=priority, dedupKey=dedup_key)
+        message = _message(
+            body, wait=True, timeoutMs=POLL_MILLISECONDS, priority=priority, dedupKey=dedup_key
+        )
         request = self._change("POST", f"/queues/{path_segment(queue)}", message, timeout, idempotency_key)
-        return decode((await self._session.fetch(request)).get("response"), returns)
+        return decode((await self._session.fetch(replace(request, is_poll=True))).get("response"), returns)
 
     async def result(self, *, returns: type[Result] | None = None, timeout: float | None = None) -> Result:
         """Waits for the run's output, by default without a time limit.
 
         Raises `RunFailedError` or `RunCancelledError` if the run ends without one.
         """
-        request = self._read("POST", "/await", math.inf if timeout is None else timeout)
-        return decode((await self._session.fetch(request)).get("output"), returns)
+        path = f"/await?timeoutMs={POLL_MILLISECONDS}"
+        request = self._read("POST", path, math.inf if timeout is None else timeout)
+        return decode((await self._session.fetch(replace(request, is_poll=True))).get("output"), returns)
 
     async def cancel(self, *, rollback: bool = False, timeout: float | None = None) -> CommandResult:
         """Cancels the run. With `rollback`, its completed steps are compensated."""
@@ -134,7 +139,7 @@ class AsyncActor:
         name: str,
         *,
         returns: type[Result] | None = None,
-        start: Literal["beginning", "oldest", "latest"] = "beginning",
+        start: Start = "beginning",
         after: str | None = None,
         wait: bool = True,
     ) -> AsyncStream[StreamEvent[Result]]:

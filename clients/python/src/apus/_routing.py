@@ -83,6 +83,11 @@ class Router:
         # A client that was given only TLS addresses must never send its token in plain text.
         self._scheme: str = "https:" if all(url.startswith("https:") for url in self.seeds) else "http"
 
+    @property
+    def has_choice(self) -> bool:
+        """Whether another node is known, so that leaving a silent node early is useful."""
+        return len(self.seeds) > 1 or (self.map is not None and len(self.map.urls) > 1)
+
     def choose(self, address: Address | None, now: float) -> str:
         """Returns the first preferred node that is not avoided, or else the one whose pause ends first."""
         known = self.map

@@ -30,8 +30,15 @@ MAP_TIMEOUT_SECONDS: float = 2
 # An unanswered attempt is repeated at another node, in case its node is frozen. The limit doubles each time.
 FIRST_ATTEMPT_SECONDS: float = 5
 LONGEST_ATTEMPT_SECONDS: float = 60
-# Nodes send a comment on a silent stream every 20 seconds.
+# A node ends a wait after this time, within the first attempt's limit. The response shows that it is alive.
+POLL_MILLISECONDS: int = 3_000
+# The requested interval of a stream's keep-alive comments, with and without another node to continue at.
+KEEP_ALIVE_MILLISECONDS: int = 2_000
+SINGLE_NODE_KEEP_ALIVE_MILLISECONDS: int = 5_000
+MISSED_KEEP_ALIVES_MAX: int = 3
+# Older nodes ignore the request, and send a comment every 20 seconds.
 STREAM_SILENCE_SECONDS: float = 45
+CUT_OFF_CHECK_SECONDS: float = 3
 
 
 @dataclass(frozen=True)
@@ -47,6 +54,8 @@ class Request:
     # `None` selects the client's timeout.
     timeout: float | None = None
     is_stream: bool = False
+    # Whether the request has `timeoutMs`, and is repeated after the status `timedOut`.
+    is_poll: bool = False
     last_event_id: str | None = None
 
 
@@ -88,6 +97,9 @@ class Session:
         self._timeout: float = timeout
         self._has_connected: bool = False
         self._is_closed: bool = False
+        # For each node, the time of the next health check and the result of the last one.
+        self._check_at: dict[str, float] = {}
+        self._is_cut_off: dict[str, bool] = {}
 
     async def close(self) -> None:
         self._is_closed = True
@@ -106,6 +118,21 @@ class Session:
             return not needs_failover(error)
         return True
 
+    async def avoid_if_cut_off(self, url: str) -> bool:
+        """Returns whether the node has lost contact with its cluster. All waits share one check.
+
+        Such a node keeps responding to polls and sending keep-alive comments, but has no results or events.
+        """
+        if self.router.has_choice and time.monotonic() >= self._check_at.get(url, -math.inf):
+            self._check_at[url], self._is_cut_off[url] = time.monotonic() + CUT_OFF_CHECK_SECONDS, False
+            try:
+                await self._attempt(url, Request("GET", "/healthz"), MAP_TIMEOUT_SECONDS)
+            except (ApusError, httpx.TransportError, _ProxyError) as error:
+                self._is_cut_off[url] = isinstance(error, ApusError) and error.code == "cut_off"
+        if is_cut_off := self._is_cut_off.get(url, False):
+            self.router.node_failed(url, time.monotonic())
+        return is_cut_off
+
     async def send(self, request: Request) -> Reply:
         started = time.monotonic()
         timeout = self._timeout if request.timeout is None else request.timeout
@@ -120,9 +147,14 @@ class Session:
             url = await self._route(request.address, deadline)
             delay = random.uniform(pause, 2 * pause)
             try:
-                return await self._attempt(url, request, min(deadline - time.monotonic(), attempt_seconds))
+                reply = await self._attempt(url, request, min(deadline - time.monotonic(), attempt_seconds))
+                if not request.is_poll or reply.document.get("status") != "timedOut":
+                    return reply
+                await self.avoid_if_cut_off(url)
+                problem: Exception = TimeoutError("timed out")
+                was_sent, attempt_seconds, delay = True, FIRST_ATTEMPT_SECONDS, 0
             except ApusError as error:
-                problem: Exception = error
+                problem = error
                 was_sent = True
                 if needs_backoff(error):
                     delay += 1
@@ -187,7 +219,7 @@ class Session:
         self._has_connected = True
         if request.is_stream and response.is_success and is_event_stream(response):
             # httpx reads this value again when it begins to receive the body.
-            timeouts["read"] = STREAM_SILENCE_SECONDS
+            timeouts["read"] = _longest_silence(response)
             return Reply(url, response, None)
         try:
             if is_event_stream(response):
@@ -199,17 +231,25 @@ class Session:
 
     def _headers(self, request: Request, seconds: float) -> dict[bytes, bytes]:
         token = (self._token() if callable(self._token) else self._token or "").strip()
+        interval = KEEP_ALIVE_MILLISECONDS if self.router.has_choice else SINGLE_NODE_KEEP_ALIVE_MILLISECONDS
         headers = {
             "Authorization": token and f"Bearer {token}",
             "Content-Type": request.body and "application/json",
             "Idempotency-Key": request.idempotency_key,
             "Last-Event-ID": request.last_event_id,
+            "X-Keep-Alive-Ms": request.is_stream and interval,
             "X-Time-Left-Ms": str(max(1, int(seconds * 1000))),
         }
         for name, value in headers.items():
             if value and not str(value).isprintable():
                 raise ValueError(f"the value for the header {name} contains a control character")
         return {name.encode(): str(value).encode() for name, value in headers.items() if value}
+
+
+def _longest_silence(response: httpx.Response) -> float:
+    """Returns the seconds after which a silent stream counts as lost."""
+    interval = response.headers.get("x-keep-alive-ms", "")
+    return MISSED_KEEP_ALIVES_MAX * int(interval) / 1000 if interval.isdecimal() else STREAM_SILENCE_SECONDS
 
 
 def _document(response: httpx.Response, body: bytes) -> Any:

@@ -6,14 +6,19 @@ import time
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, replace
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, Self, TypeVar, cast
 
 import httpx
 
+from ._documents import StreamEvent
 from ._errors import StreamInterruptedError, error_from, needs_backoff, needs_failover
 from ._session import Request, Session, is_event_stream
 
 Item = TypeVar("Item")
+Value = TypeVar("Value")
+
+# The name with which `server_events` reports a keep-alive comment. No event can have it.
+KEEP_ALIVE: str = "\n"
 
 
 class Opened:
@@ -51,6 +56,21 @@ class AsyncStream(Generic[Item]):
 
     async def close(self) -> None:
         await self._source.aclose()
+
+    def values(self: "AsyncStream[StreamEvent[Value]]") -> "AsyncStream[Value]":
+        """Iterates over the values of a durable stream, including those of abandoned attempts.
+
+        A job that resumes from a checkpoint does not emit its earlier values again, so a reader needs them.
+        """
+
+        async def values() -> AsyncGenerator[Value | Opened, None]:
+            async with self:
+                yield Opened()
+                async for event in self:
+                    if event.type == "value":
+                        yield cast(Value, event.value)
+
+        return AsyncStream(values())
 
 
 @dataclass(frozen=True)
@@ -103,6 +123,11 @@ async def follow(
                 return
             async with aclosing(server_events(session, reply.response)) as events:
                 async for event in events:
+                    if event.name == KEEP_ALIVE:
+                        # A cut-off node ends other streams with an error, but not subscriptions.
+                        if allows_gaps and await session.avoid_if_cut_off(reply.url):
+                            break
+                        continue
                     if event.name == "end":
                         return
                     if event.name == "error":
@@ -128,6 +153,8 @@ async def server_events(session: Session, response: httpx.Response) -> AsyncGene
     parser = EventParser()
     async with aclosing(session.transport.chunks(response)) as chunks:
         async for chunk in chunks:
+            if chunk == b":\n\n":
+                yield ServerEvent(KEEP_ALIVE, None, None)
             for event in parser.feed(chunk):
                 yield event
 
