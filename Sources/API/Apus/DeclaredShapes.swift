@@ -1,7 +1,7 @@
 import ApusBase
 
 /// Exposes a declaration's input and output types for schema generation.
-private protocol TypedDeclaration: NamedDeclaration {
+private protocol TypedDeclaration {
     associatedtype Input: Codable & Sendable = NoInput
     associatedtype Output: Codable & Sendable
 }
@@ -17,6 +17,13 @@ extension QueueOf: TypedDeclaration {
 }
 extension Event: TypedDeclaration { fileprivate typealias Output = Payload }
 extension Signal: TypedDeclaration { fileprivate typealias Output = Payload }
+
+/// A declaration that contains its own name, and is a property of the kind instead of a group's member.
+private protocol TypedProperty: TypedDeclaration { var name: String { get } }
+private protocol TaskProperty: TypedProperty {}
+
+extension RemoteTask: TaskProperty {}
+extension DurableStream: TypedProperty { fileprivate typealias Output = Value }
 
 /// Marks a message type that a library uses internally. Queues of this type are omitted from the kind's
 /// schema and MCP tools.
@@ -79,6 +86,12 @@ extension KindDefinition {
             actions: members(Definition.Actions.self), queues: members(Definition.Queues.self),
             events: notifications.filter { events.contains($0.name) })
         kind.output = (Definition.RunOutput.self as? any (Codable & Sendable).Type).flatMap(shape)
+        for case let property as any TypedProperty in Mirror(reflecting: definition).children.map(\.value) {
+            let list: WritableKeyPath<DeclaredKind, _> = property is any TaskProperty ? \.tasks : \.streams
+            // Several properties can contain one task, for example with different priorities.
+            guard !kind[keyPath: list].contains(where: { $0.name == property.name }) else { continue }
+            if let declared = member(property.name, property) { kind[keyPath: list].append(declared) }
+        }
         if connectionRules != nil {
             kind.connections = DeclaredKind.Connections(
                 parameters: shape(Definition.OnConnectParameters.self),

@@ -5,7 +5,8 @@ import ApusProtocol
 /// A named sequence of values that an actor stores, and that readers follow and resume.
 ///
 /// Steps emit values while they run, and turns append values atomically with their other changes. A stream
-/// needs no declaration: the first write creates it.
+/// needs no declaration: the first write creates it. `apus types` generates types for the streams that are
+/// stored instance properties of a kind.
 ///
 /// ```swift
 /// static let story = DurableStream<String>("story")

@@ -6,6 +6,7 @@ import ApusWorkflowCore
 /// A named kind of work that worker processes perform, in any language.
 ///
 /// ```swift
+/// // In the actor's type:
 /// let transcode = RemoteTask<Blob, Blob>("transcode")
 ///
 /// // In `run`:
@@ -13,7 +14,8 @@ import ApusWorkflowCore
 /// ```
 ///
 /// Workers receive the input and return the output as JSON. Use ``NoOutput`` for a task without a result. If
-/// you change a type incompatibly, also change the task's name.
+/// you change a type incompatibly, also change the task's name. `apus types` generates types for the tasks
+/// that are stored instance properties of a kind.
 public struct RemoteTask<Input: Codable & Sendable, Output: Codable & Sendable>: Sendable {
     /// The name under which workers register the task.
     public let name: String

@@ -7,24 +7,32 @@ struct Library: Registry {
     let `class`: Catalog = Catalog()
 }
 
-/// A workflow that waits for an upload and a review.
+/// A workflow that waits for an upload and a review. It has a remote step if its title is `Remote`.
 struct Video: DurableActor {
     struct Input: Codable, Sendable { var title: String }
     struct Published: Codable, Sendable { var title: String, file: Blob, isApproved: Bool }
+    struct Caption: Codable, Sendable { var text: String, audio: Data }
     struct State: DurableState { var stage: String = "new" }
     struct Queues: Declarations {
         let uploads = Queue<Blob>()
         let reviews = CompletableQueue<Bool, String>()
     }
 
-    static let progress: DurableStream<String> = DurableStream("progress")
+    let progress: DurableStream<String> = DurableStream("progress")
+    let caption: RemoteTask<Blob, Caption> = RemoteTask("caption")
+    let cleanup: RemoteTask<NoInput, NoOutput> = RemoteTask("1.clean-up")
     let options: ActorOptions = ActorOptions(uploadBytesMax: 1 << 20)
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Published {
         let file: Blob = try await workflow.next("upload", from: \.uploads).body
         try await workflow.turn("store") { turn in
             turn.state.stage = "uploaded"
-            turn.append("uploaded", to: Self.progress)
+            turn.append("uploaded", to: progress)
+        }
+        if try workflow.input?.title == "Remote" {
+            let result: Caption = try await workflow.step(
+                "caption", on: caption, input: file, progress: progress)
+            return Published(title: result.text, file: file, isApproved: result.audio == Data([0xFF]))
         }
         let review = try await workflow.next("review", from: \.reviews)
         try await review.complete("thanks")

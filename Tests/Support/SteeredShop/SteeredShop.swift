@@ -63,6 +63,8 @@ struct SteeredShop {
             try await ApusNode.run(Showroom())
         } else if release == "library" {
             try await ApusNode.run(Library())
+        } else if release == "studio" {
+            try await ApusNode.run(Studio())
         } else {
             try await ApusNode.run(Shop())
         }

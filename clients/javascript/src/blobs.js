@@ -1,4 +1,5 @@
 /** @typedef {import("../types/index.js").BlobReference} BlobReference */
+/** @typedef {import("../types/index.js").StoredBlob} StoredBlob */
 /** @typedef {import("../types/index.js").Limits} Limits */
 
 /** A multiple of the node's chunk size that fits a WebSocket message after base64 encoding. */
@@ -18,7 +19,7 @@ export class Blobs {
   /**
    * @param {import("../types/index.js").BlobContent} content
    * @param {import("../types/index.js").StoreOptions} options
-   * @returns {Promise<BlobReference>}
+   * @returns {Promise<StoredBlob>}
    */
   async store(content, { name, contentType, onProgress, ...limits } = {}) {
     const isBytes = typeof content === "string" || ArrayBuffer.isView(content) || content instanceof ArrayBuffer
@@ -86,9 +87,9 @@ export class Blobs {
     return this.#client.authorizedURL(path + (download ? "?download=true" : ""))
   }
 
-  /** @param {Limits} [limits] @returns {Promise<BlobReference[]>} */
+  /** @param {Limits} [limits] @returns {Promise<StoredBlob[]>} */
   async list(limits) {
-    /** @type {BlobReference[]} */
+    /** @type {StoredBlob[]} */
     const blobs = []
     for (;;) {
       const page = await this.#actor.call("apus:blob-list", { after: blobs.at(-1)?.id }, limits)

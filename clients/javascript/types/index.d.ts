@@ -22,6 +22,10 @@ export type Kind = {
   /** Queues, as functions from the message body to the reply. */
   queues?: Record<string, (body: any) => unknown>
   events?: Record<string, unknown>
+  /** The types of the values of durable streams. */
+  durableStreams?: Record<string, unknown>
+  /** Remote tasks, as functions from the input to the output. */
+  tasks?: Record<string, (input: any) => unknown>
   /** The parameters of `onConnect`. */
   parameters?: unknown
   /** The presence of one user. */
@@ -49,6 +53,15 @@ type Arguments<Table, Name, Options> = IsAny<Table> extends true ? [input?: any,
       : [input?: any, options?: Options]
     : never
 type Payload<Table, Name> = IsAny<Table> extends true ? any : Name extends keyof Table ? Table[Name] : any
+type DurableStreams<Type> =
+  IsAny<Type> extends true ? {} : Type extends { durableStreams: infer Table } ? Table : {}
+/** The task that any kind of the registry declares under a name, or `never`. */
+type TaskOf<Registry, Name extends string> = IsAny<Registry> extends true ? never
+  : string extends Name ? never
+  : { [Key in keyof Registry]: Declared<Registry[Key], Name> }[keyof Registry]
+type Declared<Type, Name extends string> = Type extends { tasks: Record<Name, infer Task> } ? Task : never
+type HandlerOf<Task> = [Task] extends [never] ? Handler
+  : [Task] extends [(input: infer Value) => infer Result] ? Handler<Value, Result> : Handler
 
 /** Looks up a kind in a registry by name. */
 export type KindOf<Registry, Name> =
@@ -94,8 +107,10 @@ export interface Client<Registry = any> {
   /** Finds, counts and manages many actors at once. */
   readonly actors: Actors<Registry>
   /** Starts running the jobs of a remote task. The handler's result is the step's output. */
-  work<Input = any>(task: string, handler: Handler<Input>): Worker
-  work<Input = any>(task: string, options: WorkOptions, handler: Handler<Input>): Worker
+  work<Name extends string>(task: Name, handler: HandlerOf<TaskOf<Registry, Name>>): Worker
+  work<Name extends string>(
+    task: Name, options: WorkOptions, handler: HandlerOf<TaskOf<Registry, Name>>,
+  ): Worker
   /** Calls the listener when `status` or `online` changes. Returns a function that removes the listener. */
   on(name: "status", listener: (status: Status) => void): () => void
   on(name: "online", listener: (online: boolean) => void): () => void
@@ -481,6 +496,9 @@ export interface Actor<Type = any> {
    * Reads a durable stream. Each event arrives once and in order, across lost connections and failovers.
    * The last event has the type `end`.
    */
+  readStream<Name extends keyof DurableStreams<Type>>(
+    name: Name, options?: ReadStreamOptions,
+  ): Stream<StreamEvent<DurableStreams<Type>[Name]>>
   readStream<Value = any>(name: string, options?: ReadStreamOptions): Stream<StreamEvent<Value>>
   /**
    * Opens this client's connection to the actor, and creates the actor if necessary. A client has one
@@ -688,6 +706,9 @@ export interface BlobReference {
   name?: string | null
 }
 
+/** A reference that a node has returned. It is assignable to the types that `apus types` generates. */
+export interface StoredBlob extends BlobReference { key: string[] }
+
 export type BlobContent =
   Blob | string | ArrayBuffer | ArrayBufferView | ReadableStream<Uint8Array> | AsyncIterable<Uint8Array>
 
@@ -703,18 +724,18 @@ export interface StoreOptions extends Limits {
 /** The blobs of an actor. Transfers continue after a lost connection, and `timeoutMs` applies to each part. */
 export interface Blobs {
   /** Uploads a new blob. The kind must set `uploadBytesMax`. */
-  store(content: BlobContent, options?: StoreOptions): Promise<BlobReference>
+  store(content: BlobContent, options?: StoreOptions): Promise<StoredBlob>
   /** Reads a blob of any actor, from the offset `start` up to but excluding `end`. */
   read(blob: BlobReference, options?: Limits & { start?: number, end?: number }): ReadableStream<Uint8Array>
   /** Returns a URL for an image or a link. It contains the client's token. */
   url(blob: BlobReference, options?: { download?: boolean }): Promise<string>
   /** Needs the `read` scope. */
-  list(limits?: Limits): Promise<BlobReference[]>
+  list(limits?: Limits): Promise<StoredBlob[]>
   /** Needs the `operate` scope. */
   delete(blob: BlobReference, limits?: Limits): Promise<void>
 }
 
-export type Handler<Input = any> = (job: Job, input: Input) => unknown
+export type Handler<Input = any, Output = unknown> = (job: Job, input: Input) => Output | PromiseLike<Output>
 
 export interface WorkOptions {
   /** The number of jobs that run at once. The default is 1. */

@@ -1,6 +1,7 @@
 """Tests the documents that a node generates with the tools that read them."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -41,16 +42,41 @@ def write_types(node, option, path):
     )
 
 
+def check_types(*modules):
+    cache = Path(sys.prefix, "mypy-cache")
+    run(sys.executable, "-m", "mypy", "--strict", "--cache-dir", cache, "src", *modules, cwd=PACKAGE)
+
+
+def search_path(folder):
+    return os.pathsep.join([str(folder), str(PACKAGE / "src")])
+
+
 def test_python_types_pass_the_checkers_and_drive_the_actors(library, tmp_path):
     module, program = tmp_path / "actors.py", PROGRAMS / "use_types.py"
     write_types(library, "--python", module)
     for settings in (["--isolated"], ["--config", PACKAGE / "pyproject.toml"]):
         run(sys.executable, "-m", "ruff", "check", "--no-cache", *settings, module, cwd=tmp_path)
     run(sys.executable, "-m", "ruff", "format", "--no-cache", "--check", module, cwd=tmp_path)
-    cache = Path(sys.prefix, "mypy-cache")
-    run(sys.executable, "-m", "mypy", "--strict", "--cache-dir", cache, "src", module, program, cwd=PACKAGE)
-    path = os.pathsep.join([str(tmp_path), str(PACKAGE / "src")])
-    run(sys.executable, "-B", program, library.url, TOKEN, cwd=tmp_path, PYTHONPATH=path)
+    check_types(module, program)
+    run(sys.executable, "-B", program, library.url, TOKEN, cwd=tmp_path, PYTHONPATH=search_path(tmp_path))
+
+
+def test_the_manual_of_remote_steps_passes_mypy_and_runs(folder, services, tmp_path):
+    page = (PACKAGE.parents[1] / "docs/workflows/remote-steps.md").read_text()
+    (tmp_path / "manual.py").write_text("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)))
+    with Node("steered-shop", folder / "studio", services, RELEASE="studio") as node:
+        node.wait_until_listening()
+        write_types(node, "--python", tmp_path / "actors.py")
+        check_types(tmp_path / "actors.py", tmp_path / "manual.py")
+        worker = node.post("/access", {"may": ["work"], "tasks": ["transcode"]})["token"]
+        back_end = node.post("/access", {"may": ["call", "cancel"]})["token"]
+        environment = {
+            "APUS_NODE": node.url,
+            "APUS_ACCESS_TOKEN": worker,
+            "PYTHONPATH": search_path(tmp_path),
+        }
+        output = run(sys.executable, "-B", PROGRAMS / "use_manual.py", back_end, cwd=tmp_path, **environment)
+    assert output.split() == ["25%", "50%", "75%", "100%"]
 
 
 def test_the_openapi_document_is_valid_and_describes_the_responses(library, tools, tmp_path):

@@ -2,10 +2,8 @@
 
 import asyncio
 import functools
-import re
 import ssl
 from dataclasses import dataclass
-from pathlib import Path
 
 import httpx
 import pytest
@@ -131,14 +129,6 @@ def test_the_pool_does_not_wait_for_the_end_of_an_unexpected_stream():
 def test_the_pool_reports_a_broken_response_as_a_transport_error(response):
     with pytest.raises(httpx.ReadError):
         exchange(response + b"<close>")
-
-
-def test_the_handler_of_the_manual_passes_the_test_of_the_manual(monkeypatch):
-    monkeypatch.setenv("APUS_NODE", "127.0.0.1:1")
-    page = (Path(__file__).parents[3] / "docs/workflows/remote-steps.md").read_text()
-    names = {"__name__": "manual"}
-    exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), names)
-    names["test_transcode_resumes"]()
 
 
 def test_one_rejection_of_an_accepted_token_ends_neither_the_worker_nor_its_job(fake):

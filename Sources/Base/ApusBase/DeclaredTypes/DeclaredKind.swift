@@ -35,6 +35,10 @@ package struct DeclaredKind: Hashable, Sendable {
     package var actions: [Member]
     package var queues: [Member]
     package var events: [Member]
+    /// The remote tasks that are stored properties of the kind.
+    package var tasks: [Member] = []
+    /// The durable streams that are stored properties of the kind. `output` is the type of their values.
+    package var streams: [Member] = []
     /// The connection types, or nil if the kind accepts no connections.
     package var connections: Connections?
 

@@ -14,12 +14,25 @@ struct APIEndpoint {
     var isRequestRequired: Bool = true
     var response: Content
     var scope: AccessScopes = .call
+    /// For an endpoint of a task, the path that replaces the actor's path.
+    var taskRoot: String?
 
     /// One endpoint for each operation definition (A88). It omits actions and queues, which `all(of:)` lists
     /// by name, the routes that `onRequest` defines, and the operations that need a WebSocket.
     static let builtIn: [APIEndpoint] = OperationDefinition.all
         .filter { !["call", "send", "http", "connect", "disconnect", "signal"].contains($0.name) }
         .map(derived)
+
+    /// The endpoints that report backlogs. They have no operation definition.
+    static let tasks: [APIEndpoint] = [
+        APIEndpoint(
+            name: "list", summary: "List the tasks that have steps or workers", method: "GET", path: "",
+            query: ["after": .string, "limit": .integer], response: .json(.document(TaskDocument.Page.self)),
+            scope: .read, taskRoot: "/tasks"),
+        APIEndpoint(
+            name: "get", summary: "Read the backlog and the workers of a task", method: "GET", path: "",
+            response: .json(.document(TaskDocument.self)), scope: .read, taskRoot: "/tasks/{task}"),
+    ]
 
     /// Whether applications use the endpoint. The others have a `kind` parameter, which limits the size.
     var isListedForEachKind: Bool {
@@ -94,18 +107,39 @@ struct APIEndpoint {
         case .steer where route != nil, .delete:
             for name in ["by", "ifRun", "ifMatch"] { members[name] = .string }
             output = .document(SteeringOutcome.self)
+        case .job(let request): (input, output) = shapes(of: request)
         default: if route == nil || definition.reply == .single { output = .members(["output": .unknown]) }
         }
-        let isQuery: Bool = route?.hasInputInURL == true
+        let (isQuery, isJob): (Bool, Bool) = (route?.hasInputInURL == true, definition.scope == .work)
         // An example shows only one use of an operation, so it cannot tell which members are required.
         if input == nil, !isQuery, !members.isEmpty { input = .members(optional: members) }
         return APIEndpoint(
             name: definition.name, summary: definition.summary, method: route?.method ?? "POST",
             path: route?.target ?? "/actions/" + definition.action,
             query: members.filter { isQuery && $0.key != route?.placeholder },
-            request: input.map(Content.json), isRequestRequired: false,
-            response: definition.reply == .streamed ? .events(output) : .json(output), scope: definition.scope
-        )
+            request: input.map(Content.json), isRequestRequired: isJob,
+            response: definition.reply == .streamed ? .events(output) : .json(output),
+            scope: definition.scope,
+            taskRoot: isJob && definition.reply == .streamed
+                ? "/v2/actors/\(ActorAddress.taskKind)/{task}" : nil)
+    }
+
+    /// Returns the types of a worker's request and of its response.
+    private static func shapes(of request: JobRequest) -> (TypeShape?, TypeShape) {
+        var (required, optional) = (["lease": TypeShape.string], inputMembers(of: request.definition))
+        var output: TypeShape = .named(.members(), "Apus.JobReceipt")
+        switch request {
+        case .work: return (.members(["worker": .string], optional: optional), .document(WorkEvent.self))
+        case .start: output = .document(JobAssignment.self)
+        case .beat: optional["values"] = .array(.unknown)
+        case .finish: (optional["error"], optional["released"]) = (.document(JobError.self), .boolean)
+        case .blob:
+            required["op"] = .named(.literals(["get", "read", "write", "abort"]), "Apus.JobBlobOperation")
+            for name in ["bytes", "name", "contentType"] { optional[name] = .string }
+            // The type of the output depends on `op`.
+            (required["id"], optional["size"], output) = (.string, .integer, .unknown)
+        }
+        return (.members(required, optional: optional), .members(["output": output]))
     }
 
     private static func inputMembers(of definition: OperationDefinition) -> [String: TypeShape] {
@@ -122,6 +156,14 @@ struct APIEndpoint {
     }
 }
 
+/// The output of `job/start`.
+private struct JobAssignment: Codable {
+    var input: JSONValue, step: String, attempt: Int, idempotencyKey: String, leaseMs: Int
+    var checkpoint: JSONValue?, timeoutMs: Int?, traceparent: String?
+}
+
+private struct JobError: Codable { var type: String?, message: String?, retryable: Bool?, retryAfterMs: Int? }
+
 extension TypeShape {
     /// Infers the shape of a document of the protocol.
     static func document<Document: Codable>(_ type: Document.Type) -> TypeShape {
@@ -133,7 +175,7 @@ extension TypeShape {
     fileprivate static func output<Read: ReadOperation>(of _: Read) -> Self { .document(Read.Output.self) }
 
     static func members(_ required: [String: Self] = [:], optional: [String: Self] = [:]) -> Self {
-        let all: [(key: String, value: Self)] = (Array(required) + optional).sorted { $0.key < $1.key }
+        let all: [(key: String, value: Self)] = optional.merging(required) { $1 }.sorted { $0.key < $1.key }
         return .object(all.map { Field(name: $0, shape: $1, isOptional: required[$0] == nil) }, isWhole: true)
     }
 

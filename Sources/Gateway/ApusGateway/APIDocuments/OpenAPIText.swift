@@ -7,7 +7,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Generates an OpenAPI 3.1 document for the `/v2` routes of a program's actor kinds.
+/// Generates an OpenAPI 3.1 document for the `/v2` routes of a program's actor kinds, and for its tasks.
 package struct OpenAPIText {
     private var paths: [String: [String: JSONValue]] = [:]
     private var schemas: IdentifierTable<JSONValue> = IdentifierTable()
@@ -17,12 +17,19 @@ package struct OpenAPIText {
         var text: OpenAPIText = OpenAPIText()
         let error: JSONValue = text.content(
             .json(.members(["error": .document(ActorError.self)])), "error response")
-        for endpoint in APIEndpoint.builtIn where !endpoint.isListedForEachKind {
+        for endpoint in APIEndpoint.builtIn + APIEndpoint.tasks where !endpoint.isListedForEachKind {
             text.add(endpoint, of: nil)
         }
         for kind in kinds { for endpoint in APIEndpoint.all(of: kind) { text.add(endpoint, of: kind.name) } }
+        var tasks: JSONValue = [:]
+        for task in kinds.flatMap(\.tasks) {
+            tasks[task.name] = [
+                "input": text.schema(task.input ?? .unknown, task.name + " input"),
+                "output": text.schema(task.output ?? .unknown, task.name + " output"),
+            ]
+        }
         let document: JSONValue = [
-            "openapi": "3.1.0", "info": ["title": "Actors", "version": "2"],
+            "openapi": "3.1.0", "info": ["title": "Actors", "version": "2"], "x-tasks": tasks,
             // The empty alternative is for nodes without authentication.
             "security": [["token": []], [:]], "paths": .object(text.paths.mapValues(JSONValue.object)),
             "components": [
@@ -56,8 +63,9 @@ package struct OpenAPIText {
 
     /// Adds the endpoint for one kind, or with the kind as a parameter if `kind` is nil.
     private mutating func add(_ endpoint: APIEndpoint, of kind: String?) {
-        let path: String = "/v2/kinds/\(kind ?? "{kind}")/{key}" + endpoint.path
-        let (method, name) = (endpoint.method.lowercased(), "\(kind ?? "actor") \(endpoint.name)")
+        let path: String = (endpoint.taskRoot ?? "/v2/kinds/\(kind ?? "{kind}")/{key}") + endpoint.path
+        let subject: String = endpoint.taskRoot == nil ? "actor" : "task"
+        let (method, name) = (endpoint.method.lowercased(), "\(kind ?? subject) \(endpoint.name)")
         // Reading and writing SQL are two operations with one route.
         guard paths[path]?[method] == nil else { return }
         let id: String = operationIDs.identifier(name, for: method + path, isType: false)
@@ -76,7 +84,8 @@ package struct OpenAPIText {
             responses["204"] = ["description": "The stream has no further events"]
         }
         var operation: JSONValue = [
-            "operationId": .string(id), "tags": [.string(kind ?? "actors")], "parameters": .array(parameters),
+            "operationId": .string(id), "tags": [.string(kind ?? subject + "s")],
+            "parameters": .array(parameters),
             "summary": .string(endpoint.summary ?? endpoint.name), "responses": responses,
             "description": .string("A token needs the scope `\(endpoint.scope.names.joined())`."),
         ]
@@ -108,7 +117,7 @@ package struct OpenAPIText {
         switch node {
         case .unknown: return [:]
         case .schema(let schema): return .encoded(schema)
-        case .scalar(let type, nil): return ["type": .string(type)]
+        case .scalar(let type, nil), .scalar(let type, "base64"): return ["type": .string(type)]
         case .scalar(let type, let format?): return ["type": .string(type), "format": .string(format)]
         case .strings(let texts): return ["enum": .array(texts.map(JSONValue.string))]
         case .numbers(let constants): return ["type": "number", "enum": .array(constants.map(\.value))]

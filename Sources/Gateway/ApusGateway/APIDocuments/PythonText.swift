@@ -1,14 +1,16 @@
 import ApusBase
 
-/// Generates a Python module with a subclass of `apus.typed.TypedActor` for each kind.
+/// Generates a Python module with a subclass of `apus.typed.TypedActor` for each kind, and an
+/// `apus.typed.Task` for each remote task.
 package struct PythonText {
     private enum Definition: Equatable { case typedDict(String), alias(String), actor(String) }
 
     private static let scalars: [String: String] = [
         "null": "None", "boolean": "bool", "integer": "int", "number": "float",
-        "date-time": "datetime.datetime", "uuid": "uuid.UUID",
+        "date-time": "datetime.datetime", "uuid": "uuid.UUID", "base64": "bytes",
     ]
     private var definitions: IdentifierTable<Definition> = IdentifierTable()
+    private var tasks: IdentifierTable<String> = IdentifierTable()
 
     package static func render(_ kinds: [DeclaredKind]) -> String {
         var module: PythonText = PythonText()
@@ -20,7 +22,7 @@ package struct PythonText {
             import apus, datetime, typing, uuid
             from apus import typed
             """
-        return module.definitions.entries.reduce(into: header) { text, entry in
+        let types: String = module.definitions.entries.reduce(into: header) { text, entry in
             let name: String = entry.identifier
             switch entry.definition {
             // Unlike a class, a call accepts any text as the name of a member.
@@ -30,6 +32,7 @@ package struct PythonText {
             case .actor(let body): text += "\n\nclass \(name)\(body)"
             }
         }
+        return types + module.tasks.entries.map { "\n\n\($0) = \($1)" }.joined()
     }
 
     private mutating func define(_ name: String, as definition: Definition) -> String {
@@ -42,7 +45,7 @@ package struct PythonText {
         // The verb separates the identifier from Python's keywords and from the members of `TypedActor`.
         func add(_ verb: String, _ type: String, _ member: DeclaredKind.Member) {
             let name: String = "\(kind.name) \(member.name)"
-            let input: String = member.input.map { render($0, name + " input", isInput: true) + ", " } ?? ""
+            let input: String = member.input.map { render($0, name + " input", isSent: true) + ", " } ?? ""
             let value: String = "typed.\(type)[\(input)\(render(member.output, name + " output"))]"
             _ = members.identifier(
                 "\(verb) \(member.name)", for: "\(value)(\(member.name.sourceLiteral))", isType: false)
@@ -51,8 +54,16 @@ package struct PythonText {
         for queue in kind.queues { add("send", "Send", queue) }
         for queue in kind.queues where queue.output != nil { add("request", "Request", queue) }
         for event in kind.events { add("subscribe", "Subscription", event) }
+        for stream in kind.streams { add("stream", "DurableStream", stream) }
+        for task in kind.tasks {
+            // A worker receives the task's input and sends its output.
+            let input: String = render(task.input, task.name + " input")
+            let output: String = render(task.output, task.name + " output", isSent: true)
+            let value: String = "typed.Task[\(input), \(output)](\(task.name.sourceLiteral))"
+            _ = tasks.identifier(task.name + " task", for: value, isType: false)
+        }
         let types: [String] = [
-            render(kind.state, kind.name + " state"), render(kind.input, kind.name + " input", isInput: true),
+            render(kind.state, kind.name + " state"), render(kind.input, kind.name + " input", isSent: true),
             render(kind.output, kind.name + " output"),
         ]
         let base: String = "(typed.TypedActor[typed.ClientType, \(types.joined(separator: ", "))]):"
@@ -60,7 +71,7 @@ package struct PythonText {
         _ = define(kind.name + " actor", as: .actor(lines.joined(separator: "\n    ")))
     }
 
-    private mutating func render(_ shape: TypeShape?, _ name: String, isInput: Bool = false) -> String {
+    private mutating func render(_ shape: TypeShape?, _ name: String, isSent: Bool = false) -> String {
         shape?.render(named: name) { node, name in
             func alias(_ type: String) -> String { name.map { define($0, as: .alias(type)) } ?? type }
             func literal(_ values: [String]) -> String {
@@ -76,8 +87,8 @@ package struct PythonText {
             case .union(let types): return alias(types.joined(separator: " | "))
             case .array(let element): return "list[\(element)]"
             case .map(let value): return "dict[str, \(value)]"
-            // A `TypedDict` would reject the unknown members that the input may need.
-            case .object(_, isWhole: false) where isInput: return "dict[str, typing.Any]"
+            // A `TypedDict` would reject the unknown members that the node may need.
+            case .object(_, isWhole: false) where isSent: return "dict[str, typing.Any]"
             case .object(let fields, _):
                 if name == "Blob", fields.map(\.name).starts(with: ["id", "kind"]) { return "apus.Blob" }
                 let members: [String] = fields.map {

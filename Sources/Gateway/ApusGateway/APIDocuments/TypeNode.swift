@@ -33,6 +33,7 @@ extension TypeShape {
         return switch self {
         case .unknown, .reference, .optional(.unknown), .optional(.reference): write(.unknown, nil)
         case .named(let shape, let type): shape.render(named: Self.withoutModules(type), with: write)
+        case .described(.string, "Base64"): write(.scalar("string", format: "base64"), nil)
         case .described(let shape, _): nested(shape)
         case .custom(let schema): write(.schema(schema), nil)
         case .boolean, .integer, .number, .string: write(.scalar("\(self)"), nil)

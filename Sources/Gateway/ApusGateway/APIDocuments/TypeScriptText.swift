@@ -18,14 +18,16 @@ package enum TypeScriptText {
             ("actions", kind.actions.filter { !$0.isStream }.map { method($0, "input") }),
             ("streams", kind.actions.filter(\.isStream).map { method($0, "input") }),
             ("queues", kind.queues.map { method($0, "body") }),
-            ("events", kind.events.map(payload)),
+            ("events", kind.events.map(payload)), ("durableStreams", kind.streams.map(payload)),
+            ("tasks", kind.tasks.map { method($0, "input") }),
         ]
         if let connections = kind.connections {
             lines.append("parameters: \(connections.parameters.map { render($0, 4) } ?? "undefined")")
             lines.append("presence: \(render(connections.presence, 4))")
             groups.append(("signals", connections.signals.map(payload)))
         }
-        for (name, members) in groups where name != "streams" || !members.isEmpty {
+        let omittedIfEmpty: Set<String> = ["streams", "durableStreams", "tasks"]
+        for (name, members) in groups where !members.isEmpty || !omittedIfEmpty.contains(name) {
             lines.append(
                 members.isEmpty
                     ? "\(name): {}" : "\(name): {\n      \(members.joined(separator: "\n      "))\n    }")

@@ -27,8 +27,23 @@ private struct FaultyDecoderActor: DurableActor {
 
 private struct FaultyDecoderRegistry: Registry { let awkward = FaultyDecoderActor() }
 
+private struct TaskActor: DurableActor {
+    let notify = RemoteTask<String, NoOutput>("send-mail")
+    let urgent = RemoteTask<String, NoOutput>("send-mail").priority(1)
+    let progress = DurableStream<Int>("percent")
+}
+
+private struct TaskRegistry: Registry { let mailer = TaskActor() }
+
 @Suite("Reading the schemas of actor kinds")
 struct KindReaderTests {
+    @Test("Tasks and streams that are stored properties are declared once, under their own names")
+    func tasksAndStreamsAreDeclared() async throws {
+        let kind = try #require(await KindReader.read(try RegistryReader.kinds(of: TaskRegistry())).first)
+        #expect(kind.tasks == [.init(name: "send-mail", input: .string, output: nil)])
+        #expect(kind.streams == [.init(name: "percent", input: nil, output: .integer)])
+    }
+
     @Test("A decoder that traps or hangs makes only its own type unknown")
     func faultyDecoderAffectsOnlyItsType() async throws {
         let kinds = await KindReader.read(try RegistryReader.kinds(of: FaultyDecoderRegistry()))

@@ -61,13 +61,16 @@ test("the types of the package hold, and catch what is wrong", async () => {
 
 test("the types that a node tells of its program fit the client", async () => {
   const nodes = await Nodes.start()
+  process.env.RELEASE = "studio"
+  const studio = await Nodes.start({ program: "steered-shop" })
   try {
-    const answer = await fetch(`${nodes.urls[0]}/api/actors.d.ts`)
-    await writeFile(join(folder, "actors.d.ts"), await answer.text())
+    for (const [name, { urls }] of Object.entries({ actors: nodes, studio })) {
+      await writeFile(join(folder, `${name}.d.ts`), await (await fetch(`${urls[0]}/api/actors.d.ts`)).text())
+    }
     await cp(join(here, "typed.ts"), join(folder, "typed.ts"))
     const flags = "--strict --noEmit --skipLibCheck --target ES2022 --module Node16 --types react".split(" ")
     await run("tsc", [...flags, "typed.ts"], folder)
-  } finally { await nodes.stop() }
+  } finally { await Promise.all([nodes.stop(), studio.stop()]) }
 })
 
 test("a page is rendered on a server without a connection, and its parameters are released", async () => {

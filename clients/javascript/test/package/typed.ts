@@ -1,5 +1,6 @@
 import { createClient } from "apus"
 import type { Actors } from "./actors.js"
+import type { Actors as Studio } from "./studio.js"
 
 const client = createClient<Actors>("http://127.0.0.1:7420")
 const counter = client.actor("counter", "c-1")
@@ -19,3 +20,15 @@ await counter.call("increment")
 client.actor("orderProcessor", "o-1").on("statusUpdated", status => status === "fulfiled")
 // @ts-expect-error the body has a delta
 await counter.send("requests", {})
+
+const studio = createClient<Studio>("http://127.0.0.1:7420")
+studio.work("transcode", { slots: 2 }, (job, { file }) => job.blobs.store(job.blobs.read(file)))
+studio.work("undeclared", (_, input: string) => input.length)
+// @ts-expect-error the output is a blob
+studio.work("transcode", async () => "movie.mp4")
+// @ts-expect-error the input has no width
+studio.work("transcode", (_, { file, width }) => width ? file : file)
+for await (const event of studio.actor("video", "v-1").readStream("progress")) {
+  // @ts-expect-error the value is a number
+  if (event.type === "value") event.value.trim()
+}

@@ -9,12 +9,14 @@ from ._actor import AsyncActor
 from ._blobs import AsyncBlobs, AsyncBlobTransfers
 from ._client import AsyncClient
 from ._codec import Result
+from ._documents import StreamEvent
 from ._streams import AsyncStream
 from ._transport import BlockingTransport
 
 Inner = TypeVar("Inner")
 Wrapped = TypeVar("Wrapped", covariant=True)
 Item = TypeVar("Item")
+Value = TypeVar("Value")
 Parameters = ParamSpec("Parameters")
 
 
@@ -59,6 +61,10 @@ class Stream(_Wrapper[AsyncStream[Item]]):
 
     def close(self) -> None:
         complete(self._inner.close())
+
+    def values(self: "Stream[StreamEvent[Value]]") -> "Stream[Value]":
+        """Iterates over the values of a durable stream, including those of abandoned attempts."""
+        return Stream(self._inner.values())
 
 
 def _blocking(

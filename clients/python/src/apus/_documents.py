@@ -69,7 +69,7 @@ class StreamEvent(Generic[Result]):
     """An event of a durable stream.
 
     `type` is `started`, `value`, `completed`, `abandoned` or `end`. Ignore other types. After `abandoned`,
-    discard the values that have the same `attempt`.
+    discard the values that have the same `attempt`, unless the step resumes from a checkpoint.
     """
 
     type: str

@@ -7,6 +7,7 @@ import math
 import threading
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
+from types import NoneType
 from typing import Any, TypeAlias
 
 from ._address import Address
@@ -146,7 +147,7 @@ class _JobBlobs(AsyncBlobTransfers):
 class Handler:
     """A user's function, which receives the input as the annotated type of its second parameter."""
 
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, function: Callable[..., Any], declared_input: Any = Any) -> None:
         signature = inspect.signature(function, eval_str=True)
         try:
             signature.bind("job", "input")
@@ -156,9 +157,13 @@ class Handler:
         forms = (function, inspect.unwrap(function), type(function).__call__)
         self.is_async: bool = any(map(inspect.iscoroutinefunction, forms))
         parameter = list(signature.parameters.values())[:2][-1]
-        self._input_type: Any = (
-            Any if parameter.annotation in (parameter.empty, None) else parameter.annotation
-        )
+        target = declared_input if parameter.annotation is parameter.empty else parameter.annotation
+        self._input_type: Any = Any if target in (None, NoneType) else target
+        self._declared_input: Any = declared_input
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Lets a child process read the annotation again, because not every annotation can be pickled."""
+        return Handler, (self.function, self._declared_input)
 
     def call(self, job: Job | AsyncJob, assignment: Assignment) -> Any:
         return self.function(job, decode_input(assignment.document.get("input"), self._input_type))

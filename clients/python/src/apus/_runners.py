@@ -100,7 +100,7 @@ class Processes:
             while not (child := self._idle.pop()).process.is_alive():
                 self._discard(child)
             return child
-        child = _Child(self._handler.function)
+        child = _Child(self._handler)
         self._children.add(child)
         return child
 
@@ -110,11 +110,11 @@ class Processes:
 
 
 class _Child:
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, handler: Handler) -> None:
         # Forking is unsafe in a process with threads, and breaks libraries such as CUDA.
         context = multiprocessing.get_context("spawn")
         self._pipe, remote = context.Pipe()
-        self.process = context.Process(target=_serve, args=(function, remote))
+        self.process = context.Process(target=_serve, args=(handler, remote))
         with remote:
             self.process.start()
 
@@ -151,9 +151,9 @@ class _Child:
         self.process.join()
 
 
-def _serve(function: Callable[..., Any], pipe: Connection) -> None:
+def _serve(handler: Handler, pipe: Connection) -> None:
     """The main function of a handler's process."""
-    handler, cancelled, lock = Handler(function), threading.Event(), threading.Lock()
+    cancelled, lock = threading.Event(), threading.Lock()
 
     def cancel(*arguments: object) -> None:
         cancelled.set()

@@ -8,26 +8,45 @@ import signal
 import socket
 import ssl
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
 from ._errors import UnreachableError
-from ._job import Handler, logger
+from ._job import AsyncJob, Handler, Job, logger
 from ._pool import PooledTransport
 from ._routing import Router
 from ._runners import Processes, Runner, directly, in_thread, on_loop
 from ._session import Session
 from ._task import Link, Subscription
+from .typed import Task
 
-Function = TypeVar("Function", bound=Callable[..., Any])
+# The types of a task. They are `Any` if the task is specified by its name.
+if TYPE_CHECKING:
+    import typing_extensions
+
+    Input = typing_extensions.TypeVar("Input", default=Any)
+    Output = typing_extensions.TypeVar("Output", default=Any)
+else:
+    Input, Output = TypeVar("Input"), TypeVar("Output")
 
 SLOTS_MAX: int = 10_000
 # The time after which the worker logs an outage. It keeps retrying.
 REQUEST_SECONDS: float = 10
 # The time that released jobs have to reach a node, and that their handlers have to clean up.
 RELEASE_SECONDS: float = 5
+
+
+class _Registration(Protocol[Input, Output]):
+    """A decorator that accepts only handlers with the types of one task."""
+
+    @overload
+    def __call__(self, handler: Callable[[Job, Input], Output], /) -> Callable[[Job, Input], Output]: ...
+    @overload
+    def __call__(
+        self, handler: Callable[[AsyncJob, Input], Coroutine[Any, Any, Output]], /
+    ) -> Callable[[AsyncJob, Input], Coroutine[Any, Any, Output]]: ...
 
 
 @dataclass(frozen=True)
@@ -73,22 +92,25 @@ class Worker:
         self._stops: int = 0
         self._stop_requested: asyncio.Event = asyncio.Event()
 
-    def task(self, name: str, *, slots: int = 1, process: bool = False) -> Callable[[Function], Function]:
+    def task(
+        self, task: Task[Input, Output] | str, *, slots: int = 1, process: bool = False
+    ) -> _Registration[Input, Output]:
         """Registers a handler, which receives a `Job` or an `AsyncJob` and the step's input.
 
         Args:
-            name: The name of the `RemoteTask`.
+            task: A task that `apus types --python` has generated, or the name of the `RemoteTask`.
             slots: The number of jobs that run at once.
             process: Whether a synchronous handler runs in child processes instead of threads. The worker
                 can then kill a cancelled handler, and survives a handler that crashes or holds the GIL.
         """
+        name, input_type = (task.name, task.input_type) if isinstance(task, Task) else (task, Any)
         if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9._-]{1,100}", name):
             raise ValueError(f"{name!r} is not a valid task name; use 1 to 100 letters, digits, ., - or _")
         if type(slots) is not int or not 1 <= slots <= SLOTS_MAX:
             raise ValueError(f"slots must be an integer from 1 to {SLOTS_MAX}, not {slots!r}")
 
-        def register(function: Function) -> Function:
-            handler = Handler(function)
+        def register(function: Callable[..., Any]) -> Any:
+            handler = Handler(function, input_type)
             if self._loop:
                 raise RuntimeError(f"register task {name} before the worker starts")
             if name in self._tasks:

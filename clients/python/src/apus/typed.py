@@ -1,4 +1,4 @@
-"""The base class and the members of the actor classes that `apus types --python` generates.
+"""The base class, the members and the tasks of the module that `apus types --python` generates.
 
 Each member binds a name and a result type to a method of `Actor` or `AsyncActor`. Its `__get__` overloads
 tell type checkers whether a call returns the result or a coroutine.
@@ -6,13 +6,26 @@ tell type checkers whether a call returns the result or a coroutine.
 
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from typing import Any, ClassVar, Generic, Protocol, TypeAlias, TypeVar, TypeVarTuple, get_args, overload
+from typing import (
+    Any,
+    ClassVar,
+    Concatenate,
+    Generic,
+    ParamSpec,
+    Protocol,
+    TypeAlias,
+    TypeVar,
+    TypeVarTuple,
+    get_args,
+    overload,
+)
 
-from ._actor import AsyncActor
-from ._blocking import Actor, Client, Stream
+from ._actor import AsyncActor, Start
+from ._blobs import AsyncBlobs
+from ._blocking import Actor, Blobs, Client, Stream
 from ._client import AsyncClient
-from ._codec import decode
-from ._documents import ActorInfo, Event
+from ._codec import Result, decode
+from ._documents import ActorInfo, Event, StreamEvent
 from ._streams import AsyncStream
 
 ClientType = TypeVar("ClientType", Client, AsyncClient)
@@ -20,6 +33,7 @@ State = TypeVar("State")
 Input = TypeVar("Input")
 Output = TypeVar("Output")
 Returned = TypeVar("Returned", covariant=True)
+Parameters = ParamSpec("Parameters")
 # One type, or none for a member without an input.
 Inputs = TypeVarTuple("Inputs")
 
@@ -59,6 +73,12 @@ class _Request(Protocol[*Inputs, Returned]):
 
 class _Subscribe(Protocol[Returned]):
     def __call__(self, *, after: str | None = None) -> Returned: ...
+
+
+class _Read(Protocol[Returned]):
+    def __call__(
+        self, *, start: Start = "beginning", after: str | None = None, wait: bool = True
+    ) -> Returned: ...
 
 
 class _Member:
@@ -132,14 +152,67 @@ class Subscription(_Member, Generic[Output]):
         return self._bind(instance, "events")
 
 
+class DurableStream(_Member, Generic[Output]):
+    """Reads a durable stream, with the options of `Actor.stream`."""
+
+    @overload
+    def __get__(self, instance: _Blocking, owner: type) -> _Read[Stream[StreamEvent[Output]]]: ...
+    @overload
+    def __get__(self, instance: _Async, owner: type) -> _Read[AsyncStream[StreamEvent[Output]]]: ...
+    def __get__(self, instance: object, owner: type) -> Any:
+        return self._bind(instance, "stream")
+
+
+class Task(Generic[Input, Output]):
+    """A remote task. Pass it to `Worker.task`, so that type checkers verify the handler's signature."""
+
+    __orig_class__: Any
+
+    def __init__(self, name: str) -> None:
+        self.name: str = name
+
+    @property
+    def input_type(self) -> Any:
+        return get_args(self.__orig_class__)[0]
+
+
+class _Method(Generic[Parameters, Output]):
+    """A method of `Actor` or `AsyncActor` whose types are the same for all kinds."""
+
+    def __init__(self, method: Callable[Concatenate[AsyncActor, Parameters], _Later[Output]]) -> None:
+        self._name: str = method.__name__
+
+    @overload
+    def __get__(self, instance: _Blocking, owner: type) -> Callable[Parameters, Output]: ...
+    @overload
+    def __get__(self, instance: _Async, owner: type) -> Callable[Parameters, _Later[Output]]: ...
+    def __get__(self, instance: Any, owner: type) -> Any:
+        return self if instance is None else getattr(instance.untyped(), self._name)
+
+
+class _Blobs:
+    @overload
+    def __get__(self, instance: _Blocking, owner: type) -> Blobs: ...
+    @overload
+    def __get__(self, instance: _Async, owner: type) -> AsyncBlobs: ...
+    def __get__(self, instance: Any, owner: type) -> Any:
+        return self if instance is None else instance.untyped().blobs
+
+
 class TypedActor(Generic[ClientType, State, Input, Output]):
     """A reference to an actor of one kind. With an `AsyncClient`, its methods return coroutines."""
 
     kind: ClassVar[str]
     __orig_bases__: ClassVar[tuple[Any, ...]]
 
+    blobs = _Blobs()
+    cancel = _Method(AsyncActor.cancel)
+    describe = _Method(AsyncActor.describe)
+    destroy = _Method(AsyncActor.destroy)
+
     def __init__(self, client: ClientType, key: str | Sequence[str]) -> None:
         self._actor: Actor | AsyncActor = client.actor(self.kind, key)
+        self.key: tuple[str, ...] = self._actor.key
         self._state, _, self._output = get_args(self.__orig_bases__[0])[1:]
 
     def __repr__(self) -> str:
@@ -150,8 +223,32 @@ class TypedActor(Generic[ClientType, State, Input, Output]):
     @overload
     def untyped(self: _Async) -> AsyncActor: ...
     def untyped(self) -> Actor | AsyncActor:
-        """Returns the reference for operations that need no types, such as `cancel`, and for blobs."""
+        """Returns the reference that accepts any name, such as that of an action in a later release."""
         return self._actor
+
+    @overload
+    def stream(
+        self: _Blocking,
+        name: str,
+        *,
+        returns: type[Result] | None = None,
+        start: Start = "beginning",
+        after: str | None = None,
+        wait: bool = True,
+    ) -> Stream[StreamEvent[Result]]: ...
+    @overload
+    def stream(
+        self: _Async,
+        name: str,
+        *,
+        returns: type[Result] | None = None,
+        start: Start = "beginning",
+        after: str | None = None,
+        wait: bool = True,
+    ) -> AsyncStream[StreamEvent[Result]]: ...
+    def stream(self, name: str, **options: Any) -> Any:
+        """Reads a durable stream that has no generated method, such as one with a computed name."""
+        return self._actor.stream(name, **options)
 
     @overload
     def create(

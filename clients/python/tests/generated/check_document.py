@@ -63,7 +63,7 @@ def check(operation, name):
             case.query = {**(case.query or {}), "wait": "false"}
         elif "_send_" in name:
             case.body["timeoutMs"] = 0
-        known = {"kind": kind, "key": name, "name": "progress", "queue": "uploads"}
+        known = {"kind": kind, "key": name, "name": "progress", "queue": "uploads", "task": "caption"}
         for parameters in (
             case.path_parameters,
             {k: known.get(k, v) for k, v in case.path_parameters.items()},
@@ -81,6 +81,6 @@ for result in schemathesis.openapi.from_dict(document).get_all_operations():
     operation = result.ok()
     name = operation.definition.raw["operationId"]
     # A subscription to an event never ends, and neither does a worker's stream.
-    if "_follow_" not in name and name != "actor_work":
+    if "_follow_" not in name and name != "task_work":
         statuses = check(operation, name)
         assert min(statuses) < 300 or re.search(MAY_BE_REJECTED, name), (name, statuses)

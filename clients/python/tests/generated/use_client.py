@@ -7,8 +7,15 @@ from io import BytesIO
 from uuid import uuid4
 
 from actors_client import AuthenticatedClient, Client, models
-from actors_client.api.actors import actor_pause
+from actors_client.api.actors import (
+    actor_job_beat,
+    actor_job_blob,
+    actor_job_finish,
+    actor_job_start,
+    actor_pause,
+)
 from actors_client.api.class_ import class_call_import, class_call_key_parts, class_call_say_hi_x
+from actors_client.api.tasks import task_get, task_list, task_work
 from actors_client.api.video import (
     video_await_run,
     video_cancel,
@@ -78,3 +85,30 @@ video_start.sync("dogs", client=client)
 assert actor_pause.sync("video", "dogs", client=client).changed
 assert video_cancel.sync("dogs", client=client, body=models.VideoCancelRequest(rollback=False)).changed
 assert video_await_run.sync("dogs", client=client).error.code == "run_cancelled"
+
+# Perform a remote step as a worker.
+video_start.sync("remote", client=client, body=models.VideoInput(title="Remote"))
+file = video_upload.sync("remote", client=client, body=File(BytesIO(b"film")))
+video_send_uploads.sync("remote", client=client, body=models.VideoSendUploadsRequest(body=file))
+# The generated function would wait for the end of the stream.
+request = task_work._get_kwargs("caption", body=models.TaskWorkRequest(worker="w-1"))
+with client.get_httpx_client().stream(**request) as offers:
+    lines = offers.iter_lines()
+    offer = models.WorkEvent.from_dict(
+        json.loads(next(line for line in lines if line.startswith("data:"))[5:])
+    )
+    actor, lease = (offer.kind, *offer.key), offer.lease
+    job = actor_job_start.sync(*actor, client=client, body=models.ActorJobStartRequest(lease)).output
+    assert (job.attempt, job.step, models.Blob.from_dict(job.input_)) == (1, "caption", file)
+    task = task_get.sync("caption", client=client)
+    assert (task.running, task.workers[0].name) == (1, "w-1")
+    assert task_list.sync(client=client, limit=10).tasks == [task]
+read = models.ActorJobBlobRequest(id=file.id, lease=lease, op=models.JobBlobOperation.READ, offset=0)
+assert actor_job_blob.sync(*actor, client=client, body=read).output == "ZmlsbQ=="
+beat = models.ActorJobBeatRequest(lease, values=["listening"], offset=0)
+assert isinstance(actor_job_beat.sync(*actor, client=client, body=beat).output, models.JobReceipt)
+finish = models.ActorJobFinishRequest(lease, output=models.VideoCaption(text="words", audio="/w==").to_dict())
+assert isinstance(actor_job_finish.sync(*actor, client=client, body=finish).output, models.JobReceipt)
+assert actor_job_beat.sync(*actor, client=client, body=beat).error.code == "lost"
+assert video_await_run.sync("remote", client=client).output.title == "words"
+assert '"listening"' in video_stream.sync("remote", "progress", client=client)
