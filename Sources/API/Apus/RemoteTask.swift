@@ -77,6 +77,7 @@ extension Workflow {
     ///   - task: The task, with an optional priority and fairness key.
     ///   - input: At most 512 KiB of JSON. The worker can read the blobs that it contains.
     ///   - retry: The retry policy. The default retries indefinitely.
+    ///   - retryIf: Receives the type name of the handler's error. Return `false` to fail the step at once.
     ///   - timeout: The longest time for which an attempt may report no progress, or `nil` for no limit.
     ///   - commit: A turn that commits together with the result, exactly once.
     ///   - rollback: Reverses the step if the run fails later. It runs in the node.
@@ -84,19 +85,19 @@ extension Workflow {
     @discardableResult
     public mutating func step<Input, Output>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        retry: RetryPolicy = .default, timeout: Duration? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (String) -> Bool)? = nil, timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         rollback: (@Sendable (Output) async throws -> Void)? = nil
     ) async throws -> Output {
-        try await step(
-            name, formerly, RemoteJob(task, input, nil), task.name, retry, timeout, commit, rollback)
+        try await step(name, formerly, RemoteJob(task, input, nil), retry, retryIf, timeout, commit, rollback)
     }
 
     /// Performs a step on a worker, and appends the values that the worker emits to the stream `progress`.
     @discardableResult
     public mutating func step<Input, Output, Value>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        progress: DurableStream<Value>, retry: RetryPolicy = .default, timeout: Duration? = nil,
+        progress: DurableStream<Value>, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (String) -> Bool)? = nil, timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         rollback: (@Sendable (Output) async throws -> Void)? = nil
     ) async throws -> Output {
@@ -104,23 +105,26 @@ extension Workflow {
             try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))
         }
         let job: RemoteJob = RemoteJob(task, input, (progress.settings, normalize))
-        return try await step(name, formerly, job, task.name, retry, timeout, commit, rollback)
+        return try await step(name, formerly, job, retry, retryIf, timeout, commit, rollback)
     }
 
     private func step<Output: Codable & Sendable>(
-        _ name: String, _ formerly: String?, _ job: RemoteJob, _ task: String, _ retry: RetryPolicy,
-        _ timeout: Duration?, _ commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?,
+        _ name: String, _ formerly: String?, _ job: RemoteJob, _ retry: RetryPolicy,
+        _ retryIf: (@Sendable (String) -> Bool)?, _ timeout: Duration?,
+        _ commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?,
         _ rollback: (@Sendable (Output) async throws -> Void)?
     ) async throws -> Output {
-        let replacement: RemoteJob.Replacement? = driver.replacement(ofTask: task)
+        let replacement: RemoteJob.Replacement? = job.queue.task.flatMap(driver.replacement)
         let effect: @Sendable () async throws -> RecordedValue = {
-            guard let replacement else { throw Unretryable("task \"\(task)\" runs only on workers") }
+            guard let replacement else { throw Unretryable("a remote step runs only on workers") }
             return try job.decodeOutput(await replacement(job.encodeInput(), .requiredCurrent))
         }
         let result: OperationResult = try await driver.step(
             StepRequest(
-                name: name, scope: scope, retry: retry, retryIf: nil, timeout: timeout, ephemeral: false,
-                effect: effect, commit: commit.map { erasedCommit($0, of: name) },
+                name: name, scope: scope, retry: retry,
+                retryIf: { retryIf?(($0 as? StepFailure)?.type ?? "\(type(of: $0))") ?? true },
+                timeout: timeout, ephemeral: false, effect: effect,
+                commit: commit.map { erasedCommit($0, of: name) },
                 rollback: compensation(rollback, of: name), formerName: formerly,
                 job: replacement == nil ? job : nil))
         return try recordReader(for: name).value(of: result, as: Output.self)

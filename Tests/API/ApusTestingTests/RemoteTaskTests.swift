@@ -10,7 +10,8 @@ private struct Doubler: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
         try await workflow.step(
-            "double", on: double, input: 21, commit: { turn, _ in turn.state.commits += 1 })
+            "double", on: double, input: 21, retryIf: { $0 == "RetryAfter" },
+            commit: { turn, _ in turn.state.commits += 1 })
     }
 }
 
@@ -28,6 +29,10 @@ struct RemoteTaskTests {
         try await node.client.doubler("a").create()
         try await node.advance(by: .minutes(1))
         #expect(try await node.client.doubler("a").awaitRun() == 42)
+
+        node.replace(double) { _, _ in throw ActorError("broken", "retryIf rejects this type") }
+        try await node.client.doubler("b").create()
+        await #expect(throws: RunFailure.self) { try await node.client.doubler("b").awaitRun() }
         await node.stop()
     }
 }

@@ -18,4 +18,17 @@ struct TaskTextTests {
         ]
         #expect(lines.map { $0.split(separator: " ").joined(separator: " ") } == expected)
     }
+
+    @Test("The limit of a task is in use without a declared rule", arguments: [false, true])
+    func taskLimitHasNoDeclaredRule(isCapped: Bool) {
+        let limit = LimitDocument {
+            ($0.key, $0.waiting, $0.task) = ("apus:task/embed", 8, TaskDocument())
+            if isCapped { ($0.concurrency, $0.override) = (0, LimitDocument.Rule { $0.concurrency = 0 }) }
+        }
+        let allowed = isCapped ? "0 at once" : "as many as the workers have slots"
+        #expect(
+            limit.lines(at: Instant(seconds: 0)) == [
+                "limit     apus:task/embed", "allows    \(allowed)", "running   0", "waiting   8",
+            ])
+    }
 }

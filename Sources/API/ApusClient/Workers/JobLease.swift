@@ -28,22 +28,21 @@ final class JobLease: Sendable {
     /// Runs the job and reports its outcome. Returns the handler's task if it was cancelled and still runs.
     func run(_ handler: @escaping Handler) async -> Task<Void, Never>? {
         guard let facts = await start()?.members, !isLost.load(ordering: .relaxed) else { return nil }
-        let period: Duration = .milliseconds(facts["leaseMs"]?.integer ?? 30_000) / 3
+        let millis: UInt64? = ["leaseMs", "timeoutMs"].compactMap { facts[$0]?.integer }.min()
+        let period: Duration = .milliseconds(max(300, millis ?? 30_000)) / 3
         let renewals: RepeatedTask = connection.loop.scheduleRepeatedTask(
             initialDelay: TimeAmount(period), delay: TimeAmount(period)
         ) { [self] _ in
             let beat: JobRequest = .beat(id, JobRequest.Beat())
             let call: RequestFrame.Operation = .call(action: beat.definition.action, input: beat.document)
-            connection.submit(actor, call, timeout: period) {
+            connection.submit(actor, call, timeout: max(period, .seconds(5))) {
                 if case .failure(.actor(.leaseLost)) = $0 { self.lose() }
             }
         }
         let task: Task<Void, Never> = Task.detached { [self] in
+            let (job, input) = (WorkerJob(lease: self, facts: facts), facts["input"] ?? .null)
             let outcome: JobRequest.Outcome
-            do {
-                outcome = .output(
-                    try await handler(WorkerJob(lease: self, facts: facts), facts["input"] ?? .null))
-            } catch { outcome = failure(error) }
+            do { outcome = .output(try await handler(job, input)) } catch { outcome = failure(error) }
             hasExited.store(true, ordering: .relaxed)
             ends.continuation.yield(outcome)
         }

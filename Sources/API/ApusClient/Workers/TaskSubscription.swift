@@ -1,3 +1,4 @@
+import Apus
 import ApusBase
 import ApusProtocol
 import Logging
@@ -71,7 +72,7 @@ actor TaskSubscription: TaskExecutor {
             let request: JobRequest = .work(worker: worker, slots: isDraining ? 0 : slots - lingering)
             let events = connection.stream(address, request.definition.action, request.document)
             do {
-                for try await event in events { receive(event.payload) }
+                for try await event in events { try receive(event.payload) }
             } catch {
                 guard !Task.isCancelled else { return }
                 // A provider can return a valid token later.
@@ -86,14 +87,13 @@ actor TaskSubscription: TaskExecutor {
         }
     }
 
-    private func receive(_ event: Payload) {
-        guard let id = event["lease"]?.string.flatMap({ Lease($0) }) else { return }
-        if event["type"]?.string == "cancel" { leases.removeValue(forKey: id)?.lose() }
-        guard event["type"]?.string == "offer", let kind = try? ActorKind(event["kind"]?.string ?? ""),
-            let key = try? ActorKey(event["key"]?.strings ?? []),
-            leases[id]?.offers.add(1, ordering: .relaxed) == nil
-        else { return }
-        let lease: JobLease = JobLease(id, ActorAddress(kind: kind, key: key), connection)
+    private func receive(_ json: Payload) throws {
+        let event: WorkEvent = try PayloadCoding.decode(WorkEvent.self, from: json.bytes)
+        guard let id = Lease(event.lease) else { return }
+        if event.type == "cancel" { leases.removeValue(forKey: id)?.lose() }
+        guard event.type == "offer", leases[id]?.offers.add(1, ordering: .relaxed) == nil else { return }
+        let actor = try ActorAddress(kind: ActorKind(event.kind ?? ""), key: ActorKey(event.key ?? []))
+        let lease: JobLease = JobLease(id, actor, connection)
         leases[id] = lease
         waiting.append(lease)
         fillSlots()

@@ -8,6 +8,7 @@ import Logging
 /// Performs the blob requests of clients and of an actor's own code. Reads use only the state store.
 struct BlobService {
     typealias Completion = (Result<Payload, ActorError>) -> Void
+    typealias Reply = @Sendable (Result<Payload, ActorError>) -> Void
 
     /// The size of the node's unapplied records above which blob writes wait for the state store to catch up.
     /// This bounds memory use.
@@ -54,15 +55,14 @@ struct BlobService {
     /// Performs a blob request from a step or an action. Requests for the actor's own blobs bypass routing,
     /// so that they work during a handover and cannot recreate a destroyed actor.
     static func perform(
-        _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor, _ call: OpenOperation<Payload>
+        _ use: BlobRequest, at address: ActorAddress?, for host: any RunHost, _ call: OpenOperation<Payload>
     ) {
-        guard actor.lifecycle.isActive else { return call.failAtEpochEnd() }
-        perform(use, at: address, for: actor) { call.resume($0.mapError { $0 }) }
+        guard host.isAwake else { return call.failAtEpochEnd() }
+        host.perform(use, at: address) { call.resume($0.mapError { $0 }) }
     }
 
     static func perform(
-        _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor,
-        _ done: @escaping @Sendable (Result<Payload, ActorError>) -> Void
+        _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor, _ done: @escaping Reply
     ) {
         if let address, address != actor.address {
             return actor.shard.sendRequest(ActorRequest(target: address, operation: .blob(use))) { result in

@@ -2,6 +2,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTracing
 import DequeModule
 
 /// Checks the leases of a partition's remote steps, and detects their expiry (W93).
@@ -15,6 +16,8 @@ final class Leases {
         var requests: Deque<ShardRequest> = []
         /// Whether a deadline has passed, which the step must check.
         var isOverdue: Bool = false
+        /// The attempt's span. It stays open while the actor hibernates.
+        var span: TraceSpan?
         fileprivate var renewedAt: UInt64 = 0
         fileprivate var progressedAt: UInt64 = 0
 
@@ -50,8 +53,8 @@ final class Leases {
         guard let claim = claims.first(where: { $0.accepts(job) }),
             claim.record.address == request.request.target
         else { return reject(request) }
-        let state: JobState = state(of: claim)
-        state.renewedAt = now
+        let state: JobState = claim.jobState ?? JobState()
+        (claim.jobState, state.renewedAt) = (state, now)
         switch job {
         case .beat(_, let beat):
             if beat.isProgress || beat.checkpoint != nil || !beat.values.isEmpty { state.progressedAt = now }
@@ -65,12 +68,6 @@ final class Leases {
     /// Replies with `lease.lost` once the records that ended the lease are committed.
     func reject(_ request: ShardRequest) { partition.shard.replyToRead(request, with: .failure(.leaseLost)) }
 
-    private func state(of claim: StepClaim) -> JobState {
-        let state: JobState = claim.jobState ?? JobState()
-        claim.jobState = state
-        return state
-    }
-
     // MARK: Expiry
 
     /// Starts to watch a lease, or applies its changed period.
@@ -81,6 +78,7 @@ final class Leases {
 
     func remove(_ claim: StepClaim) {
         leased[claim.sequence] = nil
+        claim.jobState?.span?.end(error: "cancelled")
         for request in claim.jobState.take()?.requests ?? [] { reject(request) }
     }
 
@@ -93,8 +91,8 @@ final class Leases {
     func end() { leased = [:] }
 
     private func renew(_ claim: StepClaim) {
-        let state: JobState = state(of: claim)
-        (state.renewedAt, state.progressedAt) = (now, now)
+        let state: JobState = claim.jobState ?? JobState()
+        (claim.jobState, state.renewedAt, state.progressedAt) = (state, now, now)
     }
 
     private func deadline(of claim: StepClaim) -> (time: UInt64, expiry: Expiry) {
@@ -103,8 +101,10 @@ final class Leases {
         let lost: UInt64 = time(job.leaseMillis, after: state.renewedAt)
         let timeout: UInt64 =
             job.timeoutMillis == 0 ? .max : time(job.timeoutMillis, after: state.progressedAt)
-        // Workers beat three times in each period. A timeout after a missed beat indicates a lost worker.
-        let isSilent: Bool = time(job.leaseMillis / 2, after: state.renewedAt) < timeout
+        // Workers beat three times in each lease period or timeout, so a timeout after a missed beat
+        // indicates a lost worker. A busy worker can delay a beat, so two seconds of silence prove nothing.
+        let silenceMillis: UInt64 = min(job.leaseMillis / 2, max(job.timeoutMillis / 2, 2_000))
+        let isSilent: Bool = time(silenceMillis, after: state.renewedAt) < timeout
         return (min(lost, timeout), isSilent ? .workerLost : .timedOut)
     }
 
@@ -120,14 +120,14 @@ final class Leases {
     func timerFired() {
         nextScan = .max
         let now: UInt64 = now
-        for claim in leased.values.sorted(by: { $0.sequence < $1.sequence }) {
+        var overdue: [StepClaim] = []
+        for claim in leased.values {
             let time: UInt64 = deadline(of: claim).time
-            if time > now {
-                schedule(at: max(time, now + Self.scanMicros))
-            } else {
-                if !claim.needsStep { partition.claims.wakeStep(of: claim) }
-                claim.jobState?.isOverdue = true
-            }
+            if time > now { schedule(at: max(time, now + Self.scanMicros)) } else { overdue.append(claim) }
+        }
+        for claim in overdue.sorted(by: { $0.sequence < $1.sequence }) {
+            if !claim.needsStep { partition.claims.wakeStep(of: claim) }
+            claim.jobState?.isOverdue = true
         }
     }
 
@@ -149,11 +149,6 @@ extension StepClaim {
         if case .start = request, phase == .waitingForLimit { return true }
         return phase == .running && job.worker == lease.worker
     }
-}
-
-extension PartHost {
-    /// The actor's remote steps, whose streams and blobs outlast an activation.
-    var jobs: [JobRecord] { (self as? LiveActor)?.partition.claims[id].compactMap(\.record.job) ?? [] }
 }
 
 extension ActorReply {

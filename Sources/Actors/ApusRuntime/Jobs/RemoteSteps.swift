@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusTracing
 import ApusWorkflowCore
 import DequeModule
 
@@ -38,12 +39,10 @@ struct RemoteSteps {
     private func adoptOutput(of step: StepExecution) -> (key: String, attempt: StreamRegistry.Writer) {
         step.attempt = run.state.core.steps[step.ticket]?.attempts ?? 0
         let attempt: StepAttempt = run.steps.attempt(step.attempt, at: step.node)
-        let (key, writer) = (
-            attempt.idempotencyKey, StreamRegistry.Writer(step: attempt.step, number: attempt.number)
-        )
-        step.blobHolder = JobRecord.blobHolder(key)
+        let writer = StreamRegistry.Writer(step: attempt.step, number: attempt.number)
+        step.blobHolder = JobRecord.blobHolder(attempt.idempotencyKey)
         if step.request.job?.progress != nil { step.streamWriter = writer }
-        return (key, writer)
+        return (attempt.idempotencyKey, writer)
     }
 
     /// Handles the next pending request of a claim whose step is open. If there is none, checks its lease.
@@ -52,18 +51,20 @@ struct RemoteSteps {
         // No attempt may begin while a stop message can cancel its scope.
         guard claim.isLeased || !run.stopGate.blocks(step.node) else { return }
         host.touch()
+        // After a failover, another span covers the rest of the attempt.
+        if claim.isLeased, state.span == nil { state.span = run.traces.startSpan(of: step) }
         guard let request = state.requests.popFirst() else { return expire(claim, step) }
         defer { if claim.needsStep { host.claims?.deliverSoon(claim) } }
         guard case .job(let job) = request.request.operation, claim.accepts(job) else {
             return claim.partition.leases.reject(request)
         }
-        let result: Result<ActorReply, ActorError>
+        var result: Result<ActorReply, ActorError> = .success(.done)
         do {
             switch job {
             case .work: throw ActorError.wrongJobTarget
             case .start(let lease): result = .success(.output(try start(claim, step, on: lease.worker)))
-            case .beat(_, let beat): result = .success(try apply(beat, claim, step))
-            case .finish(_, let outcome): result = .success(finish(claim, step, outcome))
+            case .beat(_, let beat): try apply(beat, claim, step)
+            case .finish(_, let outcome): finish(claim, step, outcome)
             case .blob(_, let use): return try perform(use, step, request)
             }
         } catch { result = .failure(error as? ActorError ?? .hostFailure(error)) }
@@ -76,10 +77,10 @@ struct RemoteSteps {
             guard var job = claim.record.job,
                 let entry = run.state.core.lease(step.ticket, to: worker, at: run.now)
             else { throw ActorError.leaseLost }
-            func millis(_ duration: Duration) -> UInt64 { UInt64(max(1, duration.wholeMicroseconds / 1_000)) }
             (job.idempotencyKey, job.attempt) = adoptOutput(of: step)
-            (job.worker, job.leaseMillis) = (worker, millis(host.settings.leasePeriod))
-            job.timeoutMillis = step.request.timeout.map(millis) ?? 0
+            (job.worker, job.leaseMillis) = (worker, host.settings.leasePeriod.wholeMilliseconds)
+            job.timeoutMillis = step.request.timeout.map { max(1, $0.wholeMilliseconds) } ?? 0
+            claim.jobState?.span = run.traces.startSpan(of: step)
             host.claims?.lease(claim, job)
             host.report(.attemptStarted)
             recordStatus(with: [run.put(entry, at: step.node)])
@@ -91,14 +92,12 @@ struct RemoteSteps {
             "idempotencyKey": job?.idempotencyKey, "step": job?.attempt.step, "leaseMs": job?.leaseMillis,
             "checkpoint": checkpoint.map { Payload($0).verbatim },
             "timeoutMs": job?.timeoutMillis == 0 ? nil : job?.timeoutMillis,
-            "traceparent": run.traces.trace(at: step.node)?.traceparent,
+            "traceparent": claim.jobState?.span?.trace?.traceparent,
         ])
     }
 
     /// Stores the new values, their count and the checkpoint of a beat in one record.
-    private func apply(
-        _ beat: JobRequest.Beat, _ claim: StepClaim, _ step: StepExecution
-    ) throws -> ActorReply {
+    private func apply(_ beat: JobRequest.Beat, _ claim: StepClaim, _ step: StepExecution) throws {
         guard var job = claim.record.job else { throw ActorError.leaseLost }
         guard beat.offset <= job.valueCount else {
             throw ActorError.validation(
@@ -120,29 +119,24 @@ struct RemoteSteps {
         }
         host.record(entry.map { [run.put($0, at: step.node)] } ?? [])
         host.claims?.recordChanges()
-        return .done
     }
 
     /// Removes the claim and then records the outcome, so that no other request of the lease is accepted.
-    private func finish(
-        _ claim: StepClaim, _ step: StepExecution, _ outcome: JobRequest.Outcome
-    ) -> ActorReply {
+    private func finish(_ claim: StepClaim, _ step: StepExecution, _ outcome: JobRequest.Outcome) {
+        step.span = claim.jobState?.span.take()
         host.claims?.remove(claim, as: .endJob(isWorkerLost: false))
         switch outcome {
         case .output(let output):
             do {
-                guard
-                    let result = try host.runUserCode(
-                        .value, { try step.request.job?.decodeOutput(output.bytes) })
-                else { break }
+                guard let decode = step.request.job?.decodeOutput else { break }
+                let result: RecordedValue = try host.runUserCode(.value) { try decode(output.bytes) }
+                step.endAttempt()
                 run.state.core.endLease(step.ticket, isSuccess: true)
                 if !run.state.core.isClosed { run.steps.finish(step, result.bytes, .fresh(result.value)) }
             } catch {
                 let reason: String = (error as? ActorError)?.message ?? "\(error)"
-                fail(
-                    step,
-                    FailureRecord(type: "InvalidOutput", message: "the worker's output is invalid: \(reason)")
-                )
+                let message: String = "the worker's output is invalid: \(reason)"
+                fail(step, FailureRecord(type: "InvalidOutput", message: message))
             }
         case .error(let type, let message, let isRetryable, let millis):
             let failure = FailureRecord(type: type, message: message.isEmpty ? type : message)
@@ -150,20 +144,19 @@ struct RemoteSteps {
         case .released:
             lose(step, FailureRecord.interrupted, "the worker stopped during attempt \(step.attempt)")
         }
-        return .done
     }
 
     private func expire(_ claim: StepClaim, _ step: StepExecution) {
-        switch claim.partition.leases.takeExpiry(of: claim) {
-        case nil: break
+        let expiry: Leases.Expiry? = claim.partition.leases.takeExpiry(of: claim)
+        guard let expiry, let job = claim.record.job else { return }
+        step.span = claim.jobState?.span.take()
+        switch expiry {
         case .workerLost:
-            let worker: String = claim.record.job?.worker ?? ""
             host.claims?.remove(claim, as: .endJob(isWorkerLost: true))
-            lose(
-                step, FailureRecord.workerLost,
-                "worker \"\(worker)\" stopped responding during attempt \(step.attempt)")
+            let reason: String = "worker \"\(job.worker)\" stopped responding during attempt \(step.attempt)"
+            lose(step, FailureRecord.workerLost, reason)
         case .timedOut:
-            let limit: Duration = .milliseconds(claim.record.job?.timeoutMillis ?? 0)
+            let limit: Duration = .milliseconds(job.timeoutMillis)
             host.claims?.remove(claim)
             let message: String = "the attempt timed out after \(limit) without progress"
             fail(step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
@@ -174,12 +167,15 @@ struct RemoteSteps {
         _ step: StepExecution, _ failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
         after delay: Duration? = nil
     ) {
+        step.endAttempt(error: isTimeout ? "timeout" : failure.type)
         run.state.core.endLease(step.ticket, isSuccess: false)
-        run.steps.attemptFailed(step, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay)
+        let isLast: Bool = isFinal || !isTimeout && step.rejectsRetry(run.steps.error(at: step.node, failure))
+        run.steps.attemptFailed(step, failure, isTimeout: isTimeout, isFinal: isLast, after: delay)
     }
 
     /// Ends an attempt that has no outcome, and queues the step again if its retry policy allows that.
     private func lose(_ step: StepExecution, _ type: String, _ reason: String) {
+        step.endAttempt(error: "abandoned")
         run.steps.emitter.end(step, .interrupted)
         let failure = FailureRecord(type: type, message: reason + "; its outcome is unknown")
         if let move = run.state.core.loseLease(step.ticket, failure, at: run.now) {
@@ -197,30 +193,26 @@ struct RemoteSteps {
 
     /// Performs a blob request. A job can access only the blobs in its input and those that it wrote (W95).
     private func perform(_ use: BlobRequest, _ step: StepExecution, _ request: ShardRequest) throws {
-        guard let actor = host as? LiveActor, let holder = step.blobHolder else {
-            throw ActorError.internalError
-        }
+        guard let holder = step.blobHolder else { throw ActorError.internalError }
         var (use, owner): (BlobRequest, ActorAddress?) = (use, nil)
         switch use {
         case .write(var write):
-            let known: BlobRecord? = try actor.parts.blobs.record(of: write.id)
+            let known: BlobRecord? = try host.blobs.record(of: write.id)
             guard known == nil || known?.holder == holder else { throw ActorError.noBlob(write.id) }
             write.origin = .attempt(holder: holder)
             use = .write(write)
         case .abort(let id):
-            guard try actor.parts.blobs.record(of: id)?.holder == holder else {
-                return request.reply(.success(.done))
-            }
+            if try host.blobs.record(of: id)?.holder != holder { return request.reply(.success(.done)) }
         case .get(let id), .read(let id, _, _):
             if let blob = Payload(step.jobInput).blob(withID: id) {
                 owner = try? ActorAddress(kind: ActorKind(blob.kind), key: ActorKey(blob.key))
             }
-            guard try owner != nil || actor.parts.blobs.record(of: id)?.holder == holder else {
+            guard try owner != nil || host.blobs.record(of: id)?.holder == holder else {
                 throw ActorError.noBlob(id)
             }
         case .list, .delete: throw ActorError.internalError
         }
-        BlobService.perform(use, at: owner, for: actor) { request.reply($0.map(ActorReply.output)) }
+        host.perform(use, at: owner) { request.reply($0.map(ActorReply.output)) }
     }
 }
 

@@ -16,10 +16,9 @@ final class WorkerStream: @unchecked Sendable {
     func send(_ event: WorkerPool.Event, to worker: String) {
         func add(_ type: String, _ entry: LimitEntry, at address: ActorAddress?) {
             let task: String = request.request.target.taskName ?? ""
+            let lease: Lease = Lease(task: task, secret: entry.secret ?? "", worker: worker)
             let value: WorkEvent = WorkEvent {
-                ($0.type, $0.lease) = (
-                    type, Lease(task: task, secret: entry.secret ?? "", worker: worker).description
-                )
+                ($0.type, $0.lease) = (type, lease.description)
                 ($0.kind, $0.key) = (address?.kind.name, address?.key.parts)
             }
             backlog.append(Payload(encoding: value))

@@ -8,7 +8,9 @@ extension LiveActor: RunHost {
     var executor: ShardExecutor { shard.executor }
     var queues: QueuePart { parts.queues }
     var claims: StepClaims? { partition.claims }
+    var jobs: [JobRecord] { partition.claims[id].compactMap(\.record.job) }
     var traces: TracePart { parts.traces }
+    var blobs: BlobPart { parts.blobs }
     var isAwake: Bool { lifecycle.isActive }
     var isInTurn: Bool { turnSite != nil }
     var defersSteps: Bool { partition.defersSteps || shard.gracefulStop.defersSteps }
@@ -37,6 +39,9 @@ extension LiveActor: RunHost {
         try shard.store.history(of: id, in: partition.id, run.record.lineage)
     }
     func random() -> Double { Double.random(in: 0..<1, using: &shard.generator) }
+    func perform(_ use: BlobRequest, at address: ActorAddress?, _ done: @escaping BlobService.Reply) {
+        BlobService.perform(use, at: address, for: self, done)
+    }
     func report(_ event: RunEvent) { RunEventHandler(actor: self).handle(event) }
 
     func post(_ message: ActorMessage) -> (message: SentMessage, operation: TurnOperation) {

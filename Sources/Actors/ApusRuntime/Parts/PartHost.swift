@@ -30,6 +30,8 @@ protocol PartHost: AnyObject {
     /// stopping.
     var isActive: Bool { get }
     var storage: any ActorStorage { get }
+    /// The actor's remote steps, whose streams and blobs outlast an activation.
+    var jobs: [JobRecord] { get }
 
     /// Writes a record that also contains the pending operations, and calls `then` when it is committed. If
     /// the epoch ends first, `then` is never called.

@@ -18,6 +18,7 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     /// The partition's claims on limit slots and node capacity, or nil if steps are not limited.
     var claims: StepClaims? { get }
     var traces: TracePart { get }
+    var blobs: BlobPart { get }
     var isAwake: Bool { get }
     var isInTurn: Bool { get }
     /// Whether the current code is known to have recorded the whole history, so that a divergence implies
@@ -36,6 +37,8 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     func runName(_ lineage: RunLineage) -> [UInt8]
     func storedHistory() throws -> [HistoryEntry]
     func random() -> Double
+    /// Performs a blob request at `address`, or at this actor if it is nil.
+    func perform(_ use: BlobRequest, at address: ActorAddress?, _ done: @escaping BlobService.Reply)
     func whenOutsideTurn(_ body: @escaping () -> Void)
     /// Sets the actor's timer to its next deadline.
     func armTimer()

@@ -78,6 +78,10 @@ final class StepExecution: @unchecked Sendable {
         runner.run.state.core.setAttemptTimeout(ticket, to: timeout + paused, since: lastHeartbeat)
     }
 
+    func rejectsRetry(_ error: any Error) -> Bool {
+        request.retryIf.map { retryIf in runner.run.host.runUserCode(.value) { !retryIf(error) } } == true
+    }
+
     /// Logs a retry, starting with the third failed attempt.
     func logRetry() {
         let run: RunContext = runner.run

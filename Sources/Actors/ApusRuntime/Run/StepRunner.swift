@@ -360,11 +360,8 @@ struct StepRunner {
         let advice = (error as? any RetryAdvising).map { error in
             host.runUserCode(.value) { error.retryAdvice }
         }
-        let isFinal =
-            advice == .never
-            || step.request.retryIf.map { retryIf in host.runUserCode(.value) { !retryIf(error) } } == true
         let delay: Duration? = if case .after(let delay)? = advice { delay } else { nil }
-        attemptFailed(step, failure, isFinal: isFinal, after: delay)
+        attemptFailed(step, failure, isFinal: advice == .never || step.rejectsRetry(error), after: delay)
     }
 
     func attemptFailed(

@@ -42,12 +42,12 @@ struct StepEmitter {
         _ request: BlobRequest, at address: ActorAddress?, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Payload>
     ) {
-        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number,
-            let actor = host as? LiveActor
-        else { return call.failAtEpochEnd() }
+        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number else {
+            return call.failAtEpochEnd()
+        }
         runner.heartbeat(of: step, number)
         guard case .write(var write) = request else {
-            return BlobService.perform(request, at: address, for: actor, call)
+            return BlobService.perform(request, at: address, for: host, call)
         }
         guard host.formatVersion >= .v4 else {
             let error = ActorError.blobsNeedUpgrade
@@ -56,7 +56,7 @@ struct StepEmitter {
         }
         let holder: String = "\(step.ticket)"
         (write.origin, write.fingerprint, step.blobHolder) = (.attempt(holder: holder), nil, holder)
-        BlobService.perform(.write(write), at: nil, for: actor, call)
+        BlobService.perform(.write(write), at: nil, for: host, call)
     }
 
     /// Closes the current attempt's stream output, and publishes or deletes its blobs. The caller must then
@@ -71,8 +71,8 @@ struct StepEmitter {
         // stops. Otherwise they are deleted when the step is aborted, or at the next activation. An
         // interrupted remote attempt has lost its lease, and can have no result.
         guard reason != .interrupted || step.request.job != nil else { return }
-        guard let holder = step.blobHolder.take(), let actor = host as? LiveActor else { return }
-        host.addToCommit(actor.parts.blobs.release(heldBy: holder, publishing: reason == nil, host))
+        guard let holder = step.blobHolder.take() else { return }
+        host.addToCommit(host.blobs.release(heldBy: holder, publishing: reason == nil, host))
     }
 }
 

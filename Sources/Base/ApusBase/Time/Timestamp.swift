@@ -32,4 +32,11 @@ extension Duration {
         let (sum, overflow2) = micros.addingReportingOverflow(rest)
         return overflow2 ? (seconds < 0 ? .min : .max) : sum
     }
+
+    /// The duration in milliseconds, rounded down. A negative duration gives 0.
+    package var wholeMilliseconds: UInt64 {
+        let (seconds, attoseconds) = components
+        let (whole, overflow) = seconds.multipliedReportingOverflow(by: 1_000)
+        return overflow ? UInt64(Int64.max) : UInt64(clamping: whole + attoseconds / 1_000_000_000_000_000)
+    }
 }

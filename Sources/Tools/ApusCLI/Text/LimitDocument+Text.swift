@@ -47,9 +47,10 @@ extension LimitDocument {
     }
 
     package func lines(at now: Instant) -> [String] {
-        guard !rule.isEmpty else { return ["limit \"\(Phrases.oneLine(key))\" is not in use"] }
-        var lines = ["limit     \(Phrases.oneLine(key))", "allows    \(rule)"]
-        if override != nil {
+        let allowed: String = rule.isEmpty && task != nil ? "as many as the workers have slots" : rule
+        guard !allowed.isEmpty else { return ["limit \"\(Phrases.oneLine(key))\" is not in use"] }
+        var lines = ["limit     \(Phrases.oneLine(key))", "allows    \(allowed)"]
+        if override != nil, task == nil {
             lines.append(
                 "declared  \(declared.text.isEmpty ? "no step has used this key yet" : declared.text)")
         }

@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import TestSupport
 import Testing
 import WorkflowTrials
 
@@ -22,8 +23,8 @@ struct RemoteStepTests {
                 let key = workflow.key.parts[0]
                 try await workflow.step(
                     "step-\(index)", on: Self.render.priority(key == "urgent" ? 1 : 0), input: key,
-                    progress: DurableStream<Int>("progress"), retry: retry, timeout: timeout,
-                    commit: { $0.state.notes.append("\($1)") })
+                    progress: DurableStream<Int>("progress"), retry: retry, retryIf: { $0 != "Fatal" },
+                    timeout: timeout, commit: { $0.state.notes.append("\($1)") })
             }
         } _: { node in
             node.configure { $0.idleOverride = .seconds(1) }
@@ -132,13 +133,40 @@ struct RemoteStepTests {
         }
     }
 
-    @Test("A timeout after a missed beat counts as a lost worker, and uses no retry")
-    func silentWorkerDoesNotTimeOut() async throws {
-        try await withSteps(timeout: .seconds(20)) { node in
+    @Test("A timeout after a missed beat counts as a lost worker, and uses no retry", arguments: [6, 20])
+    func silentWorkerDoesNotTimeOut(seconds: Int) async throws {
+        try await withSteps(timeout: .seconds(seconds)) { node in
             try await node.create()
             _ = try await node.take(as: "dead")
-            try await node.advance(seconds: 20)
+            try await node.advance(seconds: seconds)
             #expect(try await node.take(as: "w").start["attempt"]?.integer == 2)
+        }
+    }
+
+    @Test("An attempt's span outlasts hibernation, and retryIf can end the step")
+    func attemptsHaveSpans() async throws {
+        try await withSteps(retry: RetryPolicy(retries: nil, initial: .zero)) { node in
+            let tracer = RecordingTracer()
+            node.configure { $0.tracer = tracer }
+            node.crash()
+            try await node.create()
+            var spans: [RecordingTracer.Record] { tracer.spans(named: "step lab.step-0") }
+            let (_, first, start) = try await node.take(as: "w")
+            let span = try #require(spans.first)
+            #expect(start["traceparent"]?.string == "00-\(span.traceID)-\(span.id)-01")
+            try await node.advance(seconds: 20)
+            let isAwake = try await node.describe("lab", "a").isAwake
+            #expect(!isAwake && spans.map(\.endCount) == [0])
+            try await node.send("finish", first, #""error":{"type":"ValueError"}"#)
+            let second = try await node.take(as: "w").job
+            node.crash()
+            try await node.send("finish", second, #""error":{"type":"Fatal"}"#)
+            try await node.expect("a", "failed")
+            #expect(spans.count == 3 && [spans[0], spans[2]].allSatisfy { $0.isError && $0.endCount == 1 })
+
+            try await node.create("b")
+            try await node.send("finish", node.take(as: "w").job, #""output":1"#)
+            #expect(spans.dropFirst(3).map { !$0.isError && $0.endCount == 1 } == [true])
         }
     }
 
@@ -245,7 +273,7 @@ struct RemoteStepTests {
         var notes: [String] = []
     }
 
-    @Test("Each attempt records at most one outcome, and a late result is rejected", arguments: UInt64(1)...4)
+    @Test("Each attempt records at most one outcome, and a late result is rejected", arguments: UInt64(1)...6)
     func eachAttemptHasOneOutcome(seed: UInt64) async throws {
         try await withSteps(100, retry: RetryPolicy(retries: nil, initial: .zero)) { node in
             var random = SplitMix64(seed: seed)
@@ -270,7 +298,27 @@ struct RemoteStepTests {
                     try await node.task()["running"]?.integer
                         == UInt64(models.values.count { $0.holder != nil }))
             }
-            #expect(models.values.contains { !$0.notes.isEmpty }, "the seed must complete a step")
+            #expect(
+                models.values.contains { $0.attempts > 0 || !$0.notes.isEmpty }, "the seed must start a job")
+            try await completeSteps(node, models, abandonedBy: workers)
+        }
+    }
+
+    /// Checks that, after any history, a new worker can complete the current step of each run.
+    private func completeSteps(
+        _ node: HarnessNode<Lab>, _ models: [String: Model], abandonedBy workers: [TestWorker]
+    ) async throws {
+        for worker in workers { worker.close() }
+        try await node.advance(seconds: 30)
+        let offers = try await TestWorker("last", slots: 2, at: node).offers
+        #expect(offers.map(\.key).sorted() == models.keys.sorted())
+        for job in offers {
+            var model = try #require(models[job.key])
+            let notes = model.notes + ["99"]
+            model.holder = nil
+            // Start the job, finish it, and send a second result.
+            for choice in [0, 8, 8] { try await request(choice, job, 99, node, &model) }
+            #expect(Payload(try await node.describe("lab", job.key).state)["notes"]?.strings == notes)
         }
     }
 

@@ -109,6 +109,7 @@ final class FakeHost: TurnHost {
     // MARK: TurnHost
 
     var storage: any ActorStorage { fakeStorage }
+    var jobs: [JobRecord] { [] }
     var turns: TurnRunner { TurnRunner(parts, self) }
     var pendingByteCount: Int { stagedOperations.byteCount }
     var logPosition: LogPosition { LogPosition(rawValue: fakeStorage.operationCount + UInt64(records.count)) }

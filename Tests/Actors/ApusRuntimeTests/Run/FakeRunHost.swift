@@ -109,6 +109,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     var queues: QueuePart { base.parts.queues }
     var streams: StreamPart { base.parts.streams }
     var traces: TracePart { base.parts.traces }
+    var blobs: BlobPart { base.parts.blobs }
     var isAwake: Bool { true }
     var claims: StepClaims? { nil }
     var isInTurn: Bool { false }
@@ -122,6 +123,9 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         try base.fakeStorage.items(in: .history).map { try HistoryEntry.decode($0.body) }
     }
     func random() -> Double { 0 }
+    func perform(_ use: BlobRequest, at address: ActorAddress?, _ done: @escaping BlobService.Reply) {
+        done(.failure(.stopping))
+    }
     func whenOutsideTurn(_ body: @escaping () -> Void) { body() }
     func armTimer() { _ = run.nextDeadline() }
     func recordWake(isLeaving: Bool, _ then: @escaping () -> Void) { record([], then) }
@@ -172,6 +176,7 @@ extension FakeRunHost {
     var admission: RecordAdmission { base.admission }
     var isActive: Bool { true }
     var storage: any ActorStorage { base.storage }
+    var jobs: [JobRecord] { [] }
     var pendingByteCount: Int { commit.byteCount }
     var instance: any ActorInstance { base.instance }
     var turns: TurnRunner { base.turns }
