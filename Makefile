@@ -208,7 +208,7 @@ bench-compare: deps ## Compare benchmarks with the commit BASE (options: PAIRS=1
 	Benchmarks/compare.py --pairs $(PAIRS) $(if $(PROGRAMS),--programs "$(PROGRAMS)") \
 		$(if $(BASE_PROGRAMS),--base-programs "$(BASE_PROGRAMS)") $(BASE) $(SECTIONS)
 
-bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs temporal or micromamba)
+bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs temporal or micromamba; ROUNDS, SECTIONS)
 	@./Scripts/install-missing python3-venv postgresql strace
 	@$(call build_release,bench announced)
 	Benchmarks/peers/compare "$(RELEASE)"

@@ -1,17 +1,17 @@
-"""The work of `bench peer` on Temporal: prints the seconds that RUNS concurrent runs of STEPS steps take.
+"""The work of `bench peer` on Temporal: times concurrent runs of empty activities.
 
-usage: temporal_steps.py TEMPORAL-PROGRAM activities|local RUNS STEPS ROUNDS
+usage: temporal_steps.py TEMPORAL-PROGRAM activities|local (RUNS STEPS ROUNDS)...
 """
 
 import asyncio
 import sys
 import tempfile
-import time
 from datetime import timedelta
 
 from temporalio import activity, workflow
 
 with workflow.unsafe.imports_passed_through():
+    from rounds import measure
     from temporalio.testing import WorkflowEnvironment
     from temporalio.worker import Worker
 
@@ -36,7 +36,12 @@ class Steps:
         return sum([await execute(step, number, start_to_close_timeout=timeout) for number in range(steps)])
 
 
-async def main(directory: str, program: str, mode: str, runs: int, steps: int, rounds: int) -> None:
+async def main(directory: str, program: str, mode: str, workloads: list[str]) -> None:
+    async def execute(name: str, steps: int) -> None:
+        arguments = [steps, mode == "local"]
+        total = await server.client.execute_workflow(Steps.run, args=arguments, id=name, task_queue="bench")
+        assert total == sum(range(steps))
+
     server = await WorkflowEnvironment.start_local(
         dev_server_existing_path=program,
         # Without a file, the development server keeps its data in memory.
@@ -45,18 +50,9 @@ async def main(directory: str, program: str, mode: str, runs: int, steps: int, r
         dev_server_extra_args=[f"--dynamic-config-value={setting}" for setting in SETTINGS],
     )
     async with server, Worker(server.client, task_queue="bench", workflows=[Steps], activities=[step]):
-        for number in range(rounds):
-            began = time.perf_counter()
-            started = [
-                server.client.execute_workflow(
-                    Steps.run, args=[steps, mode == "local"], id=f"{number}-{run}", task_queue="bench"
-                )
-                for run in range(runs)
-            ]
-            assert await asyncio.gather(*started) == [sum(range(steps))] * runs
-            print(time.perf_counter() - began, flush=True)
+        await measure(execute, workloads)
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(dir=".") as temporary:
-        asyncio.run(main(temporary, sys.argv[1], sys.argv[2], *map(int, sys.argv[3:])))
+        asyncio.run(main(temporary, sys.argv[1], sys.argv[2], sys.argv[3:]))
