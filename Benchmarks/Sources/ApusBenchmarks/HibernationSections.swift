@@ -79,6 +79,7 @@ extension Sections {
         var megabytes: Double
         var baseline: Double
         var seconds: Double
+        var backlog: BacklogReport?
     }
 
     /// Runs one phase in a child process, to measure its memory in isolation.
@@ -99,8 +100,8 @@ extension Sections {
         guard arguments.count == 3, let count = Int(arguments[2]) else {
             throw BenchError("child: PART DIR COUNT")
         }
-        if arguments[0] == "backlog" {
-            let report = try await runBacklog(in: arguments[1], count: count)
+        if let phase = BacklogPhase(rawValue: arguments[0]) {
+            let report = try await runBacklog(phase, in: arguments[1], count: count)
             return FileHandle.standardOutput.write(try JSONEncoder().encode(report))
         }
         let baseline = ResidentMemory.megabytes

@@ -64,9 +64,12 @@ enum ProcessorTime {
 
 /// Memory of this process.
 enum ResidentMemory {
-    static var megabytes: Double {
+    static var megabytes: Double { megabytes("VmRSS:") }
+    static var peakMegabytes: Double { megabytes("VmHWM:") }
+
+    private static func megabytes(_ field: String) -> Double {
         let status = (try? String(contentsOfFile: "/proc/self/status", encoding: .utf8)) ?? ""
-        for line in status.split(separator: "\n") where line.hasPrefix("VmRSS:") {
+        for line in status.split(separator: "\n") where line.hasPrefix(field) {
             return (line.split(separator: " ").dropLast().last.flatMap { Double($0) } ?? 0) / 1_024
         }
         return .nan

@@ -16,7 +16,7 @@ struct CapacityOptions: ParsableArguments {
         help: ArgumentHelp(
             """
             The number of waiting steps at which the node rejects new actors with status 429 (default: \
-            1000000, or fewer to fit the memory). Environment: APUS_MAX_WAITING_STEPS.
+            5000000). Environment: APUS_MAX_WAITING_STEPS.
             """, valueName: "number"))
     var maxWaitingSteps: Int?
 

@@ -21,6 +21,8 @@ extension HostSettings {
         settings.observerThrottleInterval = .zero
         settings.replayAudit = ReplayAuditSink.report
         settings.isFirstProgram = true
+        // Paging saves no memory with an in-memory store.
+        settings.residentWaitersMax = .max
         return settings
     }
 }

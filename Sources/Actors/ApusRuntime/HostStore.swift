@@ -40,9 +40,9 @@ package protocol HostStore: AnyObject, Sendable {
     func items(
         from: [UInt8], through: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem]
-    /// Returns up to `limit` deduplication entries of an actor, starting at the identifier `from`.
-    func deduplicationItems(
-        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    /// Returns up to `limit` items, starting at the identifier `from`.
+    func items(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem]
     /// Returns the body of one item. Callable from any thread.
     func item(
@@ -95,13 +95,11 @@ extension HostStore {
     package var formatVersion: FormatVersion { .current }
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
 
-    /// Reads all entries after `from` and truncates the result, which is adequate for in-memory stores.
-    package func deduplicationItems(
-        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    /// Reads all items after `from` and truncates the result, which is adequate for in-memory stores.
+    package func items(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
-        Array(
-            try items(from: from, through: [0xFF], of: actor, in: partition, space: .deduplication).prefix(
-                limit))
+        Array(try items(from: from, through: [0xFF], of: actor, in: partition, space: space).prefix(limit))
     }
 
     /// Falls back to reading complete actors, which is adequate for in-memory stores.

@@ -51,10 +51,10 @@ extension StoreOnDisk {
     package func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex {
         if let index = try base.index(of: partition) { index } else { try ScannedIndex(self, partition) }
     }
-    package func deduplicationItems(
-        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    package func items(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
-        try base.deduplicationEntries(from: from, limit: limit, of: actor, in: partition)
+        try base.items(from: from, limit: limit, of: actor, in: partition, space: space)
     }
     package func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?

@@ -13,6 +13,14 @@ extension FuzzTarget {
         if let claim = try? ClaimRecord.decode(bytes), (try? ClaimRecord.decode(claim.encoded())) != claim {
             return "a claim changed: \(claim)"
         }
+        // Use the input as the summary of a claim backlog, and as its only claim.
+        for summary in [bytes, [1, 1, 0, 5, 1]] {
+            let items: [PagedItems.Item] = [([0], summary), ([1] + [UInt8](repeating: 0, count: 16), bytes)]
+            var backlog = ClaimBacklog(
+                PagedItems(.claimBacklog) { from, _ in items.filter { !$0.id.lexicographicallyPrecedes(from) } })
+            try? backlog.restore()
+            if let entries = try? backlog.entries(of: .partition), entries.count > 1 { return "a claim appeared twice" }
+        }
         guard let rule = try? LimitRule(document: Payload(bytes)) else { return nil }
         return (try? LimitRule(document: Payload(encoding: rule.document))) == rule
             ? nil : "a rule changed: \(rule)"
@@ -59,7 +67,15 @@ extension FuzzTarget {
         return claim
     }()
 
+    private static let pagedClaim: [UInt8] = {
+        var (backlog, place) = (ClaimBacklog(PagedItems(.claimBacklog) { _, _ in [] }), [UInt8]?.none)
+        backlog.set(.init(4, claimOfSeveralLimits, limitDemand.group, isInherited: false), exists: true, place: &place)
+        guard case .ofPartition(.put(_, _, let value))? = backlog.items.operations.first else { return [] }
+        return value
+    }()
+
     private static let limitMessages: [[UInt8]] = [
+        pagedClaim,
         leasedClaim.encoded(), LimitMessage.queueJob(step: "ask", limitDemand, secret: "7-a").encoded(),
         LimitMessage.startJob(number: 300, worker: "w").encoded(),
         LimitMessage.endJob(number: 300, isWorkerLost: true).encoded(),
@@ -77,17 +93,18 @@ extension FuzzTarget {
     private static let limitUser =
         ActorAddress(path: "job/a") ?? ActorAddress(kind: .unknown, key: ActorKey(unchecked: ["a"]))
 
-    /// The stored items of a sample limit: its header, one step that holds a slot, and one waiting step.
+    /// The stored items of a sample limit: its header, one step that holds a slot, one step that waits in
+    /// memory, and one that waits on disk.
     private static let limitItems: [(id: [UInt8], value: [UInt8])] = {
         var queue = LimitQueue(key: "api")
-        return [1, 2].flatMap { (number: UInt64) in
+        return [1, 2, 3].flatMap { (number: UInt64) in
             let id = LimitEntry.ID(source: PartitionID(3), number: number)
-            queue.acquire(
+            try? queue.acquire(
                 LimitEntry(id, actor: .partition, address: limitUser, step: "ask", cost: 2, since: 5),
-                declaring: limitRule)
+                declaring: limitRule, isFull: true)
             queue.addReceipt(key: number, body: 1, at: 5)
-            if number == 2 { queue.redeclare(id, limitDemand, at: 5) }
+            if number == 2 { try? queue.redeclare(id, limitDemand, at: 5) }
             return queue.advance(at: 5) { _ in true }.operations
-        }.compactMap { if case .ofPartition(.put(_, let id, let value)) = $0 { (id, value) } else { nil } }
+        }.compactMap { if case .ofPartition(.put(.limit, let id, let value)) = $0 { (id, value) } else { nil } }
     }()
 }

@@ -42,6 +42,8 @@ package final class HarnessNode<R: Registry>: Sendable {
         }
         var settings = HostSettings(shards: 1, idleOverride: idle, stepStopTimeout: stepStopTimeout)
         settings.observerThrottleInterval = .zero
+        // Keep only the first waiting step in memory, so that short queues exercise paging.
+        settings.residentWaitersMax = 1
         self.settings = Mutex(settings)
         let store = MemoryStore(crashAfter: crashAfter)
         instance = Mutex(

@@ -112,6 +112,7 @@ struct FuzzTests {
         "ApusActorCore/Limits/LimitDemand": "LimitMessage",
         "ApusActorCore/Limits/ClaimRecord": "LimitMessage",
         "ApusActorCore/Limits/JobRecord": "LimitMessage",
+        "ApusActorCore/Limits/ClaimBacklog": "LimitMessage",
         "ApusActorCore/Limits/LimitEntry": "LimitQueue",
         "ApusActorCore/Limits/LimitHeader": "LimitQueue",
         "ApusActorCore/Limits/LimitQueue": "LimitQueue",

@@ -14,6 +14,20 @@ package struct LimitDemand: Hashable, Sendable {
         package var fairnessKey: ExactString = "".exact
 
         package init() {}
+
+        init(from reader: inout ByteReader) throws(WireError) {
+            (isCompensation, priority) = (try reader.bool(), try reader.signed())
+            fairnessKey = try reader.string().exact
+        }
+
+        /// The encoded group, which is not a prefix of another group's encoding.
+        var bytes: [UInt8] {
+            var writer = ByteWriter(capacity: 32)
+            writer.bool(isCompensation)
+            writer.signed(priority)
+            writer.string(fairnessKey.text)
+            return writer.bytes
+        }
     }
 
     package private(set) var rule: LimitRule
@@ -34,18 +48,14 @@ package struct LimitDemand: Hashable, Sendable {
     func write(to writer: inout ByteWriter) {
         rule.write(to: &writer)
         for cost in costs { writer.varint(cost) }
-        writer.bool(group.isCompensation)
-        writer.signed(group.priority)
-        writer.string(group.fairnessKey.text)
+        writer.raw(group.bytes)
         writer.bool(isReserving)
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
         rule = try LimitRule(from: &reader)
         for _ in rule.rates { costs.append(try LimitRule.readCount(&reader)) }
-        group.isCompensation = try reader.bool()
-        group.priority = try reader.signed()
-        group.fairnessKey = try reader.string().exact
+        group = try Group(from: &reader)
         isReserving = try reader.bool()
     }
 }

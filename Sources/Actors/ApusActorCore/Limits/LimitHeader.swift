@@ -22,6 +22,9 @@ package struct LimitHeader: Hashable, Sendable {
     /// The recent usage of each rate in `rule.rates`, in the same order.
     var windows: [RateWindow] = []
     var receipts: [Receipt] = []
+    /// The counters of `LimitQueue` that loading cannot recompute, because some steps are in its
+    /// `LimitBacklog`. Empty if none are. Requires format version 5.
+    var counters: [UInt64] = []
 
     /// The bounds in effect. An overriding rate replaces the declared rate with the same period, or the first
     /// declared rate if no period matches.
@@ -74,10 +77,11 @@ package struct LimitHeader: Hashable, Sendable {
         if pausedUntil <= now { pausedUntil = 0 }
     }
 
-    /// Encodes the header. Version 2 is used only if there are several rates or any receipts.
+    /// Encodes the header. Version 2 is used only if there are several rates or any receipts, and
+    /// version 3 only if there are counters.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 32)
-        let version: UInt8 = windows.count > 1 || !receipts.isEmpty ? 2 : 1
+        let version: UInt8 = !counters.isEmpty ? 3 : windows.count > 1 || !receipts.isEmpty ? 2 : 1
         writer.byte(version)
         declaredRule.write(to: &writer)
         override.write(to: &writer)
@@ -89,12 +93,13 @@ package struct LimitHeader: Hashable, Sendable {
             writer.fixed(receipt.bodyHash)
             writer.varint(receipt.expiresAt)
         }
+        for counter in counters { writer.varint(counter) }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitHeader {
         var reader = ByteReader(bytes)
-        let version = try reader.expect(version: 2, of: "limit header")
+        let version = try reader.expect(version: 3, of: "limit header")
         var header = LimitHeader()
         (header.declaredRule, header.override) = (try LimitRule(from: &reader), try LimitRule(from: &reader))
         header.pausedUntil = try reader.varint()
@@ -105,6 +110,9 @@ package struct LimitHeader: Hashable, Sendable {
                 Receipt(
                     keyHash: try reader.fixed(), bodyHash: try reader.fixed(), expiresAt: try reader.varint())
             )
+        }
+        for _ in 0..<(version > 2 ? 4 : 0) {
+            header.counters.append(try reader.varint().validatedCounter("a limit's counter"))
         }
         try reader.finish()
         return header

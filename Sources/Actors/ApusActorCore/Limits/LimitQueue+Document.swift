@@ -19,7 +19,7 @@ extension LimitQueue {
             $0.override = header.override.isEmpty ? nil : header.override.document
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
             $0.holders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count).map(Self.step)
-            $0.next = nextWaiters(count).map(Self.step)
+            $0.next = ((try? nextWaiters(count)) ?? []).map(Self.step)
             $0.task = task(at: now, workersMax: 1_000)
         }
         return Payload(encoding: document)

@@ -5,7 +5,8 @@ import ApusProtocol
 /// and the steps that wait for one.
 ///
 /// After each change, such as `acquire` or `release`, call `advance` to get the new grants and the storage
-/// operations. Times are in microseconds since 1970.
+/// operations. Times are in microseconds since 1970. A method that throws could not read the backlog, and can
+/// be called again.
 package struct LimitQueue: Sendable {
     /// The result of `advance`.
     package struct Progress: Sendable {
@@ -17,6 +18,8 @@ package struct LimitQueue: Sendable {
         package var workerEvents: [(worker: String, event: WorkerPool.Event)] = []
         /// When to call `advance` again, if no event comes first.
         package var deadline: UInt64?
+        /// The error that prevented reading the backlog. `deadline` is the time of the retry.
+        package var readError: (any Error)?
     }
 
     /// The longest pause that one `Retry-After` can cause.
@@ -25,6 +28,7 @@ package struct LimitQueue: Sendable {
     static let grantsMax = 256
     private static let receiptMicros: UInt64 = 86_400_000_000
     private static let congestionMicros: UInt64 = 50_000
+    private static let backlogMicros: UInt64 = 1_000_000
     private static let auditMicros: UInt64 = 60_000_000
     private static let auditMicrosMax: UInt64 = 600_000_000
 
@@ -32,9 +36,10 @@ package struct LimitQueue: Sendable {
     private(set) var header = LimitHeader()
     private var storedHeader: LimitHeader?
     private(set) var holders: [LimitEntry.ID: LimitEntry] = [:]
-    /// The waiting steps. They are kept encoded, which halves their memory use.
+    /// The steps that wait in memory. They are kept encoded, which halves their memory use.
     private var waiters: [LimitEntry.ID: [UInt8]] = [:]
     private var order: WaitingOrder = WaitingOrder()
+    package var backlog: LimitBacklog
     private(set) var reservedCosts: ReservedCosts = ReservedCosts()
     /// The number of holders and waiters that declare a concurrency bound, and the number that declare a
     /// rate. A bound that no current step declares is not enforced.
@@ -46,18 +51,19 @@ package struct LimitQueue: Sendable {
     /// The workers if this limit is the queue of a remote task; otherwise nil.
     package var pool: WorkerPool?
 
-    package init(key: String) {
-        self.key = key
+    package init(key: String, items: PagedItems = PagedItems(.limitBacklog) { _, _ in [] }) {
+        (self.key, backlog) = (key, LimitBacklog(items: items, key: key))
         if key.hasPrefix(ActorAddress.taskKeyPrefix) { pool = WorkerPool() }
     }
 
     package var holderCount: Int { holders.count }
-    package var waitingCount: Int { waiters.count }
+    package var waitingCount: Int { waiters.count + backlog.count }
+    package var residentCount: Int { waiters.count }
     /// Whether the key has no state, in memory or in storage.
-    package var isIdle: Bool { storedHeader == nil && !needsStorage }
+    package var isIdle: Bool { storedHeader == nil && !needsStorage && backlog.items.changeCount == 0 }
 
     private var isInUse: Bool {
-        !holders.isEmpty || !waiters.isEmpty || !header.windows.allSatisfy(\.isEmpty)
+        !holders.isEmpty || waitingCount > 0 || !header.windows.allSatisfy(\.isEmpty)
             || pool?.workers.isEmpty == false
     }
     /// Whether the key is in use, paused or overridden.
@@ -67,7 +73,7 @@ package struct LimitQueue: Sendable {
     /// The bounds to enforce for the current holders and waiters. Each rate is paired with its index in
     /// `header.windows`.
     var bounds: (concurrency: UInt64?, rates: [(offset: Int, element: LimitRule.Rate)]) {
-        let (rule, isEmpty) = (header.rule, holders.isEmpty && waiters.isEmpty)
+        let (rule, isEmpty) = (header.rule, holders.isEmpty && waitingCount == 0)
         return (
             isEmpty || declarationCounts.concurrency > 0 ? rule.concurrency : header.override.concurrency,
             rule.rates.enumerated().filter {
@@ -84,26 +90,37 @@ package struct LimitQueue: Sendable {
     }
 
     /// Returns up to `count` waiting steps, in the order in which they will be granted.
-    func nextWaiters(_ count: Int) -> [LimitEntry] {
-        var (order, entries) = (order, [LimitEntry]())
-        while entries.count < count, let entry = order.first.flatMap(waiter) {
-            order.remove(entry, movingGroupTo: nextSequence + UInt64(entries.count))
+    func nextWaiters(_ count: Int) throws -> [LimitEntry] {
+        var (queue, entries) = (self, [LimitEntry]())
+        while entries.count < count, let entry = try queue.firstWaiter() {
+            try queue.dequeue(entry, isGranted: true)
             entries.append(entry)
         }
         return entries
     }
 
-    /// When the step that has waited longest was queued.
-    var oldestWaiterTime: UInt64? { order.firstOfEachGroup.compactMap { waiter($0)?.enteredAt }.min() }
+    private mutating func firstWaiter() throws -> LimitEntry? {
+        let entry: LimitEntry? = order.first.flatMap(resident)
+        guard backlog.count > 0 else { return entry }
+        let rank = entry.map { LimitBacklog.rank(of: $0.group, at: order.position(of: $0.group) ?? 0) }
+        return try backlog.first(before: rank) ?? entry
+    }
 
-    private func waiter(_ id: LimitEntry.ID) -> LimitEntry? {
+    /// When the step that has waited longest was queued.
+    var oldestWaiterTime: UInt64? {
+        (order.firstOfEachGroup.map(resident) + [try? backlog.oldest()]).compactMap { $0?.enteredAt }.min()
+    }
+
+    private func resident(_ id: LimitEntry.ID) -> LimitEntry? {
         waiters[id].flatMap { try? LimitEntry.decode($0) }
     }
 
+    private func waiter(_ id: LimitEntry.ID) throws -> LimitEntry? { try resident(id) ?? backlog.step(id) }
+
     /// Returns the reply to `LimitMessage.check`, or nil if the step is still waiting.
-    package func reply(toCheckOf id: LimitEntry.ID, by actor: ActorID) -> [UInt8]? {
+    package func reply(toCheckOf id: LimitEntry.ID, by actor: ActorID) throws -> [UInt8]? {
         // Also compare the actor ID, because a source partition can reuse message numbers after data loss.
-        guard let entry = holders[id] ?? waiter(id), entry.actor == actor else {
+        guard let entry = try holders[id] ?? waiter(id), entry.actor == actor else {
             return LimitMessage.unknownStepReply
         }
         return entry.isHolder ? [] : nil
@@ -111,52 +128,74 @@ package struct LimitQueue: Sendable {
 
     // MARK: Events
 
-    package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule) {
+    /// Queues a step. If memory `isFull`, the step waits on disk unless it is the only one.
+    package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule, isFull: Bool = false) throws {
         // If this step omits a concurrency or rate bound while other steps are using the limit, keep the
         // bound that they declared.
-        header.set(
-            declared: isInUse ? rule.fallingBack(to: header.declaredRule) : rule, override: header.override,
-            at: entry.enteredAt)
-        adjustDeclarationCounts(entry, 1)
-        enqueue(entry)
-    }
-
-    private mutating func enqueue(_ entry: LimitEntry) {
+        let declared: LimitRule = isInUse ? rule.fallingBack(to: header.declaredRule) : rule
         // Remove any stale entry with the same ID. A source partition can reuse message numbers after data
         // loss.
-        release(entry.id, pauseMicros: 0, at: entry.enteredAt)
+        try release(entry.id, pauseMicros: 0, at: entry.enteredAt)
+        var entry: LimitEntry = entry
+        if entry.demand == nil, isFull || backlog.count > 0 {
+            // An entry without a demand cannot store its `groupPosition`.
+            entry.demand = LimitDemand(concurrency: rule.concurrency)
+            if let rate = rule.rate { entry.demand?.add(rate, cost: entry.cost) }
+        }
+        enqueue(entry, isFull: isFull, hasPagedGroup: try backlog.contains(entry.group))
+        header.set(declared: declared, override: header.override, at: entry.enteredAt)
+        adjustDeclarationCounts(entry, 1)
+    }
+
+    private mutating func enqueue(_ entry: LimitEntry, isFull: Bool = false, hasPagedGroup: Bool) {
         var entry = entry
         (entry.sequence, entry.groupPosition) = (nextSequence, nil)
         nextSequence += 1
-        order.append(entry)
-        store(waiter: entry)
+        guard backlog.count > 0 || isFull && !waiters.isEmpty else {
+            order.append(entry)
+            return store(waiter: entry, isNew: true)
+        }
+        if !hasPagedGroup, order.position(of: entry.group) == nil { entry.groupPosition = entry.sequence }
+        backlog.set(entry, exists: true)
     }
 
-    private mutating func dequeue(_ entry: LimitEntry, isGranted: Bool = false) {
-        waiters[entry.id] = nil
-        guard let (id, position) = order.remove(entry, movingGroupTo: isGranted ? nextSequence : nil),
-            var successor = waiter(id)
-        else { return }
+    private mutating func dequeue(_ entry: LimitEntry, isGranted: Bool = false) throws {
+        let pagedSuccessor: LimitEntry? = try backlog.successor(of: entry)
+        let end: UInt64? = isGranted ? nextSequence : nil
+        let position: UInt64? = end ?? order.position(of: entry.group) ?? entry.groupPosition
+        var successor: LimitEntry?
+        if waiters.removeValue(forKey: entry.id) == nil {
+            backlog.set(entry, exists: false)
+        } else if let id = order.remove(entry, movingGroupTo: end, hasBacklog: backlog.count > 0) {
+            successor = resident(id)
+        }
+        if order.position(of: entry.group) == nil { successor = pagedSuccessor }
+        guard var successor, let position else { return }
         nextSequence += 1
         successor.groupPosition = position
         store(waiter: successor)
     }
 
-    private mutating func store(waiter entry: LimitEntry) {
+    /// Stores a changed step, in memory or on disk.
+    private mutating func store(waiter entry: LimitEntry, isNew: Bool = false) {
+        guard isNew || waiters[entry.id] != nil else { return backlog.update(entry) }
         waiters[entry.id] = entry.encoded()
         dirtyIDs.append(entry.id)
     }
 
     /// Replaces a waiting step's demand. The step keeps its queue position unless its `LimitDemand.Group`
     /// changes.
-    package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) {
-        guard var entry = waiter(id), entry.demand != demand else { return }
-        let changesGroup = entry.group != demand.group
-        if changesGroup { dequeue(entry) }
+    package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) throws {
+        guard var entry = try waiter(id), entry.demand != demand else { return }
+        let (changesGroup, hasPagedGroup) = (entry.group != demand.group, try backlog.contains(demand.group))
+        if changesGroup {
+            try dequeue(entry)
+            dirtyIDs.append(id)
+        }
         adjustDeclarationCounts(entry, -1)
         (entry.demand, entry.cost) = (demand, demand.costs.first ?? 1)
         adjustDeclarationCounts(entry, 1)
-        if changesGroup { enqueue(entry) } else { store(waiter: entry) }
+        if changesGroup { enqueue(entry, hasPagedGroup: hasPagedGroup) } else { store(waiter: entry) }
         header.set(
             declared: demand.rule.fallingBack(to: header.declaredRule), override: header.override, at: now)
     }
@@ -183,9 +222,9 @@ package struct LimitQueue: Sendable {
 
     /// Releases a remote step without cancelling its job, unless the worker is lost. A lost worker is also
     /// disconnected, so that the step's next attempt is not offered to it.
-    package mutating func endJob(_ id: LimitEntry.ID, isWorkerLost: Bool, at now: UInt64) {
+    package mutating func endJob(_ id: LimitEntry.ID, isWorkerLost: Bool, at now: UInt64) throws {
         let worker: String? = holders[id]?.worker
-        release(id, pauseMicros: 0, cancelsJob: isWorkerLost, at: now)
+        try release(id, pauseMicros: 0, cancelsJob: isWorkerLost, at: now)
         if isWorkerLost, let worker { pool?.drop(worker) }
     }
 
@@ -193,9 +232,9 @@ package struct LimitQueue: Sendable {
     /// entry was already removed.
     package mutating func release(
         _ id: LimitEntry.ID, pauseMicros: UInt64, cancelsJob: Bool = true, at now: UInt64
-    ) {
-        guard let entry = holders.removeValue(forKey: id) ?? waiter(id) else { return }
-        if entry.isHolder { reservedCosts.remove(entry) } else { dequeue(entry) }
+    ) throws {
+        guard let entry = try holders.removeValue(forKey: id) ?? waiter(id) else { return }
+        if entry.isHolder { reservedCosts.remove(entry) } else { try dequeue(entry) }
         if let worker = pool?.remove(entry), cancelsJob { pool?.events.append((worker, .cancel(entry))) }
         adjustDeclarationCounts(entry, -1)
         dirtyIDs.append(id)
@@ -235,14 +274,37 @@ package struct LimitQueue: Sendable {
     /// sent to the given partition now.
     package mutating func advance(at now: UInt64, canNotify: (PartitionID) -> Bool) -> Progress {
         var progress = Progress()
-        let (concurrency, rates) = bounds
         header.expire(at: now)
         reservedCosts.update(for: header.countedRates, holders: holders.values)
         pool?.advance(holders, at: now)
+        do { try grant(&progress, at: now, canNotify) } catch { progress.readError = error }
+        progress.grants += audit(at: now).filter { canNotify($0.id.source) }
+        if waitingCount == 0, holders.isEmpty {
+            // No steps remain. Schedule another `advance` for when the header expires, so that the key can
+            // then be deleted.
+            let end = header.expiryTime
+            progress.deadline = end > 0 ? end : nil
+        }
+        // Return soon to retry a read, or to let the caller discard the backlog's applied changes.
+        let isPending: Bool = progress.readError != nil || backlog.items.changeCount > 0
+        for case let time? in [nextAuditTime, pool?.deadline, isPending ? now + Self.backlogMicros : nil] {
+            progress.deadline = min(progress.deadline ?? time, time)
+        }
+        progress.workerEvents = pool?.events ?? []
+        pool?.events = []
+        progress.operations = takeOperations()
+        return progress
+    }
+
+    private mutating func grant(
+        _ progress: inout Progress, at now: UInt64, _ canNotify: (PartitionID) -> Bool
+    ) throws {
+        let (concurrency, rates) = bounds
         let holdersMax: Int = holders.count + Self.grantsMax
-        while UInt64(holders.count) < concurrency ?? .max, pool?.hasFreeSlot != false, let id = order.first,
-            var entry = waiter(id)
+        while UInt64(holders.count) < concurrency ?? .max, pool?.hasFreeSlot != false,
+            var entry = try firstWaiter()
         {
+            let id: LimitEntry.ID = entry.id
             let costs = entry.costs(for: header.countedRates)
             let times = rates.compactMap {
                 header.windows[$0].earliestGrantTime(
@@ -255,31 +317,18 @@ package struct LimitQueue: Sendable {
                 progress.deadline = now + Self.congestionMicros
                 break
             }
+            try dequeue(entry, isGranted: true)
             (entry.isHolder, progress.deadline) = (true, nil)
             // A remote step still counts as waiting until a worker starts it.
             if pool == nil { entry.enteredAt = now }
             holders[id] = entry
             if dirtyIDs.last != id { dirtyIDs.append(id) }
-            dequeue(entry, isGranted: true)
             reservedCosts.add(entry)
             for (index, rate) in rates where !entry.isReserving {
                 header.windows[index].add(costs[index], at: now, under: rate)
             }
             if pool == nil { progress.grants.append(entry) } else { pool?.offer(entry, at: now) }
         }
-        progress.grants += audit(at: now).filter { canNotify($0.id.source) }
-        if waiters.isEmpty, holders.isEmpty {
-            // No steps remain. Schedule another `advance` for when the header expires, so that the key can
-            // then be deleted.
-            let end = header.expiryTime
-            progress.deadline = end > 0 ? end : nil
-        }
-        if let nextAuditTime { progress.deadline = min(progress.deadline ?? nextAuditTime, nextAuditTime) }
-        if let expiry = pool?.deadline { progress.deadline = min(progress.deadline ?? expiry, expiry) }
-        progress.workerEvents = pool?.events ?? []
-        pool?.events = []
-        progress.operations = takeOperations()
-        return progress
     }
 
     /// If an audit is due, returns steps that have held a slot for at least a minute, so that their grants
@@ -303,10 +352,7 @@ package struct LimitQueue: Sendable {
     private func itemID(_ id: LimitEntry.ID?) -> [UInt8] {
         var writer = ByteWriter(capacity: key.utf8.count + 14)
         writer.string(key)
-        guard let id else { return writer.bytes }
-        writer.fixed(id.source.rawValue.byteSwapped)
-        writer.fixed(id.number.byteSwapped)
-        return writer.bytes
+        return writer.bytes + (id?.bytes ?? [])
     }
 
     private mutating func takeOperations() -> [TurnOperation] {
@@ -315,6 +361,9 @@ package struct LimitQueue: Sendable {
         }
         var operations = dirtyIDs.map { operation(itemID($0), holders[$0]?.encoded() ?? waiters[$0]) }
         dirtyIDs.removeAll(keepingCapacity: true)
+        operations += exchange(&backlog.items.operations, with: [])
+        let counts: [Int] = [backlog.count, declarationCounts.concurrency, declarationCounts.rate]
+        header.counters = backlog.count == 0 ? [] : counts.map(UInt64.init(clamping:)) + [nextSequence]
         let wanted = needsStorage ? header : nil
         if wanted != storedHeader { operations.append(operation(itemID(nil), wanted?.encoded())) }
         storedHeader = wanted
@@ -323,7 +372,8 @@ package struct LimitQueue: Sendable {
 
     /// Rebuilds the limits of a partition from its stored items.
     package static func restore(
-        _ items: some Sequence<(id: [UInt8], value: [UInt8])>
+        _ items: some Sequence<(id: [UInt8], value: [UInt8])>,
+        backlog: PagedItems = PagedItems(.limitBacklog) { _, _ in [] }
     ) throws(WireError) -> [ActorAddress: LimitQueue] {
         var queues: [ActorAddress: LimitQueue] = [:]
         var arrivals: [ActorAddress: [(sequence: UInt64, id: LimitEntry.ID)]] = [:]
@@ -331,7 +381,7 @@ package struct LimitQueue: Sendable {
             var reader = ByteReader(id)
             let key = try reader.string()
             guard let address = ActorAddress(limit: key) else { throw .invalid("a limit key is invalid") }
-            var queue = queues.removeValue(forKey: address) ?? LimitQueue(key: key)
+            var queue = queues.removeValue(forKey: address) ?? LimitQueue(key: key, items: backlog)
             if reader.isAtEnd {
                 queue.header = try LimitHeader.decode(value)
                 queue.storedHeader = queue.header
@@ -354,8 +404,13 @@ package struct LimitQueue: Sendable {
         }
         for (address, waiting) in arrivals {
             for (_, id) in waiting.sorted(by: { $0.sequence < $1.sequence }) {
-                if let entry = queues[address]?.waiter(id) { queues[address]?.order.append(entry) }
+                if let entry = queues[address]?.resident(id) { queues[address]?.order.append(entry) }
             }
+        }
+        for case (let address, let counters) in queues.mapValues(\.header.counters) where !counters.isEmpty {
+            queues[address]?.backlog.count = Int(counters[0])
+            queues[address]?.declarationCounts = (Int(counters[1]), Int(counters[2]))
+            queues[address]?.nextSequence = counters[3]
         }
         return queues
     }

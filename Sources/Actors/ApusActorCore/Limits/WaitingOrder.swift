@@ -1,7 +1,7 @@
 import DequeModule
 import HeapModule
 
-/// The order in which a limit grants its waiting steps.
+/// The order in which a limit grants the steps that wait in memory.
 ///
 /// Each group is a queue in order of arrival. Groups of equal priority are served round-robin: the group with
 /// the lowest position is next, and moves to the end after each grant.
@@ -33,6 +33,8 @@ struct WaitingOrder: Sendable {
 
     var firstOfEachGroup: [LimitEntry.ID] { groups.values.compactMap { $0.steps.first?.id } }
 
+    func position(of group: LimitDemand.Group) -> UInt64? { groups[group]?.position }
+
     mutating func append(_ entry: LimitEntry) {
         let position = entry.groupPosition ?? entry.sequence
         if groups[entry.group] == nil { ranks.insert(GroupRank(group: entry.group, position: position)) }
@@ -40,14 +42,10 @@ struct WaitingOrder: Sendable {
     }
 
     /// Removes a waiting step. If the step was granted a slot, pass the last round-robin position as `end` to
-    /// move the step's group behind the other groups.
+    /// move the step's group behind the other groups. Pass `hasBacklog` if there may be other groups on disk.
     ///
-    /// - Returns: The group's new first step and the `groupPosition` to store in it, or nil if nothing needs
-    ///   to be stored.
-    @discardableResult
-    mutating func remove(
-        _ entry: LimitEntry, movingGroupTo end: UInt64? = nil
-    ) -> (id: LimitEntry.ID, position: UInt64)? {
+    /// - Returns: The group's new first step, if it must store the group's position.
+    mutating func remove(_ entry: LimitEntry, movingGroupTo end: UInt64?, hasBacklog: Bool) -> LimitEntry.ID? {
         guard var members = groups.removeValue(forKey: entry.group) else { return nil }
         defer { dropStaleRanks() }
         let wasFirst = members.steps.first?.sequence == entry.sequence
@@ -62,13 +60,13 @@ struct WaitingOrder: Sendable {
         guard let next = members.steps.first else { return nil }
         // Skip repositioning if this is the only group, because any group that arrives later is placed after
         // it anyway.
-        let hasRivals = !groups.isEmpty
+        let hasRivals = hasBacklog || !groups.isEmpty
         if let end, hasRivals {
             members.position = end
             ranks.insert(GroupRank(group: entry.group, position: end))
         }
         groups[entry.group] = members
-        return wasFirst && hasRivals ? (next.id, members.position) : nil
+        return wasFirst && hasRivals ? next.id : nil
     }
 
     private mutating func dropStaleRanks() {

@@ -46,7 +46,8 @@ final class Leases {
     func receive(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
         guard let lease = job.lease else { throw .wrongJobTarget }
         guard !partition.isMessagingDamaged else { throw .internalError }
-        let claims: [StepClaim] = lease.actor.map { partition.claims[$0] } ?? []
+        let claims: [StepClaim]
+        do { claims = try lease.actor.map(partition.claims.pager.load) ?? [] } catch { throw .hostFailure(error) }
         guard let claim = claims.first(where: { $0.accepts(job) }),
             claim.record.address == request.request.target
         else { return reject(request) }

@@ -32,7 +32,7 @@ extension ActorHost {
         return page
     }
 
-    func flowControlMetrics() async -> [NodeMetric] {
+    package func flowControlMetrics() async -> [NodeMetric] {
         var (running, forNode, forLimit, isShort) = (0, 0, 0, false)
         var tasks: [TaskDocument] = []
         for shard in shards {

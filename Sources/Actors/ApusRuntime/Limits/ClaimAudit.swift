@@ -18,25 +18,32 @@ struct ClaimAudit {
     private var intervalMicros = Self.intervalMicros.lowerBound
     private var pending = Deque<StepClaim>()
     private var keysWithLostClaims: Set<ExactString> = []
+    /// The position of the current audit among the paged claims, or nil if it has passed them all.
+    private var cursor: [UInt8]?
+    private var checksAllPaged: Bool = false
 
     /// The time until the next call of `nextBatch`.
     var delayMicros: UInt64 {
-        pending.isEmpty && keysWithLostClaims.isEmpty ? intervalMicros : Self.batchIntervalMicros
+        let isComplete: Bool = pending.isEmpty && cursor == nil && keysWithLostClaims.isEmpty
+        return isComplete ? intervalMicros : Self.batchIntervalMicros
     }
 
     mutating func recordLostClaim(at key: String) { keysWithLostClaims.insert(key.exact) }
 
-    mutating func nextBatch(of claims: some Sequence<StepClaim>) -> [StepClaim] {
-        if pending.isEmpty { select(from: claims) }
-        let batch = Array(pending.prefix(Self.batchMax)).filter { $0.phase == .waitingForLimit }
+    mutating func nextBatch(of claims: some Sequence<StepClaim>, _ pager: ClaimPager) -> [StepClaim] {
+        if pending.isEmpty, cursor == nil { select(from: claims) }
+        var batch = Array(pending.prefix(Self.batchMax)).filter { $0.phase == .waitingForLimit }
         pending.removeFirst(min(pending.count, Self.batchMax))
+        while batch.count < Self.batchMax, let claim = pager.next(&cursor, skippingQueue: !checksAllPaged) {
+            batch.append(claim)
+        }
         return batch
     }
 
     private mutating func select(from claims: some Sequence<StepClaim>) {
         var oldest: [ExactString: [LimitDemand.Group: StepClaim]] = [:]
         var selected: [StepClaim] = []
-        for claim in claims where claim.phase == .waitingForLimit {
+        for claim in claims where claim.phase == .waitingForLimit && !claim.isPaged {
             guard let key = claim.record.limitKey else { continue }
             if keysWithLostClaims.contains(key.exact) {
                 selected.append(claim)
@@ -48,6 +55,7 @@ struct ClaimAudit {
         intervalMicros =
             keysWithLostClaims.isEmpty
             ? min(2 * intervalMicros, Self.intervalMicros.upperBound) : Self.intervalMicros.lowerBound
+        (cursor, checksAllPaged) = ([ClaimBacklog.limitQueues], !keysWithLostClaims.isEmpty)
         keysWithLostClaims = []
     }
 }

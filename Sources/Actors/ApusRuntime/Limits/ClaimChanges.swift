@@ -61,14 +61,14 @@ struct ClaimChanges {
             claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limitKey)
         case .redeclare(let requests):
             send(.redeclare(number: number, requests[held.count].demand), to: key)
-            guard !claim.record.remainingLimits.isEmpty else { return }
+            guard claim.isPaged || !claim.record.remainingLimits.isEmpty else { return }
             claim.record.remainingLimits = Array(requests.dropFirst(held.count + 1))
         case .store: break
         case .start: for slot in held { send(.start(number: slot.number), to: slot.key) }
         case .startJob: send(.startJob(number: number, worker: claim.record.job?.worker ?? ""), to: key)
         case .endJob(let isWorkerLost):
             send(.endJob(number: number, isWorkerLost: isWorkerLost), to: key)
-            return body.append(.ofPartition(.delete(.claim, id: TurnOperation.itemID(claim.sequence))))
+            return store(claim, exists: false, in: &body)
         case .check:
             send(.check(number: number), to: key)
             return
@@ -79,13 +79,16 @@ struct ClaimChanges {
             }
             release(key, number)
             for slot in held { release(slot.key, slot.number) }
-            return body.append(.ofPartition(.delete(.claim, id: TurnOperation.itemID(claim.sequence))))
+            return store(claim, exists: false, in: &body)
         }
-        body.append(putOperation(claim))
+        store(claim, exists: true, in: &body)
     }
 
-    static func putOperation(_ claim: StepClaim) -> TurnOperation {
-        .ofPartition(.put(.claim, id: TurnOperation.itemID(claim.sequence), claim.record.encoded()))
+    private static func store(_ claim: StepClaim, exists: Bool, in body: inout TurnBody) {
+        if claim.isPaged || claim.place != nil { claim.partition.claims.pager.store(claim, exists: exists) }
+        guard !claim.isPaged else { return }
+        let id: [UInt8] = TurnOperation.itemID(claim.sequence)
+        body.append(.ofPartition(exists ? .put(.claim, id: id, claim.record.encoded()) : .delete(.claim, id: id)))
     }
 
     /// Sends a message to the claim's limit. Returns the message number, or 0 if the claim has no limit.

@@ -9,10 +9,13 @@ import DequeModule
 /// replayed runs drop their claims, which indicates changed code.
 final class InheritedClaims {
     private static let batchSizes: ClosedRange<Int> = 2...64
+    private static let examinedMax: Int = 128
     private static let intervalMicros: UInt64 = 1_000_000
 
     private var pending: Deque<StepClaim> = []
     private var batch: [StepClaim] = []
+    /// The position among the paged claims, which follow `pending`; nil if none remain.
+    var cursor: [UInt8]?
 
     func add(_ claim: StepClaim) {
         claim.isInherited = true
@@ -22,7 +25,7 @@ final class InheritedClaims {
     func removeAll() { (pending, batch) = ([], []) }
 
     func schedule(in partition: OwnedPartition) {
-        guard !pending.isEmpty else { return }
+        guard !pending.isEmpty || cursor != nil else { return }
         partition.timers.schedule(
             ComponentTimer.inheritedClaims.id, at: partition.shard.reading.wall.rawValue + Self.intervalMicros
         )
@@ -32,7 +35,8 @@ final class InheritedClaims {
         let hasChanged = batch.contains { $0.isInherited && $0.phase == .removed }
         let size = hasChanged ? min(2 * batch.count, Self.batchSizes.upperBound) : Self.batchSizes.lowerBound
         batch = []
-        while batch.count < size, let claim = pending.popFirst() {
+        for _ in 0..<Self.examinedMax where batch.count < size {
+            guard let claim = pending.popFirst() ?? partition.claims.pager.next(&cursor) else { break }
             guard claim.isInherited, claim.phase == .waitingForLimit else { continue }
             batch.append(claim)
             // Wake each actor in a separate job, because its code may trap.

@@ -13,6 +13,8 @@ final class Limiter {
     private var workerStreams: [ActorAddress: [String: WorkerStream]] = [:]
     private var timers = TimerCore<ActorAddress>()
     private var timerDeadline: UInt64?
+    /// The number of steps that wait in memory, in all queues.
+    private var residentCount: Int = 0
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -20,7 +22,8 @@ final class Limiter {
 
     func load() throws {
         let items = try shard.store.items(of: .partition, in: partition.id, space: .limit)
-        queues = try LimitQueue.restore(items.lazy.map { ($0.id, $0.body) })
+        queues = try LimitQueue.restore(items.lazy.map { ($0.id, $0.body) }, backlog: partition.pagedItems(in: .limitBacklog))
+        residentCount = queues.values.reduce(0) { $0 + $1.residentCount }
         for address in queues.keys.sorted() { timers.schedule(address, at: 0) }
     }
 
@@ -30,62 +33,43 @@ final class Limiter {
         armTimer()
     }
 
-    /// Applies a `LimitMessage`. The changes and the new inbox position are written in the same record.
+    /// Applies a `LimitMessage`. The changes and the new inbox position are written in the same record. If
+    /// the backlog cannot be read, the position does not advance, and the sender repeats the message.
     func receive(_ message: ActorMessage, at place: InboxPosition) {
-        let position = partition.inbox.markApplied(place)
         guard case .call(_, let input) = message.content, let content = try? LimitMessage.decode(input) else {
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
-            return partition.record([position])
+            return partition.record([partition.inbox.markApplied(place)])
         }
-        func acquire(
-            _ step: String, _ rule: LimitRule, cost: UInt64, _ demand: LimitDemand?, secret: String? = nil
-        ) {
-            let number = place.number + (place.flow == .limit ? LimitMessage.flowOffset : 0)
-            update(message.target, recording: [position]) { queue, now in
+        func id(_ number: UInt64) -> LimitEntry.ID { LimitEntry.ID(source: place.source, number: number) }
+        update(message.target) { queue, now in
+            func acquire(
+                _ step: String, _ rule: LimitRule, cost: UInt64, _ demand: LimitDemand?, secret: String? = nil
+            ) throws {
                 var entry = LimitEntry(
-                    LimitEntry.ID(source: place.source, number: number), actor: message.actorID,
-                    address: message.sender, step: step, cost: cost, since: now)
+                    id(place.number + (place.flow == .limit ? LimitMessage.flowOffset : 0)),
+                    actor: message.actorID, address: message.sender, step: step, cost: cost, since: now)
                 (entry.demand, entry.secret) = (demand, secret)
-                queue.acquire(entry, declaring: rule)
+                try queue.acquire(entry, declaring: rule, isFull: shard.pagesWaiters(beyond: residentCount))
             }
-        }
-        switch content {
-        case .acquire(let step, let rule, let cost): acquire(step, rule, cost: cost, nil)
-        case .demand(let step, let demand): acquire(step, demand.rule, cost: demand.costs.first ?? 1, demand)
-        case .queueJob(let step, let demand, let secret):
-            acquire(step, demand.rule, cost: 1, demand, secret: secret)
-        case .startJob(let number, let worker):
-            update(message.target, recording: [position]) { queue, now in
-                queue.startJob(LimitEntry.ID(source: place.source, number: number), on: worker, at: now)
+            switch content {
+            case .acquire(let step, let rule, let cost): try acquire(step, rule, cost: cost, nil)
+            case .demand(let step, let demand):
+                try acquire(step, demand.rule, cost: demand.costs.first ?? 1, demand)
+            case .queueJob(let step, let demand, let secret):
+                try acquire(step, demand.rule, cost: 1, demand, secret: secret)
+            case .startJob(let number, let worker): queue.startJob(id(number), on: worker, at: now)
+            case .endJob(let number, let isLost): try queue.endJob(id(number), isWorkerLost: isLost, at: now)
+            case .redeclare(let number, let demand): try queue.redeclare(id(number), demand, at: now)
+            case .release(let number, let pause): try queue.release(id(number), pauseMicros: pause, at: now)
+            case .start(let number): queue.start(id(number), at: now)
+            case .check(let number):
+                guard let reply = try queue.reply(toCheckOf: id(number), by: message.actorID) else { break }
+                let response = ActorMessage(
+                    sender: message.target, target: message.sender, actorID: message.actorID,
+                    content: .answer(to: number, reply: reply))
+                return [partition.inbox.markApplied(place), partition.outbox.post(response).operation]
             }
-        case .endJob(let number, let isLost):
-            update(message.target, recording: [position]) { queue, now in
-                queue.endJob(
-                    LimitEntry.ID(source: place.source, number: number), isWorkerLost: isLost, at: now)
-            }
-        case .redeclare(let number, let demand):
-            update(message.target, recording: [position]) { queue, now in
-                queue.redeclare(LimitEntry.ID(source: place.source, number: number), demand, at: now)
-            }
-        case .release(let number, let pause):
-            update(message.target, recording: [position]) { queue, now in
-                queue.release(
-                    LimitEntry.ID(source: place.source, number: number), pauseMicros: pause, at: now)
-            }
-        case .start(let number):
-            update(message.target, recording: [position]) { queue, now in
-                queue.start(LimitEntry.ID(source: place.source, number: number), at: now)
-            }
-        case .check(let number):
-            let queue = queues[message.target] ?? LimitQueue(key: message.target.limitKey)
-            let id = LimitEntry.ID(source: place.source, number: number)
-            guard let reply = queue.reply(toCheckOf: id, by: message.actorID) else {
-                return partition.record([position])
-            }
-            let response = ActorMessage(
-                sender: message.target, target: message.sender, actorID: message.actorID,
-                content: .answer(to: number, reply: reply))
-            partition.record([position, partition.outbox.post(response).operation])
+            return [partition.inbox.markApplied(place)]
         }
     }
 
@@ -113,9 +97,10 @@ final class Limiter {
             }
             if let key { isRepeated = try queues[address]?.hasApplied(key: key, body: body) == true }
             update(address) { queue, now in
-                guard !isRepeated else { return }
+                guard !isRepeated else { return [] }
                 if let rule { queue.override(with: rule, at: now) } else { queue.reset(at: now) }
                 if let key { queue.addReceipt(key: key, body: body, at: now) }
+                return []
             }
         }
         let queue = queues[address] ?? LimitQueue(key: address.limitKey)
@@ -168,27 +153,36 @@ final class Limiter {
             queues[address]?.pool?.connect(worker, slots: slots, offerMicros: offerMicros)
             return timers.schedule(address, at: 0)
         }
-        update(address) { queue, _ in queue.pool?.connect(worker, slots: slots, offerMicros: offerMicros) }
+        update(address) { queue, _ in
+            queue.pool?.connect(worker, slots: slots, offerMicros: offerMicros)
+            return []
+        }
     }
 
     func timerFired() {
         timerDeadline = nil
         for _ in 0..<64 {
             guard let address = timers.popDue(now) else { break }
-            update(address) { _, _ in }
+            update(address) { _, _ in [] }
         }
         armTimer()
     }
 
+    /// Changes a queue, and records the result together with the operations that `change` returns.
     private func update(
-        _ address: ActorAddress, recording extra: [TurnOperation] = [],
-        _ change: (inout LimitQueue, _ now: UInt64) -> Void
+        _ address: ActorAddress, _ change: (inout LimitQueue, _ now: UInt64) throws -> [TurnOperation]
     ) {
         // Remove the queue from the dictionary while mutating it, to avoid copy-on-write.
-        var queue = queues.removeValue(forKey: address) ?? LimitQueue(key: address.limitKey)
-        let now = now
-        change(&queue, now)
+        var queue: LimitQueue =
+            queues.removeValue(forKey: address)
+            ?? LimitQueue(key: address.limitKey, items: partition.pagedItems(in: .limitBacklog))
+        partition.discardAppliedChanges(of: &queue.backlog.items)
+        let (now, oldCount) = (now, queue.residentCount)
+        var extra: [TurnOperation] = []
+        do { extra = try change(&queue, now) } catch { partition.logReadFailure(error) }
         let progress = queue.advance(at: now, canNotify: partition.outbox.hasRoomForResponse)
+        progress.readError.map(partition.logReadFailure)
+        residentCount += queue.residentCount - oldCount
         if !queue.isIdle { queues[address] = queue }
         let grants = progress.grants.map { entry in
             let content = ActorMessage.Content.answer(to: entry.id.number, reply: [])

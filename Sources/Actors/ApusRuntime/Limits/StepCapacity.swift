@@ -2,12 +2,26 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import DequeModule
+import HeapModule
 
 /// Limits the number of concurrent step attempts on a shard, and queues the remaining steps.
 ///
 /// Each actor kind has its own queue. Queues are served round-robin, so that one kind's backlog cannot starve
 /// the others. Steps that already hold a limit slot share a separate queue.
 final class StepCapacity {
+    /// A waiting claim, or the next paged claim of one kind in one partition.
+    struct Waiter: Comparable {
+        /// The order of arrival. For paged claims, it is a lower bound of the next one's sequence number.
+        var sequence: UInt64
+        let partition: OwnedPartition
+        var claim: StepClaim?
+        /// The prefix of the paged claims' places in `ClaimBacklog`.
+        var queue: [UInt8] = []
+
+        static func < (left: Waiter, right: Waiter) -> Bool { left.sequence < right.sequence }
+        static func == (left: Waiter, right: Waiter) -> Bool { left.sequence == right.sequence }
+    }
+
     /// The maximum number of waiting steps that are offered capacity in one event loop round. It prevents
     /// waking their actors from starving client requests.
     private static let offersPerRoundMax = 64
@@ -29,9 +43,11 @@ final class StepCapacity {
     private var offeredCount = 0
 
     /// The waiting claims, by actor kind. A queue may still contain claims that were removed.
-    private var queues: [String: Deque<StepClaim>] = [:]
+    private var queues: [String: Heap<Waiter>] = [:]
     private var roundRobinOrder = Deque<String>()
     private var entryCount = 0
+    /// The sequence number of the next claim. All partitions of the shard share it, to order their claims.
+    var nextSequence: UInt64 = 0
     /// Partitions with unrecorded claim changes.
     var dirtyPartitions: [OwnedPartition] = []
     let deferredStarts = DeferredStarts()
@@ -89,7 +105,7 @@ final class StepCapacity {
         claim.phase = phase
     }
 
-    private func adjustCount(_ phase: StepClaim.Phase, _ change: Int) {
+    func adjustCount(_ phase: StepClaim.Phase, _ change: Int) {
         switch phase {
         case .waitingForLimit: limitWaiterCount += change
         case .waitingForNode: nodeWaiterCount += change
@@ -99,16 +115,22 @@ final class StepCapacity {
     }
 
     /// Offers capacity to a claim immediately, or queues the claim if there is none.
-    func enqueue(_ claim: StepClaim) {
+    /// - Parameter sequence: The claim's position in the queue; by default, the end.
+    func enqueue(_ claim: StepClaim, sequence: UInt64? = nil) {
         guard !hasRoom else { return claim.partition.claims.offer(claim) }
         move(claim, to: .waitingForNode)
-        let name = claim.record.limitKey == nil ? claim.record.address.kind.name : ""
-        if queues[name] == nil { roundRobinOrder.append(name) }
-        queues[name, default: []].append(claim)
-        entryCount += 1
+        let waiter = Waiter(sequence: sequence ?? nextSequence, partition: claim.partition, claim: claim)
+        nextSequence += 1
+        enqueue(waiter, in: claim.record.limitKey == nil ? claim.record.address.kind.name : "")
         guard entryCount > 2 * nodeWaiterCount + 1_024 else { return }
-        queues = queues.mapValues { $0.filter { $0.phase == .waitingForNode } }
-        entryCount = nodeWaiterCount
+        queues = queues.mapValues { Heap($0.unordered.filter { $0.claim?.phase != .removed }) }
+        entryCount = queues.values.reduce(0) { $0 + $1.count }
+    }
+
+    func enqueue(_ waiter: Waiter, in name: String) {
+        if queues[name] == nil { roundRobinOrder.append(name) }
+        queues[name, default: []].insert(waiter)
+        entryCount += 1
     }
 
     /// Offers free capacity to waiting steps, starts deferred child runs and records claim changes. Called at
@@ -127,13 +149,17 @@ final class StepCapacity {
         while offers < limit, runningCount + offeredCount < runningLimit,
             let name = roundRobinOrder.popFirst()
         {
-            guard let claim = queues[name]?.popFirst() else {
+            guard let waiter = queues[name]?.popMin() else {
                 queues[name] = nil
                 continue
             }
             entryCount -= 1
+            let claim: StepClaim? = waiter.claim ?? waiter.partition.claims.pager.take(waiter, kind: name)
+            guard let claim, claim.phase == .waitingForNode else {
+                roundRobinOrder.prepend(name)
+                continue
+            }
             roundRobinOrder.append(name)
-            guard claim.phase == .waitingForNode else { continue }
             claim.partition.claims.offer(claim)
             offers += 1
         }

@@ -35,6 +35,9 @@ final class StepClaim {
     var hasFollowers: Bool = false
     /// The pending requests and the deadlines of a remote step's job; nil until a worker needs them.
     var jobState: Leases.JobState?
+    /// Whether the claim belongs in the `ClaimBacklog`, and its place there once it is stored.
+    var isPaged: Bool = false
+    var place: [UInt8]?
 
     var isLeased: Bool { record.stage == .leased }
     /// Whether the run must be woken and replayed up to the claim's step.

@@ -22,13 +22,14 @@ final class StepClaims {
     private let shard: Shard
     let capacity: StepCapacity
     let inheritedClaims: InheritedClaims = InheritedClaims()
-    private var claimsByActor: [ActorID: [StepClaim]] = [:]
+    private(set) lazy var pager: ClaimPager = ClaimPager(partition)
+    /// The claims in memory, in order of arrival. They include all claims of the actors that are in memory.
+    var claimsByActor: [ActorID: [StepClaim]] = [:]
     /// The claims that need their step. May contain stale entries.
     private var offeredClaims: [StepClaim] = []
     private var changes = ClaimChanges()
     private var audit = ClaimAudit()
     private var isAuditScheduled = false
-    private var nextSequence: UInt64 = 0
 
     init(_ partition: OwnedPartition) {
         (self.partition, shard, capacity) = (partition, partition.shard, partition.shard.liveActors.capacity)
@@ -36,16 +37,21 @@ final class StepClaims {
 
     subscript(actor: ActorID) -> [StepClaim] { claimsByActor.isEmpty ? [] : claimsByActor[actor] ?? [] }
 
+    var hasPendingChanges: Bool { changes.count > 0 }
+    private var isEmpty: Bool { claimsByActor.isEmpty && pager.backlog.limitCount == 0 }
+
     // MARK: The epoch
 
     /// Releases the slots of the attempts that the previous epoch interrupted, and queues the other claims.
     func load() throws {
+        try pager.restore()
+        if pager.backlog.limitCount > 0 { inheritedClaims.cursor = [ClaimBacklog.limitQueues] }
         for item in try shard.store.items(of: .partition, in: partition.id, space: .claim) {
-            nextSequence = try TurnOperation.itemNumber(item.id).validatedCounter("a claim's number")
-            let claim = insert(try ClaimRecord.decode(item.body))
+            let sequence: UInt64 = try TurnOperation.itemNumber(item.id).validatedCounter("a claim's number")
+            let claim = insert(try ClaimRecord.decode(item.body), sequence: sequence)
             switch claim.record.stage {
             case .waiting: inheritedClaims.add(claim)
-            case .ready: capacity.enqueue(claim)
+            case .ready: capacity.enqueue(claim, sequence: sequence)
             case .running: remove(claim)
             case .leased:
                 capacity.move(claim, to: .running)
@@ -59,11 +65,13 @@ final class StepClaims {
         inheritedClaims.schedule(in: partition)
         if changes.count > 0 { capacity.dirtyPartitions.append(partition) }
         if !offeredClaims.isEmpty { scheduleRedelivery() }
-        if !claimsByActor.isEmpty { scheduleAudit() }
+        if !isEmpty { scheduleAudit() }
+        pager.timerFired()
     }
 
     func end() {
         inheritedClaims.removeAll()
+        pager.end()
         for claim in claimsByActor.values.joined() { capacity.move(claim, to: .removed) }
         (claimsByActor, offeredClaims, changes, audit) = ([:], [], ClaimChanges(), ClaimAudit())
     }
@@ -96,13 +104,20 @@ final class StepClaims {
                 : .acquire(step: step, rule: $0.demand.rule, cost: $0.demand.costs.first ?? 1)
         }
         addChange(message.map { .acquire($0) } ?? .store, of: claim)
-        if limit == nil { capacity.enqueue(claim) } else if !isAuditScheduled { scheduleAudit() }
+        // The new claim is already counted.
+        let count: Int = capacity.limitWaiterCount + capacity.nodeWaiterCount - 1
+        if shard.pagesWaiters(beyond: count), !partition.isMessagingDamaged {
+            pager.add(claim)
+        } else if limit == nil {
+            capacity.enqueue(claim)
+        }
+        if limit != nil, !isAuditScheduled { scheduleAudit() }
         return claim
     }
 
-    private func insert(_ record: ClaimRecord) -> StepClaim {
-        let claim = StepClaim(record, sequence: nextSequence, in: partition)
-        nextSequence += 1
+    func insert(_ record: ClaimRecord, sequence: UInt64? = nil) -> StepClaim {
+        let claim = StepClaim(record, sequence: sequence ?? capacity.nextSequence, in: partition)
+        capacity.nextSequence = max(capacity.nextSequence, claim.sequence + 1)
         capacity.move(claim, to: .waitingForLimit)
         claimsByActor[record.actor, default: []].append(claim)
         return claim
@@ -142,7 +157,7 @@ final class StepClaims {
     func lease(_ claim: StepClaim, _ job: JobRecord) {
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
         addChange(claim.isLeased ? .store : .startJob, of: claim)
-        (claim.record.stage, claim.record.job) = (.leased, job)
+        (claim.record.stage, claim.record.job, claim.isPaged) = (.leased, job, false)
         capacity.move(claim, to: .running)
         resumeFollowers(of: claim)
         partition.leases.add(claim)
@@ -173,7 +188,9 @@ final class StepClaims {
     }
 
     func attachChanges(to body: inout TurnBody) {
-        if changes.count > 0 { changes.write(to: &body, partition.outbox) }
+        guard changes.count > 0 else { return }
+        changes.write(to: &body, partition.outbox)
+        for operation in exchange(&pager.backlog.items.operations, with: []) { body.append(operation) }
     }
 
     /// Writes all pending claim changes by appending empty records, to which the changes are added.
@@ -184,12 +201,13 @@ final class StepClaims {
     // MARK: Grants
 
     /// Handles a limiter's response to a slot request, and records the result with the new inbox position.
+    /// If the claims cannot be read, the position does not advance, and the limiter repeats the response.
     func receive(_ grant: ActorMessage, at place: InboxPosition) {
+        do { try pager.load(grant.actorID) } catch { return partition.logReadFailure(error) }
         // If the pending changes already fill a record, write them now. The request for the step's next limit
         // must fit in the same record as this grant.
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
-        var operations = [partition.inbox.markApplied(place)]
-        defer { partition.record(operations) }
+        defer { partition.record([partition.inbox.markApplied(place)]) }
         guard case .answer(let number, let reply) = grant.content else { return }
         let isLost = reply == LimitMessage.unknownStepReply
         let key = grant.sender.limitKey
@@ -220,8 +238,8 @@ final class StepClaims {
         } else if !claim.record.remainingLimits.isEmpty {
             return addChange(.acquireNext(heldCount: claim.record.heldSlots.count), of: claim)
         }
-        claim.record.stage = .ready
-        operations.append(ClaimChanges.putOperation(claim))
+        (claim.record.stage, claim.isPaged) = (.ready, false)
+        addChange(.store, of: claim)
         capacity.enqueue(claim)
     }
 
@@ -314,19 +332,19 @@ final class StepClaims {
     /// Asks the limiters to confirm that the claims selected by `ClaimAudit` are still queued.
     func auditTimerFired() {
         isAuditScheduled = false
-        for claim in audit.nextBatch(of: claimsByActor.values.joined()) {
+        for claim in audit.nextBatch(of: claimsByActor.values.joined(), pager) {
             guard let limit = claim.record.limitKey.flatMap(ActorAddress.init(limit:)),
                 (try? partition.outbox.checkRoom(for: [(limit, 1_024)])) != nil
             else { continue }
             addChange(.check, of: claim)
         }
-        if claimsByActor.isEmpty { audit = ClaimAudit() } else { scheduleAudit() }
+        if isEmpty { audit = ClaimAudit() } else { scheduleAudit() }
     }
 
     // MARK: Descriptions
 
     /// Returns the sorted keys of the limits that an actor's steps are waiting for.
-    func awaitedLimits(of actor: ActorID) -> [String] {
-        Set(self[actor].filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey)).sorted()
+    func awaitedLimits(of actor: ActorID) throws -> [String] {
+        Set(try pager.load(actor).filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey)).sorted()
     }
 }

@@ -196,6 +196,6 @@ private struct StoredItems: ActorStorage {
     }
 
     func deduplicationItems(from id: [UInt8], limit: Int) throws -> [StoredItem] {
-        try store.deduplicationItems(from: id, limit: limit, of: actor, in: partition)
+        try store.items(from: id, limit: limit, of: actor, in: partition, space: .deduplication)
     }
 }

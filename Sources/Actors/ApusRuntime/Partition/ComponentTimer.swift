@@ -5,8 +5,8 @@ import ApusBase
 /// The raw value serves as an actor ID in `PartitionTimers`. It cannot collide with a real actor ID, because
 /// those are log positions, which never get this large.
 enum ComponentTimer: UInt64 {
-    case leases = 0xFFFF_FFFF_FFFF_FFF9
-    case inheritedClaims, storedCalls, claimAudit, claimOffers, limiter, connections
+    case claimPager = 0xFFFF_FFFF_FFFF_FFF8
+    case leases, inheritedClaims, storedCalls, claimAudit, claimOffers, limiter, connections
 
     var id: ActorID { ActorID(rawValue: rawValue) }
 
@@ -16,6 +16,7 @@ enum ComponentTimer: UInt64 {
         case .inheritedClaims: partition.claims.inheritedClaims.wakeNext(in: partition)
         case .claimAudit: partition.claims.auditTimerFired()
         case .claimOffers: partition.claims.timerFired()
+        case .claimPager: partition.claims.pager.timerFired()
         case .leases: partition.leases.timerFired()
         case .limiter: partition.limiter.timerFired()
         case .connections: partition.connections.timerFired()

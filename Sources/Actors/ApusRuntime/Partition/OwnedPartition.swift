@@ -1,4 +1,5 @@
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -186,6 +187,19 @@ final class OwnedPartition: @unchecked Sendable {
         requestApply()
     }
 
+    func pagedItems(in space: ItemSpace) -> PagedItems {
+        PagedItems(space) { [store = shard.store, id] in
+            try store.items(from: $0, limit: $1, of: .partition, in: id, space: space).map { ($0.id, $0.body) }
+        }
+    }
+
+    /// Frees the changes that the state store has applied, and requests the others if there are many.
+    func discardAppliedChanges(of items: inout PagedItems) {
+        guard items.changeCount > 0 else { return }
+        items.discardChanges(appliedThrough: shard.store.appliedPosition(of: id), end: position)
+        if items.changeCount > 4_096 { requestApply() }
+    }
+
     func didApply(through position: LogPosition) {
         for body in exchange(&applyCallbacks, with: []) { body() }
         catchUp()
@@ -292,8 +306,12 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     /// Reschedules a timer for one second later, after a transient failure to read the state store.
-    func retryRead(of actor: ActorID, after error: StoreError) {
+    func retryRead(of actor: ActorID, after error: any Error) {
         timers.schedule(actor, at: (shard.reading.wall + .seconds(1)).rawValue)
+        logReadFailure(error)
+    }
+
+    func logReadFailure(_ error: any Error) {
         shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
             shard.logger.error("cannot read partition \(id.rawValue); retrying: \(error)")
         }

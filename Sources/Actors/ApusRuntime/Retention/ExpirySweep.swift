@@ -93,10 +93,10 @@ final class ExpirySweep {
     func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
         // Never expire an actor that this code cannot load, or whose run has a queued step and only appears
         // idle.
-        guard partition.actors.statusOverride(of: actor.id) == nil, partition.claims[actor.id].isEmpty else {
-            return nil
-        }
-        let time = try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon) {
+        guard let rule = rules?[actor.address.kind.name], partition.actors.statusOverride(of: actor.id) == nil,
+            try partition.claims.pager.load(actor.id).isEmpty
+        else { return nil }
+        let time = try rule.expiry(of: actor, exactUntil: horizon) {
             // Warn only during a sweep. A request that describes the actor leaves `horizon` at `.max`.
             guard horizon != .max else { return }
             eventWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in

@@ -59,8 +59,8 @@ final class KeySweep {
         // Load all sessions before sweeping, because one session's entries can span pages and must expire
         // together.
         while let from = core.firstUnloadedID, count == 0 || !core.areSessionsLoaded {
-            let page = try shard.store.deduplicationItems(
-                from: from, limit: Self.itemsPerStep, of: id, in: partition.id)
+            let page = try shard.store.items(
+                from: from, limit: Self.itemsPerStep, of: id, in: partition.id, space: .deduplication)
             for item in page { try core.restore(id: item.id, value: item.body) }
             count += page.count
             core.firstUnloadedID = page.count < Self.itemsPerStep ? nil : page.last.map { $0.id + [0] }

@@ -73,7 +73,7 @@ extension Shard {
             try describe(request, partition) { actor in
                 var description = try actor.description()
                 description.limits =
-                    partition.claims.awaitedLimits(of: actor.id).map { ["key": .string($0)] as JSONValue }
+                    try partition.claims.awaitedLimits(of: actor.id).map { ["key": .string($0)] as JSONValue }
                     .nonEmpty
                 return description
             }

@@ -121,6 +121,7 @@ final class ActorDirectory {
     /// Loads a stored actor. If `hold` is set, the actor is loaded without its code, for one management
     /// command.
     func activate(_ stored: StoredActor, holding hold: Parking? = nil) throws -> LiveActor {
+        try partition.claims.pager.load(stored.id)
         let actor = try LiveActor(
             restoring: stored, kind: try shard.kind(stored.address), shard: shard, in: partition,
             holding: hold)

@@ -210,12 +210,12 @@ package final class PartitionStore: Sendable {
         } ?? []
     }
 
-    /// Returns up to `limit` of an actor's deduplication entries, starting at the identifier `from`.
-    package func deduplicationEntries(
-        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    /// Returns up to `limit` of an actor's items in one space, starting at the identifier `from`.
+    package func items(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
         try read(partition) { (file) throws(StoreError) in
-            try file.items(from: from, through: [0xFF], of: actor, space: .deduplication, limit: limit)
+            try file.items(from: from, through: [0xFF], of: actor, space: space, limit: limit)
         } ?? []
     }
 

@@ -24,7 +24,7 @@ private struct Harness {
 
     @discardableResult
     mutating func acquire(_ number: UInt64, _ rule: LimitRule, cost: UInt64 = 1) throws -> [UInt64] {
-        queue.acquire(try Self.entry(number, cost: cost, since: now), declaring: rule)
+        try queue.acquire(Self.entry(number, cost: cost, since: now), declaring: rule)
         return advance()
     }
 
@@ -32,13 +32,15 @@ private struct Harness {
     mutating func acquire(_ number: UInt64, _ demand: LimitDemand) throws -> [UInt64] {
         var entry = try Self.entry(number, since: now)
         entry.demand = demand
-        queue.acquire(entry, declaring: demand.rule)
+        try queue.acquire(entry, declaring: demand.rule)
         return advance()
     }
 
     @discardableResult
     mutating func release(_ number: UInt64, pauseSeconds: UInt64 = 0) -> [UInt64] {
-        queue.release(Self.id(number), pauseMicros: pauseSeconds * 1_000_000, at: now)
+        do { try queue.release(Self.id(number), pauseMicros: pauseSeconds * 1_000_000, at: now) } catch {
+            Issue.record(error)
+        }
         return advance()
     }
 
@@ -215,10 +217,10 @@ private struct Model {
     func aCheckRepeatsAGrantOrReportsALostRequest() throws {
         var limit = Harness()
         for number: UInt64 in [1, 2] { try limit.acquire(number, LimitRule(concurrency: 1)) }
-        func reply(_ number: UInt64, actor: UInt64 = 7) -> [UInt8]? {
-            limit.queue.reply(toCheckOf: Harness.id(number), by: ActorID(rawValue: actor))
+        func reply(_ number: UInt64, actor: UInt64 = 7) throws -> [UInt8]? {
+            try limit.queue.reply(toCheckOf: Harness.id(number), by: ActorID(rawValue: actor))
         }
-        #expect([reply(1), reply(2), reply(3), reply(2, actor: 8)] == [[], nil, [1], [1]])
+        #expect(try [reply(1), reply(2), reply(3), reply(2, actor: 8)] == [[], nil, [1], [1]])
     }
 
     @Test("Random traffic never exceeds a bound", arguments: 1...20 as ClosedRange<UInt64>)
@@ -336,7 +338,7 @@ private struct Model {
                 if next.group != step.demand.group {
                     model.waitingSteps.append(model.waitingSteps.removeFirst())
                 }
-                limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)
+                try limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)
             case 9: try limit.reload()
             case 13:
                 guard let index = model.holders.firstIndex(where: \.demand.isReserving) else { break }
@@ -361,7 +363,7 @@ private struct Model {
         switch change {
         case 0: limit.queue.reset(at: limit.now)
         case 1: limit.queue.override(with: rate(2_500, perSeconds: 1), at: limit.now)
-        default: limit.queue.redeclare(Harness.id(2), demand(nil, (2_500, 1, 1_000)), at: limit.now)
+        default: try limit.queue.redeclare(Harness.id(2), demand(nil, (2_500, 1, 1_000)), at: limit.now)
         }
         #expect([limit.advance(), limit.advance(seconds: 1)] == [[2], [3, 4]])
     }

@@ -33,7 +33,7 @@ struct WorkerPoolTests {
             let id = LimitEntry.ID(source: PartitionID(1), number: step)
             switch Int.random(in: 0..<12, using: &random) {
             case 0...2:
-                queue.acquire(try Self.entry(number), declaring: LimitRule())
+                try queue.acquire(Self.entry(number), declaring: LimitRule())
                 open.append(number)
             case 3, 4:
                 connect(worker, [nil, 0, 1, 3, 3].randomElement(using: &random) ?? nil)
@@ -45,9 +45,9 @@ struct WorkerPoolTests {
                 queue.startJob(id, on: running[step] ?? "", at: now)
             case 8, 9:
                 if number % 2 == 0 {
-                    queue.release(id, pauseMicros: 0, at: now)
+                    try queue.release(id, pauseMicros: 0, at: now)
                 } else {
-                    queue.endJob(id, isWorkerLost: false, at: now)
+                    try queue.endJob(id, isWorkerLost: false, at: now)
                 }
                 (offered[step], running[step], open) = (nil, nil, open.filter { $0 != step })
             case 10 where number % 3 == 0:
@@ -82,7 +82,7 @@ struct WorkerPoolTests {
     func workersTakeTurns() throws {
         var queue = LimitQueue(key: Self.key)
         for worker in ["a", "b", "c"] { queue.pool?.connect(worker, slots: 5, offerMicros: 10) }
-        for number in UInt64(1)...6 { queue.acquire(try Self.entry(number), declaring: LimitRule()) }
+        for number in UInt64(1)...6 { try queue.acquire(Self.entry(number), declaring: LimitRule()) }
         let progress = queue.advance(at: 5) { _ in true }
         #expect(progress.workerEvents.map(\.worker).joined() == "abcabc" && progress.grants.isEmpty)
     }

@@ -250,7 +250,7 @@ import WorkflowTrials
         #expect(settings.memoryBytesMax == 256 << 20)
         #expect(
             [settings.runningStepsMax, settings.waitingStepsMax, settings.liveActorsMax] == [
-                2_048, 131_072, 4_096,
+                2_048, 5_000_000, 4_096,
             ])
     }
 

@@ -96,11 +96,12 @@ extension HarnessNode {
         _ = try await perform(ActorAddress.limitKind, "api", operation)
     }
 
-    /// The number of stored items in the `.claim` and `.limit` spaces of all partitions.
-    var storedLimitItems: Int {
+    /// The number of stored claims and limit items in all partitions.
+    var storedLimitItems: Int { storedItems(in: .claim, .limit, .claimBacklog, .limitBacklog) }
+
+    func storedItems(in spaces: ItemSpace...) -> Int {
         (0..<store.identity.ring.partitionCount).reduce(0) { count, partition in
-            count + store.items(of: .partition, in: PartitionID(partition), space: .claim).count
-                + store.items(of: .partition, in: PartitionID(partition), space: .limit).count
+            spaces.reduce(count) { $0 + store.items(of: .partition, in: PartitionID(partition), space: $1).count }
         }
     }
 }

@@ -174,6 +174,8 @@ final class Deployment {
     private func launch(_ slot: Slot, _ client: ServiceClient) async throws -> Process {
         var settings = HostSettings(shards: 2, idleOverride: idleTimeout, stepStopTimeout: .zero)
         if splitsDatabaseChanges { settings.stagedPagesPerRecord = 1 }
+        // Keep only the first waiting step in memory, so that short queues exercise paging.
+        settings.residentWaitersMax = 1
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock

@@ -59,6 +59,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     /// The limits whose keys hash to the partition (`LimitHeader`, `LimitEntry`); identifier: the key, then
     /// the position of the entry's request.
     case limit = 20
+    /// The waiting steps that a partition does not load at a takeover (`LimitBacklog`, `ClaimBacklog`).
+    case limitBacklog = 35, claimBacklog
     /// The checksums of the applied SQL migrations (`MigrationChecksums`); one item with an empty identifier.
     case migration = 30
     /// The reasons why a chat needs attention; identifier: the name of the `AttentionReason`.
@@ -68,7 +70,7 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     /// `TurnOperation.ofPartition`.
     package var isPartitionLevel: Bool {
         self == .outbox || self == .inbox || self == .call || self == .claim || self == .limit
-            || self == .connectedActor
+            || self == .connectedActor || self == .limitBacklog || self == .claimBacklog
     }
 }
 

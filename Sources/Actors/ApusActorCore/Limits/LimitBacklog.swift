@@ -1,0 +1,89 @@
+import ApusBase
+
+/// The waiting steps of a limit that are only on disk (W112). Requires format version 5.
+///
+/// They all arrived after the steps that wait in memory. A step has a `groupPosition` if no step of its group
+/// precedes it, in memory or here. The body of an index item is the identifier suffix of its step.
+package struct LimitBacklog: Sendable {
+    /// The first byte of an item's identifier, which continues with the limit's key.
+    private enum Table: UInt8 {
+        /// All steps by sequence, by `LimitEntry.ID`, and by group and sequence.
+        case steps, requests, members
+        /// The first step of each group, by group and by rank.
+        case groups, ranks
+    }
+
+    package var items: PagedItems
+    let key: String
+    var count: Int = 0
+    /// A lower bound of the ranks, which saves reading past the deleted ones.
+    var lowestRank: [UInt8] = []
+
+    /// Returns bytes that sort in the order in which groups are served.
+    static func rank(of group: LimitDemand.Group, at position: UInt64) -> [UInt8] {
+        let priority: UInt64 = UInt64(bitPattern: group.priority ^ .max)
+        return [group.isCompensation ? 0 : 1] + TurnOperation.itemID(priority) + TurnOperation.itemID(position)
+    }
+
+    private func id(_ table: Table, _ suffix: [UInt8] = []) -> [UInt8] {
+        var writer = ByteWriter(capacity: 64)
+        writer.byte(table.rawValue)
+        writer.string(key)
+        return writer.bytes + suffix
+    }
+
+    // MARK: Reading
+
+    private func step(at link: [UInt8]?) throws -> LimitEntry? {
+        try link.map { try LimitEntry.decode(items.body(of: id(.steps, $0)) ?? []) }
+    }
+
+    func step(_ request: LimitEntry.ID) throws -> LimitEntry? {
+        count == 0 ? nil : try step(at: items.body(of: id(.requests, request.bytes)))
+    }
+
+    func contains(_ group: LimitDemand.Group) throws -> Bool {
+        try count > 0 && items.body(of: id(.groups, group.bytes)) != nil
+    }
+
+    func oldest() throws -> LimitEntry? {
+        count == 0 ? nil : try items.items(under: id(.steps)).first.map { try LimitEntry.decode($0.body) }
+    }
+
+    /// Returns the first step here that follows `entry` in its group.
+    func successor(of entry: LimitEntry) throws -> LimitEntry? {
+        guard count > 0 else { return nil }
+        let group: [UInt8] = id(.members, entry.group.bytes)
+        let start: [UInt8] = group + TurnOperation.itemID(entry.sequence + 1)
+        return try step(at: items.items(under: group, from: start).first?.body)
+    }
+
+    /// Returns the next step to grant among the groups that have no step in memory, if it precedes `rival`.
+    mutating func first(before rival: [UInt8]?) throws -> LimitEntry? {
+        guard count > 0, let item = try items.items(under: id(.ranks), from: id(.ranks, lowestRank)).first
+        else { return nil }
+        lowestRank = Array(item.id.dropFirst(id(.ranks).count))
+        return rival?.lexicographicallyPrecedes(lowestRank) == true ? nil : try step(at: item.body)
+    }
+
+    // MARK: Writing
+
+    /// Adds or removes a step.
+    mutating func set(_ entry: LimitEntry, exists: Bool) {
+        let link: [UInt8] = TurnOperation.itemID(entry.sequence)
+        count += exists ? 1 : -1
+        items.set(id(.requests, entry.id.bytes), exists ? link : nil)
+        items.set(id(.members, entry.group.bytes + link), exists ? link : nil)
+        update(entry, exists: exists)
+    }
+
+    /// Stores a step's new demand within its group, or its first `groupPosition`.
+    mutating func update(_ entry: LimitEntry, exists: Bool = true) {
+        let link: [UInt8] = TurnOperation.itemID(entry.sequence)
+        items.set(id(.steps, link), exists ? entry.encoded() : nil)
+        guard let rank = entry.groupPosition.map({ Self.rank(of: entry.group, at: $0) }) else { return }
+        items.set(id(.groups, entry.group.bytes), exists ? link : nil)
+        items.set(id(.ranks, rank), exists ? link : nil)
+        if rank.lexicographicallyPrecedes(lowestRank) { lowestRank = rank }
+    }
+}
