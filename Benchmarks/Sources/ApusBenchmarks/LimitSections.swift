@@ -73,7 +73,8 @@ extension Sections {
         let quarter: String = "with \((count / 4).grouped) runs"
         return [
             BenchResult(
-                "peak memory, \(count.grouped) runs behind a slow service", reports.map(\.megabytes).max() ?? 0,
+                "peak memory, \(count.grouped) runs behind a slow service",
+                reports.map(\.megabytes).max() ?? 0,
                 "MB", beside: (reports[0].baseline, "the same node empty, MB")),
             BenchResult(
                 "  settled memory", large.settledMegabytes, "MB",
@@ -83,11 +84,14 @@ extension Sections {
                 "  restart until all partitions serve", drain.startSeconds, "s",
                 beside: (large.startSeconds, quarter + ", s")),
             BenchResult(
-                "  runs finished once it responds", Double(drain.finishedCount) / reports[2].seconds, "runs/s"),
+                "  runs finished once it responds", Double(drain.finishedCount) / reports[2].seconds, "runs/s"
+            ),
         ]
     }
 
-    static func runBacklog(_ phase: BacklogPhase, in directory: String, count: Int) async throws -> ChildReport {
+    static func runBacklog(
+        _ phase: BacklogPhase, in directory: String, count: Int
+    ) async throws -> ChildReport {
         let (baseline, started) = (ResidentMemory.megabytes, ContinuousClock.now)
         // Without polling, a spare core is left to the state store.
         let bench = try await BenchNode(directory: directory, polls: false)
@@ -132,7 +136,8 @@ extension Sections {
             try await bench.performAll(start..<min(start + 1_000, numbers.upperBound)) {
                 let input = Payload((limitSetting ?? $0 % 2) == 1 ? "true" : "false")
                 return ActorRequest(
-                    target: try BenchNode.address("slowCaller", "n\($0)"), operation: .getOrCreate(input: input))
+                    target: try BenchNode.address("slowCaller", "n\($0)"),
+                    operation: .getOrCreate(input: input))
             }
             try await waitForHibernation(leaving: 4_000)
         }

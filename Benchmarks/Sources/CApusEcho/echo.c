@@ -5,6 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <uv.h>
+#if defined(__GLIBC__)
+#include <malloc.h>
+#endif
 
 #define BUFFER_BYTES (256 * 1024)
 
@@ -252,4 +255,13 @@ double echo_seconds(int bytes, int window, long count, int is_encrypted) {
     free(client);
     free(server);
     return seconds;
+}
+
+long heap_allocated_bytes(void) {
+#if defined(__GLIBC__)
+    struct mallinfo2 info = mallinfo2();
+    return (long)(info.uordblks + info.hblkhd);
+#else
+    return 0;
+#endif
 }

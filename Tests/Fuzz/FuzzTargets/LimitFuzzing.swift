@@ -17,9 +17,12 @@ extension FuzzTarget {
         for summary in [bytes, [1, 1, 0, 5, 1]] {
             let items: [PagedItems.Item] = [([0], summary), ([1] + [UInt8](repeating: 0, count: 16), bytes)]
             var backlog = ClaimBacklog(
-                PagedItems(.claimBacklog) { from, _ in items.filter { !$0.id.lexicographicallyPrecedes(from) } })
+                PagedItems(.claimBacklog) { from, _ in items.filter { !$0.id.lexicographicallyPrecedes(from) }
+                })
             try? backlog.restore()
-            if let entries = try? backlog.entries(of: .partition), entries.count > 1 { return "a claim appeared twice" }
+            if let entries = try? backlog.entries(of: .partition), entries.count > 1 {
+                return "a claim appeared twice"
+            }
         }
         guard let rule = try? LimitRule(document: Payload(bytes)) else { return nil }
         return (try? LimitRule(document: Payload(encoding: rule.document))) == rule
@@ -69,7 +72,9 @@ extension FuzzTarget {
 
     private static let pagedClaim: [UInt8] = {
         var (backlog, place) = (ClaimBacklog(PagedItems(.claimBacklog) { _, _ in [] }), [UInt8]?.none)
-        backlog.set(.init(4, claimOfSeveralLimits, limitDemand.group, isInherited: false), exists: true, place: &place)
+        backlog.set(
+            .init(4, claimOfSeveralLimits, limitDemand.group, isInherited: false), exists: true, place: &place
+        )
         guard case .ofPartition(.put(_, _, let value))? = backlog.items.operations.first else { return [] }
         return value
     }()
@@ -105,6 +110,8 @@ extension FuzzTarget {
             queue.addReceipt(key: number, body: 1, at: 5)
             if number == 2 { try? queue.redeclare(id, limitDemand, at: 5) }
             return queue.advance(at: 5) { _ in true }.operations
-        }.compactMap { if case .ofPartition(.put(.limit, let id, let value)) = $0 { (id, value) } else { nil } }
+        }.compactMap {
+            if case .ofPartition(.put(.limit, let id, let value)) = $0 { (id, value) } else { nil }
+        }
     }()
 }

@@ -5,3 +5,7 @@
 /// `is_encrypted` adds TLS 1.3 with OpenSSL's default cipher suite and memory BIOs.
 /// Returns the elapsed seconds, excluding the handshake, or a negative value on error.
 double echo_seconds(int bytes, int window, long count, int is_encrypted);
+
+/// Returns the bytes that the process has allocated and not freed, or 0 without glibc. It is defined here
+/// because Swift's `Glibc` module lacks `mallinfo2`.
+long heap_allocated_bytes(void);

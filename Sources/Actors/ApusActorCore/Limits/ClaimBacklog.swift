@@ -13,8 +13,11 @@ package struct ClaimBacklog: Sendable {
         /// Whether the run has not replayed up to the step since the epoch began.
         package var isInherited: Bool
 
-        package init(_ sequence: UInt64, _ record: ClaimRecord, _ group: LimitDemand.Group, isInherited: Bool) {
-            (self.sequence, self.record, self.group, self.isInherited) = (sequence, record, group, isInherited)
+        package init(_ sequence: UInt64, _ record: ClaimRecord, _ group: LimitDemand.Group, isInherited: Bool)
+        {
+            (self.sequence, self.record, self.group, self.isInherited) = (
+                sequence, record, group, isInherited
+            )
         }
 
         package var place: [UInt8] {

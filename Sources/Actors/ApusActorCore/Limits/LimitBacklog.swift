@@ -22,7 +22,8 @@ package struct LimitBacklog: Sendable {
     /// Returns bytes that sort in the order in which groups are served.
     static func rank(of group: LimitDemand.Group, at position: UInt64) -> [UInt8] {
         let priority: UInt64 = UInt64(bitPattern: group.priority ^ .max)
-        return [group.isCompensation ? 0 : 1] + TurnOperation.itemID(priority) + TurnOperation.itemID(position)
+        return [group.isCompensation ? 0 : 1] + TurnOperation.itemID(priority)
+            + TurnOperation.itemID(position)
     }
 
     private func id(_ table: Table, _ suffix: [UInt8] = []) -> [UInt8] {

@@ -12,7 +12,9 @@ package struct LimitEntry: Hashable, Sendable {
         package init(source: PartitionID, number: UInt64) { (self.source, self.number) = (source, number) }
 
         /// The suffix of the step's item identifier: both values in big-endian order.
-        var bytes: [UInt8] { TurnOperation.itemID(UInt64(source.rawValue)).suffix(4) + TurnOperation.itemID(number) }
+        var bytes: [UInt8] {
+            TurnOperation.itemID(UInt64(source.rawValue)).suffix(4) + TurnOperation.itemID(number)
+        }
     }
 
     package var id: ID

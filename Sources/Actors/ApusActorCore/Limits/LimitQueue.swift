@@ -129,7 +129,8 @@ package struct LimitQueue: Sendable {
     // MARK: Events
 
     /// Queues a step. If memory `isFull`, the step waits on disk unless it is the only one.
-    package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule, isFull: Bool = false) throws {
+    package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule, isFull: Bool = false) throws
+    {
         // If this step omits a concurrency or rate bound while other steps are using the limit, keep the
         // bound that they declared.
         let declared: LimitRule = isInUse ? rule.fallingBack(to: header.declaredRule) : rule

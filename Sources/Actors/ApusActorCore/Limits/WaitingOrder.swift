@@ -45,7 +45,8 @@ struct WaitingOrder: Sendable {
     /// move the step's group behind the other groups. Pass `hasBacklog` if there may be other groups on disk.
     ///
     /// - Returns: The group's new first step, if it must store the group's position.
-    mutating func remove(_ entry: LimitEntry, movingGroupTo end: UInt64?, hasBacklog: Bool) -> LimitEntry.ID? {
+    mutating func remove(_ entry: LimitEntry, movingGroupTo end: UInt64?, hasBacklog: Bool) -> LimitEntry.ID?
+    {
         guard var members = groups.removeValue(forKey: entry.group) else { return nil }
         defer { dropStaleRanks() }
         let wasFirst = members.steps.first?.sequence == entry.sequence

@@ -47,7 +47,9 @@ final class Leases {
         guard let lease = job.lease else { throw .wrongJobTarget }
         guard !partition.isMessagingDamaged else { throw .internalError }
         let claims: [StepClaim]
-        do { claims = try lease.actor.map(partition.claims.pager.load) ?? [] } catch { throw .hostFailure(error) }
+        do { claims = try lease.actor.map(partition.claims.pager.load) ?? [] } catch {
+            throw .hostFailure(error)
+        }
         guard let claim = claims.first(where: { $0.accepts(job) }),
             claim.record.address == request.request.target
         else { return reject(request) }

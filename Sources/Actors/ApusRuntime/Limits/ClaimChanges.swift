@@ -88,7 +88,8 @@ struct ClaimChanges {
         if claim.isPaged || claim.place != nil { claim.partition.claims.pager.store(claim, exists: exists) }
         guard !claim.isPaged else { return }
         let id: [UInt8] = TurnOperation.itemID(claim.sequence)
-        body.append(.ofPartition(exists ? .put(.claim, id: id, claim.record.encoded()) : .delete(.claim, id: id)))
+        body.append(
+            .ofPartition(exists ? .put(.claim, id: id, claim.record.encoded()) : .delete(.claim, id: id)))
     }
 
     /// Sends a message to the claim's limit. Returns the message number, or 0 if the claim has no limit.

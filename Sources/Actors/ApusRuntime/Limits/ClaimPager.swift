@@ -100,8 +100,8 @@ final class ClaimPager {
         return nil
     }
 
-    /// Returns the claim of a waiter that has reached the front of its queue, and queues a waiter for the next
-    /// claim. Returns nil if the next claim arrived later than `waiter.sequence`.
+    /// Returns the claim of a waiter that has reached the front of its queue, and queues a waiter for the
+    /// next claim. Returns nil if the next claim arrived later than `waiter.sequence`.
     func take(_ waiter: StepCapacity.Waiter, kind: String) -> StepClaim? {
         guard !partition.hasEnded else { return nil }
         do {
@@ -132,7 +132,9 @@ final class ClaimPager {
 
     func timerFired() {
         isTimerScheduled = false
-        for (waiter, kind) in exchange(&delayedWaiters, with: []) { claims.capacity.enqueue(waiter, in: kind) }
+        for (waiter, kind) in exchange(&delayedWaiters, with: []) {
+            claims.capacity.enqueue(waiter, in: kind)
+        }
         if !loadedActors.isEmpty { claims.recordChanges() }
         if !claims.hasPendingChanges { loadedActors = Set(loadedActors.lazy.filter { !self.unload($0) }) }
         partition.discardAppliedChanges(of: &backlog.items)

@@ -22,7 +22,8 @@ final class Limiter {
 
     func load() throws {
         let items = try shard.store.items(of: .partition, in: partition.id, space: .limit)
-        queues = try LimitQueue.restore(items.lazy.map { ($0.id, $0.body) }, backlog: partition.pagedItems(in: .limitBacklog))
+        queues = try LimitQueue.restore(
+            items.lazy.map { ($0.id, $0.body) }, backlog: partition.pagedItems(in: .limitBacklog))
         residentCount = queues.values.reduce(0) { $0 + $1.residentCount }
         for address in queues.keys.sorted() { timers.schedule(address, at: 0) }
     }

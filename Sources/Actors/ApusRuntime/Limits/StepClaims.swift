@@ -345,6 +345,7 @@ final class StepClaims {
 
     /// Returns the sorted keys of the limits that an actor's steps are waiting for.
     func awaitedLimits(of actor: ActorID) throws -> [String] {
-        Set(try pager.load(actor).filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey)).sorted()
+        Set(try pager.load(actor).filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey))
+            .sorted()
     }
 }

@@ -189,7 +189,9 @@ final class OwnedPartition: @unchecked Sendable {
 
     func pagedItems(in space: ItemSpace) -> PagedItems {
         PagedItems(space) { [store = shard.store, id] in
-            try store.items(from: $0, limit: $1, of: .partition, in: id, space: space).map { ($0.id, $0.body) }
+            try store.items(from: $0, limit: $1, of: .partition, in: id, space: space).map {
+                ($0.id, $0.body)
+            }
         }
     }
 

@@ -93,7 +93,8 @@ final class ExpirySweep {
     func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
         // Never expire an actor that this code cannot load, or whose run has a queued step and only appears
         // idle.
-        guard let rule = rules?[actor.address.kind.name], partition.actors.statusOverride(of: actor.id) == nil,
+        guard let rule = rules?[actor.address.kind.name],
+            partition.actors.statusOverride(of: actor.id) == nil,
             try partition.claims.pager.load(actor.id).isEmpty
         else { return nil }
         let time = try rule.expiry(of: actor, exactUntil: horizon) {

@@ -21,7 +21,9 @@ private final class LaggingStore: Sendable {
     var readCount: Int { state.withLock { $0.readCount } }
     func items(in space: ItemSpace) -> [PagedItems.Item] { state.withLock { $0.items[space] ?? [] } }
     func append(_ record: [TurnOperation]) { state.withLock { $0.log.append(record) } }
-    func failRead(after count: Int?) { state.withLock { state in state.failingRead = count.map { state.readCount + 1 + $0 } } }
+    func failRead(after count: Int?) {
+        state.withLock { state in state.failingRead = count.map { state.readCount + 1 + $0 } }
+    }
 
     func view(of space: ItemSpace) -> PagedItems {
         PagedItems(space) { [self] from, limit in
@@ -39,10 +41,13 @@ private final class LaggingStore: Sendable {
             let records = state.log[state.appliedCount...].prefix(count)
             state.appliedCount += records.count
             for case .ofPartition(let operation) in records.joined() {
-                if case .delete(let space, let id) = operation { state.items[space]?.removeAll { $0.id == id } }
+                if case .delete(let space, let id) = operation {
+                    state.items[space]?.removeAll { $0.id == id }
+                }
                 guard case .put(let space, let id, let body) = operation else { continue }
                 var items = (state.items[space] ?? []).filter { $0.id != id }
-                items.insert((id, body), at: items.firstIndex { id.lexicographicallyPrecedes($0.id) } ?? items.count)
+                items.insert(
+                    (id, body), at: items.firstIndex { id.lexicographicallyPrecedes($0.id) } ?? items.count)
                 state.items[space] = items
             }
         }
@@ -61,7 +66,9 @@ private struct Limit {
     let residentMax: Int
 
     init(residentMax: Int) {
-        (self.residentMax, queue) = (residentMax, LimitQueue(key: "api", items: store.view(of: .limitBacklog)))
+        (self.residentMax, queue) = (
+            residentMax, LimitQueue(key: "api", items: store.view(of: .limitBacklog))
+        )
     }
 
     /// Performs a change and returns the grants. Like a message's sender, it repeats whatever fails.
@@ -83,8 +90,11 @@ private struct Limit {
 
     mutating func takeOver() throws {
         store.apply()
-        let (items, view) = (store.items(in: .limit).map { (id: $0.id, value: $0.body) }, store.view(of: .limitBacklog))
-        queue = try LimitQueue.restore(items, backlog: view).values.first ?? LimitQueue(key: "api", items: view)
+        let (items, view) = (
+            store.items(in: .limit).map { (id: $0.id, value: $0.body) }, store.view(of: .limitBacklog)
+        )
+        queue =
+            try LimitQueue.restore(items, backlog: view).values.first ?? LimitQueue(key: "api", items: view)
     }
 }
 
@@ -104,7 +114,9 @@ private struct Limit {
 
     @Test("A paged queue behaves like one in memory (W112)", arguments: UInt64(1)...8)
     func aPagedQueueBehavesLikeOneInMemory(seed: UInt64) throws {
-        var (random, model, paged) = (SplitMix64(seed: seed), Limit(residentMax: .max), Limit(residentMax: 1 + Int(seed % 4)))
+        var (random, model, paged) = (
+            SplitMix64(seed: seed), Limit(residentMax: .max), Limit(residentMax: 1 + Int(seed % 4))
+        )
         let (address, keys) = (try #require(ActorAddress(path: "job/a")), [UInt64(1), 3, 20][Int(seed % 3)])
         var (live, holders, pagedMax): ([UInt64], [UInt64], Int) = ([], [], 0)
         for number in UInt64(1)...400 where number < 160 || !live.isEmpty {
@@ -115,9 +127,12 @@ private struct Limit {
             case 0...5:
                 // Sometimes reuse a number, as a partition does after it has lost records.
                 let id = Self.id(random.next() % 15 == 0 ? other : number)
-                var entry = LimitEntry(id, actor: .partition, address: address, step: "s\(number)", cost: 1, since: 5)
+                var entry = LimitEntry(
+                    id, actor: .partition, address: address, step: "s\(number)", cost: 1, since: 5)
                 entry.demand = demand
-                (live, holders) = (live.filter { $0 != id.number } + [id.number], holders.filter { $0 != id.number })
+                (live, holders) = (
+                    live.filter { $0 != id.number } + [id.number], holders.filter { $0 != id.number }
+                )
                 change = { try $0.acquire(entry, declaring: demand.rule, isFull: $1) }
             case 6: change = { queue, _ in try queue.redeclare(Self.id(other), demand, at: 5) }
             case 7:
@@ -132,7 +147,8 @@ private struct Limit {
             if random.next() % 3 == 0 { paged.store.apply(Int(random.next() % 8)) }
             if random.next() % 4 == 0 { paged.store.failRead(after: Int(random.next() % 4)) }
             let grants = (try model.perform(change), try paged.perform(change))
-            try #require(grants.0 == grants.1 && paged.queue.residentCount <= paged.residentMax, "operation \(number)")
+            try #require(
+                grants.0 == grants.1 && paged.queue.residentCount <= paged.residentMax, "operation \(number)")
             holders += grants.0
             pagedMax = max(pagedMax, paged.queue.waitingCount - paged.queue.residentCount)
             guard number % 20 == 0 else { continue }
@@ -149,12 +165,17 @@ private struct Limit {
         var (limit, grants) = (Limit(residentMax: 1), [UInt64]())
         let address = try #require(ActorAddress(path: "job/a"))
         for number in UInt64(1)...5 {
-            let entry = LimitEntry(Self.id(number), actor: .partition, address: address, step: "s", cost: 1, since: 5)
-            grants += try limit.perform { try $0.acquire(entry, declaring: LimitRule(concurrency: 1), isFull: $1) }
+            let entry = LimitEntry(
+                Self.id(number), actor: .partition, address: address, step: "s", cost: 1, since: 5)
+            grants += try limit.perform {
+                try $0.acquire(entry, declaring: LimitRule(concurrency: 1), isFull: $1)
+            }
         }
         for number in UInt64(1)...5 {
             try limit.takeOver()
-            grants += try limit.perform { queue, _ in try queue.release(Self.id(number), pauseMicros: 0, at: 5) }
+            grants += try limit.perform { queue, _ in
+                try queue.release(Self.id(number), pauseMicros: 0, at: 5)
+            }
         }
         limit.store.apply()
         #expect(grants == [1, 2, 3, 4, 5] && limit.store.items(in: .limitBacklog).isEmpty)
@@ -168,9 +189,12 @@ private struct Limit {
         let address = try #require(ActorAddress(path: "job/a"))
         for _ in 0..<120 {
             let sequence = random.next() % 24
-            let (actor, key) = (ActorID(rawValue: 1 + sequence % 5), [nil, "a", "ab"][Int(random.next() % 3)])
+            let (actor, key) = (
+                ActorID(rawValue: 1 + sequence % 5), [nil, "a", "ab"][Int(random.next() % 3)]
+            )
             let record = ClaimRecord(.waiting, actor: actor, address: address, step: "s", limit: key)
-            let entry = ClaimBacklog.Entry(sequence, record, Self.demand(&random, keys: 2).group, isInherited: false)
+            let entry = ClaimBacklog.Entry(
+                sequence, record, Self.demand(&random, keys: 2).group, isInherited: false)
             var place = model[sequence]?.place
             model[sequence] = random.next() % 3 == 0 ? nil : entry
             backlog.set(entry, exists: model[sequence] != nil, place: &place)
@@ -187,9 +211,11 @@ private struct Limit {
             try #require(try backlog.entries(of: actor) == expected.filter { $0.record.actor == actor })
             let following = expected.map(\.place).filter { !$0.lexicographicallyPrecedes(entry.place) }
             try #require(
-                try backlog.place(under: [], from: entry.place)?.id == following.min { $0.lexicographicallyPrecedes($1) })
+                try backlog.place(under: [], from: entry.place)?.id
+                    == following.min { $0.lexicographicallyPrecedes($1) })
             let nodeCount = UInt64(expected.count { $0.record.limitKey == nil })
-            try #require([backlog.nodeCount, backlog.limitCount] == [nodeCount, UInt64(expected.count) - nodeCount])
+            try #require(
+                [backlog.nodeCount, backlog.limitCount] == [nodeCount, UInt64(expected.count) - nodeCount])
         }
     }
 }

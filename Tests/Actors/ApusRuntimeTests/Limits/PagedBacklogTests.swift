@@ -21,7 +21,9 @@ import WorkflowTrials
             var random = SplitMix64(seed: 100 * seed + (UInt64(workflow.key.parts[0]) ?? 0))
             let limit = StepLimit.concurrency("api", 1).priority(Int(random.next() % 2))
                 .fairness(key: "t\(random.next() % 3)")
-            try await workflow.step("call", limit: hasLimit ? limit : nil, timeout: nil) { try await service.call() }
+            try await workflow.step("call", limit: hasLimit ? limit : nil, timeout: nil) {
+                try await service.call()
+            }
         }
         return try await runLive(script) { node in
             node.configure { ($0.runningStepsMax, $0.residentWaitersMax) = (1, residentMax) }

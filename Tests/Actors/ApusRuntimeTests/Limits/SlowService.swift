@@ -101,7 +101,9 @@ extension HarnessNode {
 
     func storedItems(in spaces: ItemSpace...) -> Int {
         (0..<store.identity.ring.partitionCount).reduce(0) { count, partition in
-            spaces.reduce(count) { $0 + store.items(of: .partition, in: PartitionID(partition), space: $1).count }
+            spaces.reduce(count) {
+                $0 + store.items(of: .partition, in: PartitionID(partition), space: $1).count
+            }
         }
     }
 }
