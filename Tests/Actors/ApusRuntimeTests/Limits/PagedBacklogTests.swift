@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import TestSupport
 import Testing
 import WorkflowTrials
 
@@ -79,5 +80,67 @@ import WorkflowTrials
         #expect(paged.calls == resident.calls)
         // At most one claim, one waiting entry and the limit's header remain.
         #expect(paged.loadedCount <= 3 && resident.loadedCount >= resident.calls.count)
+    }
+
+    /// Queues "b", "c" and "d" behind the running step of "a", and waits until they have left memory.
+    private func queuedHost(
+        _ service: SlowService, hasLimit: Bool, version: FormatVersion = .current
+    ) async throws -> HeldHost {
+        let script: LabActor.Script = { workflow, _ in
+            try await workflow.step("call", limit: hasLimit ? .concurrency("api", 1) : nil, timeout: nil) {
+                try await service.call()
+            }
+        }
+        let node = try HeldHost(script, capacity: (running: 1, resident: 1))
+        node.store.formatVersion = version
+        for (index, key) in ["a", "b", "c", "d"].enumerated() {
+            try node.submit(key, .getOrCreate(input: nil), key: key)
+            _ = await node.arrivals(index + 1)
+            #expect(await eventually { service.calls == ["a"] })
+            await advance(node, seconds: 4)
+        }
+        return node
+    }
+
+    private func advance(_ node: HeldHost, seconds: Int, until isDone: () -> Bool = { false }) async {
+        for _ in 0..<seconds where !isDone() {
+            node.clock.advance(by: .seconds(1))
+            await node.settle()
+        }
+    }
+
+    @Test(
+        "Steps keep their order while the backlog is unreadable",
+        arguments: [(false, ItemSpace.claimBacklog), (true, .claimBacklog), (true, .limitBacklog)])
+    func stepsKeepTheirOrderWhileTheBacklogIsUnreadable(hasLimit: Bool, space: ItemSpace) async throws {
+        let service = SlowService()
+        let node = try await queuedHost(service, hasLimit: hasLimit)
+        node.store.failReads(of: .items(space))
+        service.finish()
+        await advance(node, seconds: 1_000) { node.store.failedReadCount > 2 }
+        #expect(node.store.failedReadCount > 2 && service.calls.count < 4)
+        node.store.failReads(of: nil)
+        await advance(node, seconds: 1_000) { service.calls.count == 4 }
+        #expect(service.calls == ["a", "b", "c", "d"])
+    }
+
+    @Test("Nothing is paged before format version 5", arguments: [false, true])
+    func nothingIsPagedBeforeFormatVersion5(hasLimit: Bool) async throws {
+        let service = SlowService()
+        let node = try await queuedHost(service, hasLimit: hasLimit, version: .v4)
+        func hasPagedItems() -> Bool {
+            (0..<node.store.identity.ring.partitionCount).contains { partition in
+                [ItemSpace.claimBacklog, .limitBacklog].contains {
+                    !node.store.base.items(of: .partition, in: PartitionID(partition), space: $0).isEmpty
+                }
+            }
+        }
+        #expect(!hasPagedItems())
+        node.store.formatVersion = .v5
+        try node.submit("e", .getOrCreate(input: nil), key: "e")
+        #expect(await eventually { hasPagedItems() })
+        service.finish()
+        await advance(node, seconds: 1_000) { service.calls.count == 5 }
+        #expect(service.calls == ["a", "b", "c", "d", "e"])
     }
 }

@@ -25,13 +25,15 @@ struct HeldHost: Sendable {
 
     init(
         idle: Duration = .seconds(1_000_000_000), liveActorsMax: Int = 50_000,
-        _ script: @escaping LabActor.Script = { _, _ in }
+        _ script: @escaping LabActor.Script = { _, _ in },
+        capacity: (running: Int, resident: Int) = (10_000, 1_024)
     ) throws {
         var logger = Logger(label: "held")
         logger.logLevel = .critical
         address = try Self.address("a")
         var settings = HostSettings(shards: 1, liveActorsMax: liveActorsMax, idleOverride: idle)
         settings.observerThrottleInterval = .zero
+        (settings.runningStepsMax, settings.residentWaitersMax) = (capacity.running, capacity.resident)
         host = ActorHost(
             kinds: try RegistryReader.kinds(of: Lab(EffectLog(), script)), store: store, clock: clock,
             settings: settings, logger: logger
