@@ -7,14 +7,50 @@ extension Sections {
         let bytes = (Bench.setting("BENCH_CATCHUP_MB") ?? 128) << 20
         let log = try catchUp(bytes, losesDisk: false)
         let snapshots = try catchUp(bytes, losesDisk: true)
-        return log + snapshots
+        return try log + snapshots + rebuildSmallPartitions()
     }
 
-    private static func catchUp(_ bytes: Int, losesDisk: Bool) throws -> [BenchResult] {
-        // Log catch-up needs a journal that retains all data. Snapshot catch-up uses a small one.
-        let journal = losesDisk ? 16 << 20 : bytes * 4
-        let cluster = try BenchCluster(size: 2, journalBytesMax: journal)
-        defer { cluster.end() }
+    /// How long the planner waits for a node to return (`downGraceTicks`) before it replicates to a new one.
+    /// The measurements exclude this time.
+    private static let downGrace: Duration = .seconds(10)
+
+    /// Measures the fixed cost of replacing a node, from the start of its process until it has all replicas.
+    /// The result is the median of `BENCH_REBUILDS` clusters.
+    private static func rebuildSmallPartitions() throws -> [BenchResult] {
+        // The journal retains a quarter of the data, so every partition needs a snapshot.
+        let (actors, bytes, journal): (Int, Int, Int) = (2_048, 2_048, 1 << 20)
+        var clusters: [BenchCluster] = []
+        defer { for cluster in clusters { cluster.end() } }
+        var declaredDown: ContinuousClock.Instant = .now
+        for _ in 0..<max(1, Bench.setting("BENCH_REBUILDS") ?? 3) {
+            let cluster = try BenchCluster(size: 2, journalBytesMax: journal)
+            clusters.append(cluster)
+            declaredDown = try loseSecondNode(of: cluster)
+            _ = try cluster.members[0].ask(.fill(prefix: "b", count: actors, bytes: bytes))
+        }
+        for cluster in clusters { try cluster.waitUntilApplied() }
+        Thread.sleep(forTimeInterval: max(0, (declaredDown + downGrace - .now).inSeconds))
+        var (seconds, megabytes): ([Double], [Double]) = ([], [])
+        for cluster in clusters {
+            let owner: BenchCluster.Member = cluster.members[0]
+            let before: NodeCounters = try owner.metrics()
+            let began: ContinuousClock.Instant = .now
+            try cluster.join(journalBytesMax: journal)
+            try BenchCluster.wait("a whole cluster") { try isWhole(owner) }
+            seconds.append((.now - began).inSeconds)
+            megabytes.append(Double(try owner.metrics().since(before).meshBytes) / 1_000_000)
+            cluster.end()
+        }
+        return [
+            BenchResult("rebuild of an empty node with 256 small partitions", seconds.median, "s"),
+            BenchResult("  slowest rebuild", seconds.max() ?? 0, "s"),
+            BenchResult("  sent", megabytes.median, "MB"),
+        ]
+    }
+
+    /// Kills the second node, and waits until the first owns all partitions.
+    /// - Returns: the time at which the node was declared down.
+    private static func loseSecondNode(of cluster: BenchCluster) throws -> ContinuousClock.Instant {
         let (owner, away) = (cluster.members[0], cluster.members[1])
         let node = try away.administer("describe")["node"] as? Int ?? 0
         away.kill()
@@ -25,13 +61,26 @@ extension Sections {
         try BenchCluster.wait("owners of everything") {
             try owner.administer("describe")["partitionsWithoutOwner"] as? Int == 0
         }
+        return declaredDown
+    }
+
+    private static func isWhole(_ owner: BenchCluster.Member) throws -> Bool {
+        let document = try owner.administer("describe")
+        return document["nodesUp"] as? Int == 2 && document["partitionsAtRisk"] as? Int == 0
+    }
+
+    private static func catchUp(_ bytes: Int, losesDisk: Bool) throws -> [BenchResult] {
+        // Log catch-up needs a journal that retains all data. Snapshot catch-up uses a small one.
+        let journal = losesDisk ? 16 << 20 : bytes * 4
+        let cluster = try BenchCluster(size: 2, journalBytesMax: journal)
+        defer { cluster.end() }
+        let (owner, away) = (cluster.members[0], cluster.members[1])
+        let declaredDown = try loseSecondNode(of: cluster)
         let size = 60_000
         _ = try owner.ask(.fill(prefix: "b", count: bytes / size, bytes: size))
         // Snapshots are read from the state store, so wait until it has the data.
         try cluster.waitUntilApplied()
-        // The planner waits ten seconds (`awaitTicks`) for a node to return before it replicates to a new
-        // one. Exclude that wait from the measurement.
-        if losesDisk { Thread.sleep(forTimeInterval: max(0, 10 - (.now - declaredDown).inSeconds)) }
+        if losesDisk { Thread.sleep(forTimeInterval: max(0, (declaredDown + downGrace - .now).inSeconds)) }
         let disk = try RawDisk.stream(in: cluster.directory, bytes: min(bytes, 1 << 30))
         let before = try owner.metrics()
         let began = ContinuousClock.now
@@ -78,8 +127,7 @@ extension Sections {
                 time += now.at - last.at
             }
             last = now
-            let document = try owner.administer("describe")
-            return document["nodesUp"] as? Int == 2 && document["partitionsAtRisk"] as? Int == 0
+            return try isWhole(owner)
         }
         return (Double(bytes) / 1_000_000, time.inSeconds)
     }

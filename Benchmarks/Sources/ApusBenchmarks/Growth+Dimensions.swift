@@ -42,7 +42,7 @@ extension Growth {
         Dimension("database", 4, "MB", databaseSize),
         Dimension("stream", 10_000, "values", streamLength),
         // The number of partitions is a power of two.
-        Dimension("partitions", 256, "partitions", factor: 8, partitions),
+        Dimension("partitions", 256, "partitions", factor: 8, both: PartitionGrowth.compare),
     ]
 
     private static let increment = ActorRequest.Operation.action("increment", input: Payload("1"))
@@ -235,19 +235,5 @@ extension Growth {
             let micros = try await cost(on: bench, "scribe") { _ in .action("append", input: Payload("1")) }
             return [("append to a stream", micros)]
         }
-    }
-
-    /// Only a cluster's partition count is configurable, so this measures a one-node cluster.
-    @Sendable private static func partitions(_ size: Int) async throws -> Costs {
-        let cluster = try BenchCluster(size: 1, settings: #"{"partitions":\#(size),"replicationFactor":1}"#)
-        defer { cluster.end() }
-        let (actors, repeats) = (2_000, 5)
-        let micros = try (0...rounds).map { _ in
-            let began = try cluster.usage().processorSeconds
-            for _ in 0..<repeats { _ = try cluster.members[0].ask(.reach(count: actors)) }
-            try cluster.waitUntilApplied()
-            return (try cluster.usage().processorSeconds - began) * 1e6 / Double(actors * repeats)
-        }
-        return [("action on one of \(actors.grouped) actors", Array(micros.dropFirst()).median)]
     }
 }

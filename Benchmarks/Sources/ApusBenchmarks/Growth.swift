@@ -11,12 +11,22 @@ enum Growth {
         /// The unit of the sizes, as a plural noun.
         var unit: String
         var sizes: (usual: Int, large: Int)
-        /// Starts a node, grows it to the size, and measures.
-        var measure: @Sendable (_ size: Int) async throws -> Costs
+        /// Measures both sizes.
+        var measure: @Sendable (_ usual: Int, _ large: Int) async throws -> (usual: Costs, large: Costs)
 
+        /// Creates a dimension whose `measure` starts a node, grows it to one size, and measures.
         init(
             _ name: String, _ usual: Int, _ unit: String, factor: Int = 10,
             _ measure: @escaping @Sendable (Int) async throws -> Costs
+        ) {
+            self.init(name, usual, unit, factor: factor) { usual, large in
+                (try await measure(usual), try await measure(large))
+            }
+        }
+
+        init(
+            _ name: String, _ usual: Int, _ unit: String, factor: Int,
+            both measure: @escaping @Sendable (Int, Int) async throws -> (usual: Costs, large: Costs)
         ) {
             (self.name, self.unit, self.measure) = (name, unit, measure)
             sizes = (usual, usual * factor)
@@ -49,7 +59,8 @@ enum Growth {
 
     private static func compare(_ dimension: Dimension) async throws -> [BenchResult] {
         let (usual, large) = dimension.sizes
-        return zip(try await dimension.measure(usual), try await dimension.measure(large)).flatMap {
+        let costs = try await dimension.measure(usual, large)
+        return zip(costs.usual, costs.large).flatMap {
             let ratio = $1.micros / $0.micros
             return [
                 BenchResult(
