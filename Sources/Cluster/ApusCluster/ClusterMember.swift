@@ -25,12 +25,12 @@ package struct MemberConfiguration: Sendable {
     package var consensusDirectory: String
     /// The settings for the leader's automatic decisions, or nil to leave all decisions to the operator.
     package var controller: Controller.Settings? = Controller.Settings()
-    /// The limits on concurrent partition moves. The defaults are high because most partitions are small, so
-    /// a new replica can copy their log and needs no snapshot.
+    /// The limits on concurrent partition moves. The defaults are high because most partitions are small,
+    /// and a node must not run out of transfers between two plans. `SnapshotDriver` limits large transfers.
     package var moveLimits = {
         var limits = Planner.Limits()
-        limits.transfersMax = 256
-        limits.transfersPerNodeMax = 64
+        limits.transfersMax = 512
+        limits.transfersPerNodeMax = 128
         limits.promotionsMax = 64
         return limits
     }()

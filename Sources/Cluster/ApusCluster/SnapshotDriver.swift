@@ -24,10 +24,13 @@ actor SnapshotDriver {
         var onTransferEnded: @Sendable (ReplicaID, PartitionID) -> Void
     }
 
-    /// The maximum number of concurrent outgoing snapshots. Others are queued.
-    private static let outgoingMax: Int = 2
-    /// The maximum number of concurrent incoming snapshots. Others are rejected as busy.
-    private static let incomingMax: Int = 4
+    /// The maximum numbers of concurrent outgoing snapshots. Others are queued.
+    private static let outgoingMax: (large: Int, total: Int) = (2, 16)
+    /// The maximum numbers of concurrent incoming snapshots. Others are rejected as busy.
+    private static let incomingMax: (large: Int, total: Int) = (4, 32)
+    /// The size above which a snapshot counts as large. Smaller snapshots spend most of their time waiting
+    /// for round trips and syncs, which concurrent transfers share.
+    private static let smallBytesMax: Int = 1 << 20
     /// The number of ticks for which the owner's journal stays pinned after a replica installs a
     /// snapshot. The pin retains the records that follow the snapshot, which the replica needs to catch
     /// up.
@@ -106,8 +109,20 @@ actor SnapshotDriver {
         transport.assumeIsolated { $0.peer(node, on: .bulk) != nil }
     }
 
+    /// Whether another export may start. An export counts as large until its size is known.
+    private var canExport: Bool {
+        let large: Int = outgoing.values.count { $0.reader.header.byteCount > Self.smallBytesMax }
+        return large + activeExports.count < Self.outgoingMax.large
+            && outgoing.count + activeExports.count < Self.outgoingMax.total
+    }
+
+    private var canImport: Bool {
+        let large: Int = incoming.values.count { $0.writer.header.byteCount > Self.smallBytesMax }
+        return large < Self.incomingMax.large && incoming.count < Self.incomingMax.total
+    }
+
     private func exportNext() {
-        while outgoing.count + activeExports.count < Self.outgoingMax,
+        while canExport,
             let place = queuedTransfers.firstIndex(where: {
                 activeExports[$0.partition] == nil && isLinked($0.replica.node)
             })
@@ -144,8 +159,8 @@ actor SnapshotDriver {
                 \(transfer.replica): \(error)
                 """)
             reportTransferEnd(transfer.replica, transfer.partition, isInstalled: false)
-            exportNext()
         }
+        exportNext()
     }
 
     private func handle(_ event: SnapshotSender.Event, of id: UInt64) {
@@ -243,7 +258,7 @@ actor SnapshotDriver {
             incoming[header.partition] = nil
             old.writer.cancel()
         }
-        guard incoming[header.partition] == nil, incoming.count < Self.incomingMax else { return .busy }
+        guard incoming[header.partition] == nil, canImport else { return .busy }
         do throws(SnapshotError) {
             let writer = try store.importSnapshot(header, replacingDamaged: need.isDamaged)
             incoming[header.partition] = IncomingTransfer(

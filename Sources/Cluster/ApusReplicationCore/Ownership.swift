@@ -88,6 +88,8 @@ package struct Progress: Sendable {
     /// Whether commits temporarily wait for this learner. This lets the learner reach the commit position,
     /// which it must do before it can join the in-sync set (R9).
     var isJoining = false
+    /// Whether the replica was added during this epoch and has never been in the in-sync set.
+    var isNew: Bool = false
     var lastSentAt: UInt64 = 0
     var announcedCommit = LogPosition.zero
     /// Whether the replica is damaged or needs records that the journal no longer has.

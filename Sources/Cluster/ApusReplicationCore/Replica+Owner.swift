@@ -13,7 +13,7 @@ extension Replica {
         owner = Ownership(
             epoch: configuration.epoch, start: log.end.position,
             inSync: configuration.inSync.filter { $0 != localInstance.replica }, grantedAt: now)
-        updatePeers(configuration, now)
+        updatePeers(configuration, areNew: false, now)
         startEpochIfReady(&effects)
         dropLeaving(now, &effects)
     }
@@ -36,7 +36,7 @@ extension Replica {
         owner?.pendingAdds = []
         owner?.inSync = configuration.inSync.filter { $0 != localInstance.replica }
         owner?.nextProposalAt = 0
-        updatePeers(configuration, now)
+        updatePeers(configuration, areNew: true, now)
         for index in owner?.peers.indices ?? 0..<0 { owner?.peers[index].isJoining = false }
         startEpochIfReady(&effects)
         advanceCommit(&effects)
@@ -59,13 +59,18 @@ extension Replica {
         dropLeaving(now, &effects)
     }
 
-    private mutating func updatePeers(_ configuration: PartitionConfiguration, _ now: UInt64) {
+    /// Tracks the configuration's replicas. `areNew` is false at a takeover, because the previous owner may
+    /// have dropped any learner for being slow.
+    private mutating func updatePeers(_ configuration: PartitionConfiguration, areNew: Bool, _ now: UInt64) {
         let wanted = Set(configuration.inSync + configuration.learners).subtracting([localInstance.replica])
         var peers = (owner?.peers ?? []).filter { wanted.contains($0.replica) }
         for replica in wanted where !peers.contains(where: { $0.replica == replica }) {
             var progress = Progress(replica: replica, next: log.end.position.next)
-            progress.behindSince = now
+            (progress.behindSince, progress.isNew) = (now, areNew)
             peers.append(progress)
+        }
+        for index in peers.indices where configuration.inSync.contains(peers[index].replica) {
+            peers[index].isNew = false
         }
         owner?.peers = peers.sorted { $0.replica < $1.replica }
     }
@@ -292,7 +297,9 @@ extension Replica {
         let needed =
             rules.contains(.caughtUpPastStart) ? max(commitPosition, owner.start.next) : commitPosition
         for (index, peer) in owner.peers.enumerated() where !configuration.inSync.contains(peer.replica) {
-            guard isCaughtUp(peer, now), !peer.needsSnapshot, let process = peer.process,
+            // The waiting period keeps a slow replica from rejoining at once. A new replica needs none (D81).
+            let isReady: Bool = peer.isNew && peer.match >= needed || isCaughtUp(peer, now)
+            guard isReady, !peer.needsSnapshot, let process = peer.process,
                 !configuration.leavingReplicas.contains(peer.replica)
             else { continue }
             // If the learner is still behind, hold back further commits until it has caught up.

@@ -4,7 +4,8 @@ package struct ReplicationSettings: Hashable, Sendable {
     package var shrinkAfterMicros: UInt64 = 1_500_000
     /// The delay before the owner retries an in-sync set change whose outcome is unknown.
     package var proposeAgainAfterMicros: UInt64 = 100_000
-    /// How long a learner must stay caught up before the owner proposes adding it to the in-sync set.
+    /// How long a learner must stay caught up before the owner proposes adding it to the in-sync set. A
+    /// new replica that has every committed record does not wait (D81).
     package var expandAfterMicros: UInt64 = 1_000_000
     /// How long a new owner waits for an in-sync replica to report where its log ends (R20). The default
     /// allows that replica's process to restart.

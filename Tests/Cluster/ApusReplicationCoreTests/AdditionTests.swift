@@ -136,6 +136,37 @@ import Testing
         #expect(isAsked)
     }
 
+    @Test("D81: only a new replica with every committed record joins without a waiting period")
+    func onlyCompleteNewReplicaJoinsWithoutWaiting() {
+        var joinedCount = 0
+        for seed in UInt64(0)..<60 {
+            var random = SplitMix64(seed: seed)
+            var pair = Pair()
+            let node = Pair.instance(3, 1)
+            func configure(inSync: Bool) {
+                pair.configuration.revision += 1
+                pair.configuration.inSync = [Pair.instance(1, 1).replica] + (inSync ? [node.replica] : [])
+                pair.configuration.learners = inSync ? [] : [node.replica]
+                pair.handle(.configured(pair.configuration))
+            }
+            configure(inSync: false)
+            let (wasDropped, hasNewEpoch) = (seed % 4 == 1, seed % 4 == 2)
+            if wasDropped { for inSync in [true, false] { configure(inSync: inSync) } }
+            if hasNewEpoch {
+                pair.configuration.epoch = Epoch(rawValue: 2)
+                configure(inSync: false)
+            }
+            for _ in 0..<Int.random(in: 3...6, using: &random) { pair.append() }
+            let lag = UInt64.random(in: 0...2, using: &random)
+            pair.acknowledge(as: node, LogPosition(rawValue: pair.end.position.rawValue - lag))
+            let joins = pair.requests(after: 1).map(\.change) == [.add(node)]
+            #expect(joins == (lag == 0 && !wasDropped && !hasNewEpoch), "seed \(seed)")
+            if joins { joinedCount += 1 }
+            if lag == 0, !joins { #expect(pair.requests(after: 2_000).map(\.change) == [.add(node)]) }
+        }
+        #expect(joinedCount > 0)
+    }
+
     /// A stalled learner does not block commits unless its addition has been requested.
     @Test("A learner that falls behind is not waited for")
     func aLearnerThatFallsBehindIsNotWaitedFor() {

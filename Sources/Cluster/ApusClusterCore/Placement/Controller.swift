@@ -10,7 +10,7 @@ package struct Controller: Sendable {
     package struct Settings: Hashable, Sendable {
         /// The number of ticks to wait for a proposal to take effect before proposing it again.
         package var retryTicks: UInt64 = 40
-        /// The interval between runs of the `Planner`, in ticks.
+        /// The interval between runs of the `Planner`, in ticks. A change of the map shortens it.
         package var planTicks: UInt64 = 10
         /// How long to wait for a down node to return before replacing it as a replica and as a voter.
         package var downGraceTicks: UInt64 = 200
@@ -70,6 +70,8 @@ package struct Controller: Sendable {
     private var requestedHandovers: [PartitionID: (revision: Revision, at: UInt64)] = [:]
     private var pendingTargets: (version: MapVersion, until: UInt64)?
     private var nextPlanAt: UInt64 = 0
+    /// The map version of the last plan, and the tick from which a newer map is planned.
+    private var replan: (after: MapVersion, at: UInt64)?
     private var knownUnfit: Set<NodeID> = []
     /// The inputs of the last plan if that plan was empty, and otherwise nil. Planning is skipped until these
     /// inputs change.
@@ -225,8 +227,12 @@ package struct Controller: Sendable {
         // waits for its handovers.
         let isUrgent = !unfit.isSubset(of: knownUnfit)
         knownUnfit = unfit
-        guard now >= nextPlanAt || isUrgent else { return [] }
+        // Plan early after a change, because each step of a move waits for the next plan. The minimum
+        // interval grows with the cost of a plan.
+        let hasChanged: Bool = replan.map { map.version != $0.after && now >= $0.at } ?? false
+        guard now >= nextPlanAt || isUrgent || hasChanged else { return [] }
         nextPlanAt = now + settings.planTicks
+        replan = (map.version, now + UInt64(max(2, map.partitions.count / 256)))
         var hints = hints(map)
         hints.ineligibleOwners.formUnion(unfit)
         hints.unfitNodes = unfit

@@ -42,6 +42,9 @@ package struct SnapshotSender: Hashable, Sendable {
     private var phase = Phase.offering
     private var isLinked = false
     private var idleTicks = 0
+    /// Whether the receiver was busy. The next tick then repeats the offer, so that the receiver does not
+    /// become idle while senders wait.
+    private var isReceiverBusy: Bool = false
     /// The number of chunks that the receiver has acknowledged as written.
     package private(set) var acknowledgedChunks = 0
     /// The index of the next chunk to send.
@@ -91,7 +94,7 @@ package struct SnapshotSender: Hashable, Sendable {
             return fillWindow()
         case .installed: return end(.installed)
         case .refused(.busy):
-            phase = .offering
+            (phase, isReceiverBusy) = (.offering, true)
             return []
         case .refused(let reason): return end(.refused(reason))
         }
@@ -122,8 +125,8 @@ package struct SnapshotSender: Hashable, Sendable {
     private mutating func tick() -> [Effect] {
         idleTicks += 1
         if idleTicks >= settings.timeoutTicks { return end(.gaveUp) }
-        guard isLinked, idleTicks % settings.offerRetryTicks == 0 else { return [] }
-        return offer()
+        let isDue: Bool = exchange(&isReceiverBusy, with: false) || idleTicks % settings.offerRetryTicks == 0
+        return isLinked && isDue ? offer() : []
     }
 
     private mutating func end(_ outcome: Outcome) -> [Effect] {

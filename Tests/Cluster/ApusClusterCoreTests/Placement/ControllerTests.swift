@@ -112,6 +112,17 @@ struct ControllerTests {
         #expect(Set(cluster.owners()).count == 2)
     }
 
+    @Test("Moves continue after each change of the map, without waiting for the planning interval")
+    func movesDoNotWaitForPlanningInterval() {
+        var cluster = Cluster(nodes: 3, partitions: 16)
+        var settings = cluster.controller.settings
+        settings.planTicks = 1_000
+        cluster.controller = Controller(me: cluster.controller.localReplica, settings: settings)
+        cluster.tick(100)
+        #expect(cluster.plane.map.partitions.allSatisfy { $0.inSync.count == 2 && $0.learners.isEmpty })
+        #expect(cluster.tick(10).isEmpty)
+    }
+
     @Test("An owner that waits for long steps gets more time, up to a limit")
     func longStepsExtendHandover() {
         var cluster = Cluster(nodes: 3)

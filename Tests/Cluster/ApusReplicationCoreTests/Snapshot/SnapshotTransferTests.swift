@@ -231,6 +231,8 @@ private struct Transfer {
             let answer = SnapshotReply(header.partition, id: header.id, .refused(reason))
             let isBusy = reason == .busy
             #expect(sender.handle(.answer(answer)) == (isBusy ? [] : [.ended(.refused(reason))]))
+            #expect(sender.handle(.tick) == (isBusy ? [.send(.offer(header))] : []))
+            // Without a response, the usual interval applies again.
             var later: [SnapshotSender.Effect] = []
             for _ in 0..<Transfer.settings.offerRetryTicks { later += sender.handle(.tick) }
             #expect(later == (isBusy ? [.send(.offer(header))] : []))
