@@ -19,7 +19,8 @@ package struct StoreConfiguration: Sendable {
     package var batchBytesMax = 1 << 20
     /// The maximum number of records and control entries in a group commit.
     package var batchRecordsMax = 16_384
-    /// The time between two rounds of the applier. Committed records wait for at most four rounds.
+    /// The time between two rounds of the applier. Committed records wait for at most four rounds, or one
+    /// round for every 64 partitions if that is longer.
     package var applyInterval: Duration = .seconds(1)
     /// Once a partition's unapplied records reach this size, they are applied without waiting for
     /// `applyInterval`.

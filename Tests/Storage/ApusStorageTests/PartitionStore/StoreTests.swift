@@ -262,8 +262,8 @@ import Testing
         #expect(configuration.openStateStoresMax == open)
     }
 
-    @Test("A round applies one group of partitions, and the urgent ones")
-    func roundAppliesOneGroupOfPartitionsAndUrgentOnes() {
+    @Test("A round applies the next partitions of the sweep, and the urgent ones")
+    func roundAppliesNextPartitionsAndUrgentOnes() {
         var queue = ApplyQueue(applied: Array(repeating: .zero, count: 8), urgentBytes: .max)
         let records = (0..<8).map { number in
             var log = LogMaker(number)
@@ -273,9 +273,51 @@ import Testing
         _ = queue.commit(records.map(\.mark))
         #expect(queue.takeDuePartitions(.none).apply.isEmpty)
         _ = queue.requestApply([PartitionID(2)])
-        #expect(queue.takeDuePartitions(.group(1)).apply == [1, 2, 5])
-        #expect(queue.takeDuePartitions(.group(2)).apply == [6])
-        #expect(queue.takeDuePartitions(.all).apply == [0, 3, 4, 7])
+        #expect(queue.takeDuePartitions(.sweep).apply == [0, 1, 2])
+        #expect(queue.takeDuePartitions(.sweep).apply == [3])
+        #expect(queue.takeDuePartitions(.all).apply == [4, 5, 6, 7])
+    }
+
+    @Test(
+        "D80: a sweep bounds the transactions of a round, and the wait of a record",
+        arguments: [(1, 4), (16, 4), (256, 4), (2_048, 32)])
+    func sweepBoundsTransactionsAndWaits(partitions: Int, roundsMax: Int) {
+        var random = SplitMix64(seed: UInt64(partitions))
+        var queue = ApplyQueue(applied: Array(repeating: .zero, count: partitions), urgentBytes: .max)
+        var ends = [LogPosition](repeating: .zero, count: partitions)
+        var (waitingSince, appliedAt) = ([Int: Int](), [Int: Int]())
+        var (largestRound, longestWait, shortestGap) = (0, 0, Int.max)
+        for round in 0..<5 * roundsMax {
+            // Each of the first rounds is idle, lightly loaded or saturated.
+            let load = round < 4 * roundsMax ? [0, 3, partitions / 4 + 1].randomElement(using: &random)! : 0
+            for index in round == 0
+                ? Array(0..<partitions)
+                : (0..<load).map({ _ in
+                    Int.random(in: 0..<partitions, using: &random)
+                })
+            {
+                ends[index] = ends[index].next
+                let record = SealedRecord(
+                    partition: PartitionID(index), position: ends[index], hash: 0, bytes: [0])
+                _ = queue.add([.record(record)], marks: [])
+                _ = queue.commit([record.mark])
+                waitingSince[index] = waitingSince[index] ?? round
+            }
+            let due = queue.takeDuePartitions(.sweep).apply
+            largestRound = max(largestRound, due.count)
+            for index in due where queue.take(index, recordsMax: .max).last?.position == ends[index] {
+                longestWait = max(longestWait, round + 1 - waitingSince.removeValue(forKey: index)!)
+                if let last = appliedAt.updateValue(round, forKey: index) {
+                    shortestGap = min(shortestGap, round - last)
+                }
+            }
+        }
+        #expect(waitingSince.isEmpty)
+        #expect(largestRound <= 64)
+        #expect(longestWait <= roundsMax)
+        #expect(shortestGap >= 4)
+        let stores = StateStoreSet(partitionCount: partitions, parts: "unused", openMax: partitions)
+        #expect(stores.intervalsUntilClosed > roundsMax, "a store is not closed between two sweeps")
     }
 
     @Test("Every partition is applied without a request", .timeLimit(.minutes(10)))
@@ -313,7 +355,7 @@ import Testing
             _ = try tables[index].apply([log.create("a")], template: store.applier.template)
         }
         var marks: Deque<UInt64> = []
-        for _ in 0...StateStoreSet.intervalsUntilClosed {
+        for _ in 0...tables.intervalsUntilClosed {
             for index in 0..<busy { #expect(try tables[index].tryLockFile()) }
             _ = tables.closeUnused(&marks)
         }

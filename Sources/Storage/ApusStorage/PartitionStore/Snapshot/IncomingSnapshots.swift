@@ -11,12 +11,16 @@ import Synchronization
 ///
 /// A crash before step 3 leaves the old state store and log. After step 3, recovery completes the
 /// installation. Recovery deletes all other files in the directory.
+///
+/// Concurrent imports share the journal commit, and the syncs of the `incoming` and `parts` directories.
 final class IncomingSnapshots: Sendable {
     private let directory: String
     private let partitionsDirectory: String
     private struct State {
         /// The imports in progress, with their completion handlers.
         var imports: [PartitionID: (@Sendable (Result<Void, SnapshotError>) -> Void)?] = [:]
+        /// The completion handlers of the renames that wait for a sync of the directory.
+        var unsyncedRenames: [@Sendable (StoreError?) -> Void] = []
         var isClosed = false
     }
     private let state = Mutex(State())
@@ -63,9 +67,8 @@ final class IncomingSnapshots: Sendable {
     /// Simulates a crash: drops all imports without calling their handlers.
     func abandon() {
         let forgotten = state.withLock { state in
-            defer { state.imports = [:] }
-            state.isClosed = true
-            return state.imports
+            defer { state = State(isClosed: true) }
+            return state
         }
         withExtendedLifetime(forgotten) {}
     }
@@ -83,10 +86,27 @@ final class IncomingSnapshots: Sendable {
     /// Creates the directory if it does not exist.
     func createDirectory() throws(StoreError) { try StoreFile.createDirectory(directory) }
 
-    /// Renames a complete, synced snapshot file from `.new` to the name that contains its `image` ID.
-    func renameCompletedFile(_ partition: PartitionID, image: UInt64) throws(StoreError) {
+    /// Renames a complete, synced snapshot file from `.new` to the name that contains its `image` ID. Call it
+    /// on `queue`.
+    ///
+    /// The directory is synced after the jobs that are already queued, so their renames share the sync.
+    /// `onSynced` receives the sync's error, if any. A failed sync fails all of these renames, because a
+    /// second sync could succeed without writing them (D16).
+    func renameCompletedFile(
+        _ partition: PartitionID, image: UInt64, on queue: SnapshotQueue,
+        onSynced: @escaping @Sendable (StoreError?) -> Void
+    ) throws(StoreError) {
         try StoreFile.rename(temporaryPath(partition), to: path(partition, image: image))
-        try StoreFile.syncDirectory(directory)
+        let isFirst: Bool = state.withLock { state in
+            state.unsyncedRenames.append(onSynced)
+            return state.unsyncedRenames.count == 1
+        }
+        guard isFirst else { return }
+        queue.async { [self] in
+            var failure: StoreError?
+            do throws(StoreError) { try StoreFile.syncDirectory(directory) } catch { failure = error }
+            for handler in state.withLock({ exchange(&$0.unsyncedRenames, with: []) }) { handler(failure) }
+        }
     }
 
     /// Deletes an import's files. If that fails, the next start deletes them.
@@ -96,8 +116,9 @@ final class IncomingSnapshots: Sendable {
     }
 
     /// Replaces the partition's state store, which must be closed. The journal must have committed the reset.
+    /// The replacement is durable after `syncMoves`.
     func moveIntoPlace(_ partition: PartitionID, image: UInt64) throws(StoreError) {
-        let home = partitionsDirectory + "/" + StateStore.name(of: partition)
+        let home: String = home(of: partition)
         if StoreFile.exists(home) {
             // Durably delete the old write-ahead log before the rename, or SQLite would apply it to the new
             // file.
@@ -107,7 +128,18 @@ final class IncomingSnapshots: Sendable {
             try StoreFile.createDirectory(home, syncName: false)
         }
         try StoreFile.rename(path(partition, image: image), to: home + "/state.db")
-        for changed in [home, partitionsDirectory, directory] { try StoreFile.syncDirectory(changed) }
+    }
+
+    /// Syncs the directories that `moveIntoPlace` has changed. The source directory is last, so that its sync
+    /// cannot delete a file whose new name is not durable.
+    func syncMoves(of partitions: [PartitionID]) throws(StoreError) {
+        for changed in partitions.map(home) + [partitionsDirectory, directory] {
+            try StoreFile.syncDirectory(changed)
+        }
+    }
+
+    private func home(of partition: PartitionID) -> String {
+        partitionsDirectory + "/" + StateStore.name(of: partition)
     }
 
     // MARK: Recovery
@@ -133,6 +165,7 @@ final class IncomingSnapshots: Sendable {
             let name = path(partition, image: reset.imageID).split(separator: "/").last.map(String.init)
             guard let name, found.contains(name) else { continue }
             try moveIntoPlace(partition, image: reset.imageID)
+            try syncMoves(of: [partition])
         }
     }
 

@@ -12,7 +12,8 @@ struct SnapshotResources: Sendable {
 
     /// Completes all pending requests. Call it after the state stores are closed.
     func shutDown() {
-        queue.drain()
+        // Drain twice, because the last chunk of a snapshot queues a directory sync.
+        for _ in 0..<2 { queue.drain() }
         incoming.failAll()
     }
 

@@ -44,7 +44,8 @@ package final class SnapshotWriter: Sendable {
     ) {
         queue.async { [self] in
             do throws(SnapshotError) {
-                reply(.success(try writeChunk(chunk)))
+                let next: Int = try writeChunk(chunk)
+                if next < header.chunkCount { reply(.success(next)) } else { try completeFile(reply) }
             } catch {
                 cancel()
                 reply(.failure(error))
@@ -94,38 +95,45 @@ package final class SnapshotWriter: Sendable {
         guard phase.withLock({ $0 == .writing }), incoming.isInProgress(header.partition) else {
             throw .ended
         }
-        let next: Int
         do throws(StoreError) {
             if chunk.index == 0 { try incoming.createDirectory() }
         } catch {
             throw .store(error)
         }
-        next = try file.append(chunk)
-        guard next == header.chunkCount else { return next }
-        file.close()
-        try verifyFile()
-        let isWanted = phase.withLock { phase in
-            guard phase == .writing else { return false }
-            phase = .complete
-            return true
-        }
-        guard isWanted else { throw .ended }
-        return next
+        return try file.append(chunk)
     }
 
-    /// Verifies that the file is a valid state store at the header's position. Chunk hashes cannot detect a
-    /// file that was already wrong at the sender.
-    private func verifyFile() throws(SnapshotError) {
+    /// Verifies that the file is a valid state store at the header's position, and gives it its final name.
+    /// Chunk hashes cannot detect a file that was already wrong at the sender.
+    /// - Parameter reply: Called after the directory sync, unless this method throws.
+    private func completeFile(
+        _ reply: @escaping @Sendable (Result<Int, SnapshotError>) -> Void
+    ) throws(SnapshotError) {
+        file.close()
         let path = incoming.temporaryPath(header.partition)
         do throws(StoreError) {
             let end = LogEnd(
                 epoch: header.mark.epoch, position: header.mark.position, hash: header.mark.hash,
                 time: header.time)
             try Self.verifyFile(path, endsAt: end)
-            try incoming.renameCompletedFile(header.partition, image: imageID)
+            try incoming.renameCompletedFile(header.partition, image: imageID, on: queue) { [self] failure in
+                reply(finishWriting(syncFailure: failure))
+            }
         } catch {
             if case .damaged(_, let detail) = error { throw .headerMismatch(detail) }
             throw .store(error)
+        }
+    }
+
+    private func finishWriting(syncFailure: StoreError?) -> Result<Int, SnapshotError> {
+        if let syncFailure {
+            cancel()
+            return .failure(.store(syncFailure))
+        }
+        return phase.withLock { phase in
+            guard phase == .writing else { return .failure(.ended) }
+            phase = .complete
+            return .success(header.chunkCount)
         }
     }
 

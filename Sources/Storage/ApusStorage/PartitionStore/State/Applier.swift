@@ -21,7 +21,7 @@ final class Applier: Sendable {
     }
 
     private static let closesPerHeapTrim = 16
-    /// A round normally applies only one group of partitions. If the unapplied records exceed this size, it
+    /// A round normally applies only some partitions. If the unapplied records exceed this size, it
     /// applies all partitions, which bounds memory use and failover time.
     private static let deferredBytesMax = 16 << 20
 
@@ -155,7 +155,7 @@ final class Applier: Sendable {
     /// threads. The limit keeps the applier from starving when the CPUs are busy.
     private var yieldDurationMax: Duration { interval / 10 }
 
-    /// Whether a round may apply only one group of partitions. False if the backlog is large, or if disk
+    /// Whether a round may apply only some partitions. False if the backlog is large, or if disk
     /// space is low and deletions must be applied promptly.
     private var mayDefer: Bool {
         backlogBytes <= Self.deferredBytesMax && !disk.isLow(backlogBytes: backlogBytes)
@@ -165,14 +165,12 @@ final class Applier: Sendable {
     func run() {
         defer { exitSemaphore.signal() }
         var nextRound = clock() + interval
-        var group = 0
         while true {
             let now = clock()
             var selection = ApplyQueue.Selection.none
             if now >= nextRound {
                 nextRound = now + interval
-                group = (group + 1) % ApplyQueue.groupCount
-                selection = mayDefer ? .group(group) : .all
+                selection = mayDefer ? .sweep : .all
             }
             switch step(selection, yieldsUntil: selection == .none ? nil : now + yieldDurationMax) {
             case .worked: continue
@@ -225,13 +223,9 @@ final class Applier: Sendable {
     /// Applies and checkpoints partitions. Postponed partitions are removed from `apply`.
     private func runRound(apply: inout [Int], sync: [Int], yieldsUntil: Duration?) throws(StoreError) {
         let sync = Set(sync)
-        var marks: [DurableMark] = []
+        var marks: [DurableMark] = try installSnapshots(of: apply)
         for index in apply {
             var logBytes = 0
-            if let reset = queue.withLock({ $0.pendingReset(index) }) {
-                try replace(index, reset)
-                marks.append(DurableMark(partition: PartitionID(index), position: reset.mark.position))
-            }
             // Postpone the partition if another program, such as `sqlite3`, has locked its file. Its records
             // stay in the journal.
             guard try storeSet[index].tryLockFile() else {
@@ -284,11 +278,24 @@ final class Applier: Sendable {
         }
     }
 
-    /// Replaces a partition's state store with a received snapshot. Call it once the snapshot's `LogReset`
-    /// entry is durable in the journal.
-    private func replace(_ index: Int, _ reset: LogReset) throws(StoreError) {
-        try storeSet[index].replace(
-            from: incoming, image: reset.imageID, isEmpty: reset.mark.position == .zero)
+    /// Installs the snapshots of those `partitions` whose `LogReset` entry is durable in the journal. No
+    /// snapshot is reported, and no record is applied to it, before all of them are synced (D79).
+    /// - Returns: the positions of the installed snapshots.
+    private func installSnapshots(of partitions: [Int]) throws(StoreError) -> [DurableMark] {
+        let resets: [(index: Int, reset: LogReset)] = queue.withLock { queue in
+            partitions.compactMap { index in queue.pendingReset(index).map { (index, $0) } }
+        }
+        guard !resets.isEmpty else { return [] }
+        for (index, reset) in resets {
+            try storeSet[index].replace(
+                from: incoming, image: reset.imageID, isEmpty: reset.mark.position == .zero)
+        }
+        try incoming.syncMoves(of: resets.map { PartitionID($0.index) })
+        for (index, reset) in resets { finishInstall(index, reset) }
+        return resets.map { DurableMark(partition: PartitionID($0.index), position: $0.reset.mark.position) }
+    }
+
+    private func finishInstall(_ index: Int, _ reset: LogReset) {
         progress.withLock { progress in
             progress.appliedPositions[index] = reset.mark.position
             progress.syncedPositions[index] = reset.mark.position

@@ -14,7 +14,7 @@ struct ApplyQueue {
         var pendingTruncations: [LogPosition] = []
         /// A snapshot that must be installed before more records are applied.
         var pendingReset: LogReset?
-        /// Whether the partition is in `readyPartitions`.
+        /// Whether the partition has committed records that wait for a round.
         var isReady = false
         /// Whether the partition is in `urgentPartitions`.
         var isUrgent = false
@@ -30,18 +30,26 @@ struct ApplyQueue {
     /// The partitions to apply in addition to the urgent ones.
     enum Selection: Equatable {
         case none
-        /// The partitions whose index modulo `groupCount` equals this value.
-        case group(Int)
+        /// The next partitions of the sweep, which visits all partitions in turn.
+        case sweep
         case all
     }
 
-    /// The number of partition groups. A round normally applies only one group, so that more records share
-    /// the fixed cost of each transaction.
-    static let groupCount = 4
+    /// The minimum number of rounds in a sweep, so that more records share the fixed cost of a transaction.
+    static let sweepRoundsMin: Int = 4
+    /// The maximum number of partitions that a sweep applies in one round. With more active partitions, the
+    /// sweep takes longer, so the rate of transactions does not grow with the partition count (D80).
+    static let partitionsPerRoundMax: Int = 64
+
+    /// Returns the maximum number of rounds between two visits of a partition.
+    static func sweepRoundsMax(partitionCount: Int) -> Int {
+        max(sweepRoundsMin, partitionCount / partitionsPerRoundMax)
+    }
 
     private let urgentBytes: Int
     private var slots: [Slot]
-    private var readyPartitions: Set<Int> = []
+    /// The next partition that the sweep visits.
+    private var sweepIndex: Int = 0
     private var urgentPartitions: [Int] = []
     /// Partitions that must be checkpointed so that the journal can shrink.
     private var checkpointRequests: Set<Int> = []
@@ -136,10 +144,7 @@ struct ApplyQueue {
 
     private mutating func updateReadiness(_ index: Int) -> Bool {
         guard slots[index].canApply else { return false }
-        if !slots[index].isReady {
-            slots[index].isReady = true
-            readyPartitions.insert(index)
-        }
+        slots[index].isReady = true
         guard slots[index].bytes >= urgentBytes else { return false }
         return markUrgent(index)
     }
@@ -170,16 +175,26 @@ struct ApplyQueue {
         apply.formUnion(sync)
         switch selection {
         case .none: break
-        case .group(let group): apply.formUnion(readyPartitions.lazy.filter { $0 % Self.groupCount == group })
-        case .all: apply.formUnion(readyPartitions)
+        case .sweep: apply.formUnion(advanceSweep())
+        case .all: apply.formUnion(slots.indices.filter { slots[$0].isReady })
         }
         for index in apply {
             slots[index].isReady = false
             slots[index].isUrgent = false
-            readyPartitions.remove(index)
         }
         urgentPartitions.removeAll()
         return (apply.sorted(), sync)
+    }
+
+    /// Advances the sweep by one round, and returns the visited partitions that have committed records.
+    private mutating func advanceSweep() -> [Int] {
+        let length: Int = max(slots.count, Self.sweepRoundsMin)
+        var ready: [Int] = []
+        for _ in 0..<length / Self.sweepRoundsMin where ready.count < Self.partitionsPerRoundMax {
+            if sweepIndex < slots.count, slots[sweepIndex].isReady { ready.append(sweepIndex) }
+            sweepIndex = (sweepIndex + 1) % length
+        }
+        return ready
     }
 
     func committedPosition(_ index: Int) -> LogPosition { slots[index].commitPosition }

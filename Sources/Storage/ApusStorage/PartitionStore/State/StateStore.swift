@@ -269,7 +269,8 @@ final class StateStore: Sendable {
         }
     }
 
-    /// Replaces the state store with a received snapshot. An empty snapshot leaves no file.
+    /// Replaces the state store with a received snapshot. An empty snapshot leaves no file. The caller must
+    /// then call `IncomingSnapshots.syncMoves`.
     func replace(from incoming: IncomingSnapshots, image: UInt64, isEmpty: Bool) throws(StoreError) {
         try contents.withLock { (contents) throws(StoreError) in
             contents.image?.invalidate()

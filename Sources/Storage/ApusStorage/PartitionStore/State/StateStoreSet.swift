@@ -60,7 +60,7 @@ struct StateStoreSet: Sendable {
     /// - Returns: the number of closed state stores.
     func closeUnused(_ marks: inout Deque<UInt64>, afterEach: () -> Void = {}) -> Int {
         marks.append(sharedUsage.clock.load(ordering: .relaxed))
-        guard marks.count > Self.intervalsUntilClosed, let past = marks.popFirst(), openCount > 0 else {
+        guard marks.count > intervalsUntilClosed, let past = marks.popFirst(), openCount > 0 else {
             return 0
         }
         let unused = stores.filter { $0.lastUseIfOpen.map { $0 <= past } ?? false }
@@ -74,7 +74,8 @@ struct StateStoreSet: Sendable {
         return unused.count
     }
 
-    static let intervalsUntilClosed = 5
+    /// Longer than a sweep of the applier, so that a partition under steady load is never reopened.
+    var intervalsUntilClosed: Int { ApplyQueue.sweepRoundsMax(partitionCount: count) + 1 }
 
     func shutDown() { for tables in stores { tables.shutDown() } }
 }
