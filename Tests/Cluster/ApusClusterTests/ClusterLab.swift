@@ -138,6 +138,7 @@ final class ClusterLab: Sendable {
         configuration.controller?.planTicks = 2
         configuration.controller?.downGraceTicks = 20
         configuration.controller?.stableTicks = 5
+        configuration.controller?.settleTicks = 5
         configuration.replication = replication
         configuration.formats = formats
         configuration.rules = rules

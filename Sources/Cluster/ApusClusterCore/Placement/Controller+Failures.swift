@@ -21,7 +21,8 @@ extension Controller {
         package var reportersMin = 2
         /// A circuit breaker: the maximum percentage of nodes (but at least one node) that can be declared
         /// down within `breakerTicks`. Nodes that are up again do not count. If more nodes appear to have
-        /// failed, the leader itself is probably at fault (D33).
+        /// failed, the leader itself is probably at fault (D33). One zone other than the leader's may exceed
+        /// the limit, because its nodes are expected to fail together (D82).
         package var breakerPercent = 20
         package var breakerTicks: UInt64 = 600
 
@@ -48,7 +49,12 @@ extension Controller {
             if let recentlyDeclaredDown = recentlyDeclaredDown[node.id], now < recentlyDeclaredDown.until {
                 continue
             }
-            guard recentlyDeclaredDown.count(where: { $0.key != node.id }) < allowed else {
+            let zone: String = node.profile.zone
+            let ignoresZone: Bool = zone != map[localReplica.node]?.profile.zone
+            let counted: Int = recentlyDeclaredDown.keys.count {
+                $0 != node.id && !(ignoresZone && map[$0]?.profile.zone == zone)
+            }
+            guard counted < allowed else {
                 spared.append(node.id)
                 continue
             }

@@ -58,36 +58,47 @@ extension Controller {
             }
             if let learner = learners.first { return .changeVoters(.promote(learner)) }
         }
-        if voters == group.voters, voters.count == desiredVoterCount(map), !isFull,
+        if voters == group.voters, voters.count == desiredVoterCount(map),
             let change = spreadAcrossZones(map, group, learners)
         {
-            return change
+            return .changeVoters(change)
         }
         let makesRoom = isFull && (candidate != nil || !learners.isEmpty)
         return nextRemoval(map, group, staying: voters, makesRoom: makesRoom)
     }
 
-    /// Spreads the voters across zones. If two voters share a zone, this adds a voter in a zone that has
-    /// none. `nextRemoval` then removes a voter from the shared zone.
-    private func spreadAcrossZones(_ map: ClusterMap, _ group: Group, _ learners: [ReplicaID]) -> Decision? {
+    /// Moves a voter to a zone that has at least two voters fewer than another zone (D83). The new voter
+    /// joins as a learner, and `nextRemoval` removes the old voter after the promotion. A full group must
+    /// remove the old voter first.
+    private func spreadAcrossZones(_ map: ClusterMap, _ group: Group, _ learners: [ReplicaID]) -> VoterChange?
+    {
         let countsByZone = countsByZone(group.voters, map)
-        func isInUnusedZone(_ member: ReplicaID?) -> Bool {
-            zone(member, map).map { countsByZone[$0] == nil } ?? false
+        let largest: Int = countsByZone.values.max() ?? 0
+        func isInSparseZone(_ member: ReplicaID) -> Bool {
+            zone(member, map).map { countsByZone[$0, default: 0] + 1 < largest } ?? false
         }
-        guard countsByZone.values.contains(where: { $0 > 1 }), group.voters.allSatisfy(map.isLive) else {
-            return nil
+        guard largest > 1, group.voters.allSatisfy(map.isLive) else { return nil }
+        if let learner = learners.first(where: isInSparseZone) {
+            guard group.voters.count >= VoterList.votersMax else { return .promote(learner) }
+            return mostRedundantVoter(among: group.voters, map).map { .remove($0) }
         }
-        if let learner = learners.first(where: isInUnusedZone) { return .changeVoters(.promote(learner)) }
-        guard group.learners.isEmpty, let candidate = voterCandidate(map, group), isInUnusedZone(candidate)
-        else {
-            return nil
-        }
-        return .changeVoters(.addLearner(candidate))
+        guard group.learners.isEmpty, let candidate = voterCandidate(map, group), isInSparseZone(candidate)
+        else { return nil }
+        return .addLearner(candidate)
     }
 
-    private func zone(_ member: ReplicaID?, _ map: ClusterMap) -> String? {
-        member.flatMap { map[$0.node]?.profile.zone }
+    /// Returns a voter other than the leader in the zone with the most voters.
+    private func mostRedundantVoter(among voters: [ReplicaID], _ map: ClusterMap) -> ReplicaID? {
+        let countsByZone = countsByZone(voters, map)
+        func zoneVoterCount(_ member: ReplicaID) -> Int {
+            zone(member, map).flatMap { countsByZone[$0] } ?? 0
+        }
+        return voters.filter { $0 != localReplica }.max {
+            (zoneVoterCount($0), $0) < (zoneVoterCount($1), $1)
+        }
     }
+
+    private func zone(_ member: ReplicaID, _ map: ClusterMap) -> String? { map[member.node]?.profile.zone }
 
     private func countsByZone(_ members: [ReplicaID], _ map: ClusterMap) -> [String: Int] {
         members.reduce(into: [:]) { countsByZone, member in
@@ -113,13 +124,8 @@ extension Controller {
         if let voter = leaving.first(where: { $0 != localReplica }) { return .changeVoters(.remove(voter)) }
         if !leaving.isEmpty { return staying.first(where: map.isLive).map { .handOver(to: $0) } }
         guard staying.count > enough else { return nil }
-        let others = staying.filter { $0 != localReplica }
-        let countsByZone = countsByZone(staying, map)
-        func zoneVoterCount(_ member: ReplicaID) -> Int {
-            zone(member, map).flatMap { countsByZone[$0] } ?? 0
-        }
-        let crowded = others.max { (zoneVoterCount($0), $0) < (zoneVoterCount($1), $1) }
-        return (others.first { !map.isLive($0) } ?? crowded).map { .changeVoters(.remove($0)) }
+        let down: ReplicaID? = staying.first { $0 != localReplica && !map.isLive($0) }
+        return (down ?? mostRedundantVoter(among: staying, map)).map { .changeVoters(.remove($0)) }
     }
 
     private func isAbsent(_ member: ReplicaID, _ map: ClusterMap) -> Bool {

@@ -5,7 +5,7 @@ extension Controller {
     struct NodeUptime: Hashable, Sendable {
         var incarnation: Incarnation
         var isUp: Bool
-        /// The tick of the last state change, or 0 if the node has been up since it was first observed.
+        /// The tick of the last state change, or 0 if the node has been up since the leader's first tick.
         var changedAt: UInt64
         /// The number of recent outages. It is reset after a long period of uptime.
         var outageCount: UInt64 = 0
@@ -19,8 +19,9 @@ extension Controller {
             guard var known = uptimes[node.id] else {
                 // This leader has no history for the node. If the node is not up, start its `downGraceTicks`
                 // now. Otherwise assume that it has been up long enough to own partitions.
+                let isEstablished: Bool = node.isUp && now == 1
                 uptimes[node.id] = NodeUptime(
-                    incarnation: node.incarnation, isUp: node.isUp, changedAt: node.isUp ? 0 : now)
+                    incarnation: node.incarnation, isUp: node.isUp, changedAt: isEstablished ? 0 : now)
                 continue
             }
             if known.isUp != node.isUp || known.incarnation != node.incarnation {
@@ -39,6 +40,12 @@ extension Controller {
             if !node.isUp, isExpectedBack(node.id) { hints.awaitedNodes.insert(node.id) }
             if node.isUp, !isStable(node.id) { hints.ineligibleOwners.insert(node.id) }
         }
+        // Ignore a flapping node, which would postpone rebalancing indefinitely.
+        let hasNewcomer: Bool = uptimes.values.contains {
+            $0.isUp && $0.outageCount < 2 && $0.changedAt > 0 && now < $0.changedAt + settings.settleTicks
+        }
+        // Do not delay the setup of the smallest fault-tolerant cluster.
+        hints.postponesBalancing = hasNewcomer && map.nodes.count > 3
         return hints
     }
 

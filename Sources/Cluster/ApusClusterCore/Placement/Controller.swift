@@ -17,6 +17,9 @@ package struct Controller: Sendable {
         /// How long a returning node must be up before ownership moves to it. The time doubles with each
         /// further recent outage (D32).
         package var stableTicks: UInt64 = 600
+        /// How long replicas are not rebalanced after a node has joined or returned, so that nodes that start
+        /// together receive their replicas from one plan (D84).
+        package var settleTicks: UInt64 = 60
         /// How long an owner has to hand over a partition before the leader forces the change. It is slightly
         /// longer than the owner's own timeout.
         package var handoverTicks: UInt64 = 150

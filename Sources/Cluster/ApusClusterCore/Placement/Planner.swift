@@ -47,6 +47,8 @@ package struct Planner: Sendable {
         /// The subset of `ineligibleOwners` that reports being unhealthy or shutting down. Ownership moves
         /// off these nodes even if the only alternative is a node that has just restarted.
         package var unfitNodes: Set<NodeID> = []
+        /// Whether more nodes may be about to join. Missing replicas are still replaced.
+        package var postponesBalancing: Bool = false
 
         package init() {}
     }
@@ -72,7 +74,7 @@ package struct Planner: Sendable {
         var placement = Placement(map, limits: limits, hints: hints)
         placement.assignMissingTargets()
         placement.separateZones()
-        placement.balanceReplicas()
+        if !hints.postponesBalancing { placement.balanceReplicas() }
         placement.balanceOwners()
         placement.relieveUnfitOwners()
         return placement.assignments

@@ -21,7 +21,7 @@ struct ControllerTests {
             plane = ControlPlane(nodes: nodes, partitions: partitions, settings: settings)
             var times = Controller.Settings()
             (times.retryTicks, times.planTicks, times.downGraceTicks, times.stableTicks) = (5, 2, 20, 10)
-            (times.handoverTicks, times.handoverDelayTicksMax) = (8, 50)
+            (times.handoverTicks, times.handoverDelayTicksMax, times.settleTicks) = (8, 50, 12)
             controller = Controller(me: plane.instance(1).replica, settings: times)
             group = Controller.Group(voters: [plane.instance(1).replica], learners: [])
         }
@@ -364,5 +364,64 @@ struct ControllerTests {
         cluster.plane.declareDown(5)
         cluster.tick(15)
         #expect(cluster.voters == [1, 3, 5])
+    }
+
+    /// Returns a balanced cluster whose node `n` is in zone `n % 3`.
+    private func zonedCluster(nodes: Int, partitions: Int) -> Cluster {
+        var cluster = Cluster(nodes: 1, partitions: partitions)
+        for node in 2...nodes { cluster.plane.join(store: node, zone: Self.zone(node)) }
+        cluster.tick(120)
+        return cluster
+    }
+
+    private static func zone(_ node: Int) -> String { ["c", "", "b"][node % 3] }
+
+    @Test("D83: five voters return to a zone that was lost", arguments: [2, 3])
+    func votersReturnToLostZone(firstLost: Int) {
+        var cluster = zonedCluster(nodes: 12, partitions: 4)
+        func votersByZone() -> [Int] {
+            (0..<3).map { zone in cluster.voters.count { $0 % 3 == zone } }.sorted()
+        }
+        let lost = stride(from: firstLost, through: 12, by: 3)
+        var seen = [votersByZone()]
+        for node in lost { cluster.plane.declareDown(UInt64(node)) }
+        cluster.tick(80)
+        seen.append(votersByZone())
+        for node in lost { cluster.plane.join(store: node, last: 1, zone: Self.zone(node)) }
+        var sizes: Set<Int> = []
+        for _ in 0..<80 {
+            cluster.tick()
+            sizes.insert(cluster.voters.count)
+        }
+        #expect(seen + [votersByZone()] == [[1, 2, 2], [0, 2, 3], [1, 2, 2]])
+        #expect(sizes == [4, 5] && cluster.mapMatchesGroup && cluster.group.learners.isEmpty)
+    }
+
+    @Test("D84: nodes that join in quick succession receive each replica once")
+    func successiveJoinsMoveReplicasOnce() {
+        var cluster = zonedCluster(nodes: 3, partitions: 32)
+        var decisions: [Controller.Decision] = []
+        for node in 4...9 {
+            cluster.plane.join(store: node, zone: Self.zone(node))
+            decisions += cluster.tick(10)
+        }
+        decisions += cluster.tick(100)
+        var copies = 0
+        for case .propose(let commands) in decisions { for case .addLearner in commands { copies += 1 } }
+        let onNewNodes = cluster.plane.map.partitions.flatMap(\.inSync).count { $0.node.rawValue > 3 }
+        #expect(copies == onNewNodes && onNewNodes >= 36)
+    }
+
+    @Test("D84: a flapping node does not prevent rebalancing")
+    func flappingNodeDoesNotPostponeBalancing() {
+        var cluster = zonedCluster(nodes: 4, partitions: 16)
+        cluster.plane.join(store: 5, zone: Self.zone(5))
+        for incarnation in 1...12 as ClosedRange<UInt32> {
+            cluster.plane.declareDown(4)
+            cluster.tick()
+            cluster.plane.join(store: 4, last: incarnation, zone: Self.zone(4))
+            cluster.tick(5)
+        }
+        #expect(cluster.plane.map.partitions.contains { $0.inSync.includes(NodeID(rawValue: 5)) })
     }
 }

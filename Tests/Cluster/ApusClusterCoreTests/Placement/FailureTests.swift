@@ -132,6 +132,23 @@ struct FailureTests {
         #expect(down.count == 2)
     }
 
+    @Test("D82: one whole zone may exceed the rate limit, unless it is the leader's", arguments: 0..<12)
+    func oneZoneIsExemptFromLimit(seed: Int) {
+        var random = SplitMix64(seed: UInt64(seed))
+        var cluster = FailureTests(nodes: 1)
+        for node in 2...12 { cluster.plane.join(store: node, zone: ["c", "", "b"][node % 3]) }
+        // The remainder identifies a zone. The leader's is 1.
+        let zones: [UInt64] = [[0], [2], [1], [0, 2], [0, 1, 2], [1, 2]][seed % 6]
+        let failed = (2...12 as ClosedRange<UInt64>).filter { zones.contains($0 % 3) }
+        var down: [UInt64] = []
+        for node in failed.shuffled(using: &random) {
+            down += cluster.decide(cluster.evidence(node, reporters: [], silent: [120, 120])).down.keys
+        }
+        if seed % 6 < 2 { #expect(down.sorted() == failed) }
+        if zones == [1] { #expect(down.count == 2) }
+        #expect([0, 2].contains { zone in down.count { $0 % 3 != zone } <= 2 })
+    }
+
     @Test("A node that has recovered no longer counts toward the rate limit")
     mutating func recoveredNodeDoesNotCountTowardLimit() {
         #expect(decide(evidence(3, reporters: [1, 2], silent: [40, 40])).down == [3: .unreachable])
