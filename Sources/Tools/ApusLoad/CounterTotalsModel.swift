@@ -88,12 +88,9 @@ extension [Range<Int>] {
         guard !range.isEmpty else { return }
         let first = firstIndex { $0.upperBound >= range.lowerBound } ?? count
         let last = self[first...].firstIndex { $0.lowerBound > range.upperBound } ?? count
-        var joined = range
-        for other in self[first..<last] {
-            joined =
-                Swift.min(
-                    joined.lowerBound, other.lowerBound)..<Swift.max(joined.upperBound, other.upperBound)
-        }
-        replaceSubrange(first..<last, with: [joined])
+        let merged: ArraySlice<Range<Int>> = self[first..<last]
+        let lowerBound: Int = Swift.min(range.lowerBound, merged.first?.lowerBound ?? .max)
+        let upperBound: Int = Swift.max(range.upperBound, merged.last?.upperBound ?? .min)
+        replaceSubrange(first..<last, with: [lowerBound..<upperBound])
     }
 }

@@ -10,10 +10,7 @@ package struct Latencies: Sendable {
     private var maximum: UInt32 = 0
     private var random = SplitMix64(seed: 0)
 
-    package mutating func add(_ time: Duration) {
-        let (seconds, attoseconds) = time.components
-        add(micros: UInt32(clamping: seconds * 1_000_000 + attoseconds / 1_000_000_000_000))
-    }
+    package mutating func add(_ time: Duration) { add(micros: UInt32(clamping: time.wholeMicroseconds)) }
 
     package mutating func add(micros: UInt32) {
         count += 1

@@ -24,7 +24,7 @@ package struct LoadCommand: AsyncParsableCommand {
             sum of their changes, ledgers with the paid transfers, timers with their due times and, \
             with --outside, recorded effects with their idempotency keys. Each counter's responses \
             must be linearizable. Every test uses new actors, whose keys start with the name printed \
-            above the results.
+            above the results. Press Ctrl-C once to end the load early and verify it, or twice to exit.
 
             To test many actors, or 10,000 workflows that sleep while you kill a node:
               apus-load --actors 100000 --operations 300000 --in-flight 500
@@ -60,6 +60,9 @@ package struct LoadCommand: AsyncParsableCommand {
 
     @Option(help: "The number of concurrent calls.")
     var inFlight = 64
+
+    @Option(help: "The maximum number of calls per second (default: no limit).")
+    var rate: Int?
 
     @Option(
         help: """
@@ -118,6 +121,8 @@ package struct LoadCommand: AsyncParsableCommand {
         }
         try check(1...1_000_000 ~= actors, "--actors must be between 1 and 1000000")
         try check(1...5_000 ~= inFlight, "--in-flight must be between 1 and 5000")
+        try check(
+            rate.map { inFlight...1_000_000 ~= $0 } ?? true, "--rate must be between --in-flight and 1000000")
         try check(seconds.map { 0.1...86_400 ~= $0 } ?? true, "--seconds must be between 0.1 and 86400")
         try check(
             operations.map { 0...100_000_000 ~= $0 } ?? true, "--operations must be between 0 and 100000000")
@@ -144,6 +149,7 @@ package struct LoadCommand: AsyncParsableCommand {
         settings.seed = seed
         settings.counterCount = actors
         settings.concurrency = inFlight
+        settings.rate = rate
         settings.requestsPercent = requests
         settings.keyedPercent = keyed
         settings.transfersPercent = transfers
@@ -162,6 +168,11 @@ package struct LoadCommand: AsyncParsableCommand {
         do {
             try await checkKinds()
             let load = try LoadRun(settings, nodes: nodes, outside: outside)
+            signal(SIGINT, SIG_IGN)
+            let interrupts: any DispatchSourceSignal = DispatchSource.makeSignalSource(signal: SIGINT)
+            interrupts.setEventHandler { if !load.finish() { _exit(130) } }
+            interrupts.activate()
+            defer { interrupts.cancel() }
             let isWatched = isatty(STDERR_FILENO) == 1
             report = try await load.run { if isWatched { Self.show($0) } }
             if isWatched { Self.printError("\r\u{1B}[K") }
@@ -224,6 +235,7 @@ package struct LoadCommand: AsyncParsableCommand {
         words += ["--seed", "\(seed)", "--actors", "\(actors)", "--in-flight", "\(inFlight)"]
         words += ["--requests", "\(requests)", "--keyed", "\(keyed)", "--transfers", "\(transfers)"]
         words += ["--accounts", "\(accounts)", "--orders", "\(orders)", "--patience", "\(patience)"]
+        if let rate { words += ["--rate", "\(rate)"] }
         if let seconds { words += ["--seconds", "\(seconds)"] }
         if let operations { words += ["--operations", "\(operations)"] }
         if timers > 0 {

@@ -21,32 +21,17 @@ package struct LoadFindings: Hashable, Sendable {
         lostCount == 0 && duplicateCount == 0 && earlyCount == 0 && nonlinearizableCount == 0
     }
 
-    mutating func recordLost(_ finding: String) {
-        lostCount += 1
-        storeMessage("lost: " + finding)
-    }
-
-    mutating func recordDuplicate(_ finding: String) {
-        duplicateCount += 1
-        storeMessage("doubled: " + finding)
-    }
-
-    mutating func recordEarly(_ finding: String) {
-        earlyCount += 1
-        storeMessage("early: " + finding)
-    }
+    mutating func recordLost(_ finding: String) { record(\.lostCount, "lost: " + finding) }
+    mutating func recordDuplicate(_ finding: String) { record(\.duplicateCount, "doubled: " + finding) }
+    mutating func recordEarly(_ finding: String) { record(\.earlyCount, "early: " + finding) }
+    mutating func recordUndecided(_ finding: String) { record(\.undecidedCount, "undecided: " + finding) }
 
     mutating func recordNonlinearizable(_ finding: String) {
-        nonlinearizableCount += 1
-        storeMessage("not linearizable: " + finding)
+        record(\.nonlinearizableCount, "not linearizable: " + finding)
     }
 
-    mutating func recordUndecided(_ finding: String) {
-        undecidedCount += 1
-        storeMessage("undecided: " + finding)
-    }
-
-    private mutating func storeMessage(_ finding: String) {
+    private mutating func record(_ count: WritableKeyPath<Self, Int>, _ finding: String) {
+        self[keyPath: count] += 1
         if findings.count < Self.findingsMax { findings.append(finding) }
     }
 }

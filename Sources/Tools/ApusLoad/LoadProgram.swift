@@ -68,6 +68,8 @@ package struct LoadSettings: Sendable {
     /// The range of the timers' due times, relative to the start.
     package var timersDue: ClosedRange<Duration> = .zero ... .seconds(10)
     package var concurrency = 64
+    /// The maximum number of calls per second, excluding timers, or `nil` for no limit.
+    package var rate: Int?
     /// The maximum number of operations, or `nil` for no limit. The test ends at this limit or after
     /// `duration`, whichever comes first.
     package var operationsMax: Int?
@@ -163,16 +165,10 @@ package struct LoadProgram: Sendable {
     package mutating func nextAlarm(after elapsed: Duration) -> LoadOperation? {
         guard alarmCount < settings.timerCount else { return nil }
         alarmCount += 1
-        let first = settings.timersDue.lowerBound.wholeMillis
-        let last = settings.timersDue.upperBound.wholeMillis
+        let first = Int(settings.timersDue.lowerBound.wholeMicroseconds / 1_000)
+        let last = Int(settings.timersDue.upperBound.wholeMicroseconds / 1_000)
         let due = Int.random(in: first...last, using: &alarmsRandom)
-        return .alarm(number: alarmCount - 1, delayMillis: max(0, due - elapsed.wholeMillis))
-    }
-}
-
-extension Duration {
-    /// The duration in milliseconds, rounded down.
-    var wholeMillis: Int {
-        Int(components.seconds) * 1_000 + Int(components.attoseconds / 1_000_000_000_000_000)
+        return .alarm(
+            number: alarmCount - 1, delayMillis: max(0, due - Int(elapsed.wholeMicroseconds / 1_000)))
     }
 }

@@ -28,9 +28,7 @@ package struct LoadReport: Sendable {
 
     package var violations: LoadFindings { model.violations }
 
-    private var seconds: Double {
-        Double(duration.components.seconds) + Double(duration.components.attoseconds) / 1e18
-    }
+    private var seconds: Double { duration / .seconds(1) }
 
     /// Acknowledged calls per second.
     package var throughput: Int { seconds > 0 ? Int(Double(model.acknowledgedCount) / seconds) : 0 }

@@ -84,8 +84,8 @@ extension LoadRun {
                 let reply = try await httpClients[place % httpClients.count].send(
                     .POST, path, headers: [("Idempotency-Key", key)], body: Array("\(amount)".utf8),
                     timeout: min(.seconds(10), deadline - ContinuousClock.now))
-                if reply.isSuccess {
-                    return .acknowledged(total: try integerOutput(of: Payload(reply.body)))
+                if reply.isSuccess, let total = try? Payload(reply.body).integerValue("output") {
+                    return .acknowledged(total: total)
                 }
                 last = String(decoding: reply.body.prefix(300), as: UTF8.self)
                 if let error = try? Payload(reply.body).members()["error"]?.members(),
@@ -103,10 +103,6 @@ extension LoadRun {
             pause = min(.milliseconds(500), pause * 2)
         }
         return .unknown(last)
-    }
-
-    private func integerOutput(of payload: Payload) throws(HTTPFailure) -> Int {
-        do { return try payload.integerValue("output") } catch { throw .brokenOff("\(error)") }
     }
 
     /// Whether the HTTP status is a permanent rejection, as opposed to a retryable one such as overload or

@@ -53,12 +53,8 @@ extension LoadRun {
         for bank in 0..<banks {
             let numbers = Array(model.withLock { $0.transfers.accounts(ofBank: bank) })
             while true {
-                let accounts = try await readActors(
-                    at: numbers, "accounts", of: banks * settings.accountsPerBank
-                ) {
-                    number in
-                    try await self.state("verifyAccount", number, as: VerifiedAccount.self)
-                }
+                let total: Int = banks * settings.accountsPerBank
+                let accounts = try await readActors(at: numbers, "accounts", of: total, account)
                 let isOver = ContinuousClock.now >= deadline
                 let isJudged = model.withLock { model in
                     guard isOver || model.transfers.isSettled(bank, accounts) else { return false }
@@ -66,12 +62,8 @@ extension LoadRun {
                     return true
                 }
                 if isJudged {
-                    let there = accounts.keys.sorted()
                     let ledgers = try await readActors(
-                        at: there, "ledgers", of: banks * settings.accountsPerBank
-                    ) {
-                        try await self.ledger($0)
-                    }
+                        at: accounts.keys.sorted(), "ledgers", of: total, ledger)
                     model.withLock { model in
                         for (number, ledger) in ledgers.sorted(by: { $0.key < $1.key }) {
                             guard let account = accounts[number] else { continue }
@@ -84,6 +76,11 @@ extension LoadRun {
                 try await Task.sleep(for: .milliseconds(100))
             }
         }
+    }
+
+    private func account(_ number: Int) async throws -> VerifiedAccount? {
+        guard let state = try await members("verifyAccount", number)?["state"] else { return nil }
+        return try decode(VerifiedAccount.self, state, "verifyAccount", number)
     }
 
     /// Reads the totals from an account's database. Returns `nil` if the kind has no `ledger` action.
@@ -130,38 +127,33 @@ extension LoadRun {
     private func alarm(
         _ number: Int, deadline: ContinuousClock.Instant
     ) async throws -> (alarm: VerifiedAlarm, runStatus: String)? {
-        while true {
-            guard let members = try await members("verifyAlarm", number) else { return nil }
-            let status = try (members["run"] ?? Payload("{}")).members()["status"]?.string ?? "absent"
-            if Self.hasEnded(status) || ContinuousClock.now >= deadline {
-                let state = members["state"] ?? .null
-                return (try decode(VerifiedAlarm.self, state, "verifyAlarm", number), status)
-            }
-            try await Task.sleep(for: .milliseconds(200))
+        guard let (members, status) = try await awaitRun("verifyAlarm", number, until: deadline) else {
+            return nil
         }
+        return (try decode(VerifiedAlarm.self, members["state"] ?? .null, "verifyAlarm", number), status)
     }
 
     // MARK: Orders
 
-    /// Returns an order's state once its run has ended or the timeout has expired.
-    private func finalState(of order: Int) async throws -> LoadModel.FinalOrderState? {
-        let deadline = ContinuousClock.now + settings.timeout
-        while true {
-            guard let order = try await members("order", order) else { return nil }
-            let run = try (order["run"] ?? Payload("{}")).members()["status"]?.string ?? "absent"
-            if Self.hasEnded(run) || ContinuousClock.now >= deadline {
-                let queues = try (order["queues"] ?? Payload("{}")).members()
-                return LoadModel.FinalOrderState(
-                    runStatus: run,
-                    status: try (order["state"] ?? Payload("{}")).members()["status"]?.string ?? "absent",
-                    messagesLeft: try queues.values.reduce(0) { $0 + (try $1.integerValue()) })
-            }
-            try await Task.sleep(for: .milliseconds(100))
-        }
+    private func finalState(of number: Int) async throws -> LoadModel.FinalOrderState? {
+        let deadline: ContinuousClock.Instant = .now + settings.timeout
+        guard let (order, status) = try await awaitRun("order", number, until: deadline) else { return nil }
+        return LoadModel.FinalOrderState(
+            runStatus: status, status: try order["state"]?.members()["status"]?.string ?? "absent",
+            messagesLeft: try order["queues"]?.members().values.reduce(0) { try $0 + $1.integerValue() } ?? 0)
     }
 
-    private static func hasEnded(_ status: String) -> Bool {
-        ["completed", "failed", "cancelled", "stalled"].contains(status)
+    /// Returns an actor's description and run status once the run has ended or `deadline` has passed.
+    private func awaitRun(
+        _ kind: String, _ number: Int, until deadline: ContinuousClock.Instant
+    ) async throws -> (members: [String: Payload], status: String)? {
+        while let members = try await members(kind, number) {
+            let status: String = try members["run"]?.members()["status"]?.string ?? "absent"
+            let hasEnded: Bool = ["completed", "failed", "cancelled", "stalled"].contains(status)
+            if hasEnded || .now >= deadline { return (members, status) }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+        return nil
     }
 
     // MARK: Effects
@@ -222,13 +214,6 @@ extension LoadRun {
         } catch let error as ClientError {
             throw LoadFailure(description: "cannot read back \(kind) \(number): \(error)")
         }
-    }
-
-    private func state<Value: Decodable>(
-        _ kind: String, _ number: Int, as type: Value.Type
-    ) async throws -> Value? {
-        guard let state = try await members(kind, number)?["state"] else { return nil }
-        return try decode(type, state, kind, number)
     }
 
     private func decode<Value: Decodable>(

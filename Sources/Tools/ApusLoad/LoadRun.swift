@@ -36,6 +36,7 @@ package final class LoadRun: Sendable {
     let program: Mutex<LoadProgram>
     let model: Mutex<LoadModel>
     let stage = Mutex<String?>(nil)
+    private let isFinishing: Atomic<Bool> = Atomic(false)
     /// The first part of every actor's key, which is unique to this test.
     package let keyPrefix: String
 
@@ -79,7 +80,9 @@ package final class LoadRun: Sendable {
         }
         defer { watcher.cancel() }
         await withDiscardingTaskGroup { group in
-            for _ in 0..<settings.concurrency { group.addTask { await self.generateLoad(since: start) } }
+            for task in 0..<settings.concurrency {
+                group.addTask { await self.generateLoad(task: task, since: start) }
+            }
             for _ in 0..<min(settings.timerCount, Self.alarmConcurrency) {
                 group.addTask { await self.setAlarms(since: start) }
             }
@@ -100,9 +103,19 @@ package final class LoadRun: Sendable {
         }
     }
 
-    private func generateLoad(since start: ContinuousClock.Instant) async {
-        while settings.duration.map({ ContinuousClock.now - start < $0 }) ?? true {
+    /// Stops generating calls, so that `run` begins the verification. Returns false if it was called before.
+    package func finish() -> Bool { !isFinishing.exchange(true, ordering: .relaxed) }
+
+    /// With a rate, the tasks take turns. A task that was delayed does not make up for its missed calls.
+    private func generateLoad(task: Int, since start: ContinuousClock.Instant) async {
+        let interval: Duration = settings.rate.map { .seconds(1) / $0 } ?? .zero
+        var due: ContinuousClock.Instant = start + interval * task
+        while !isFinishing.load(ordering: .relaxed), settings.duration.map({ .now - start < $0 }) ?? true {
             guard let operation = program.withLock({ $0.next() }) else { return }
+            if interval > .zero {
+                try? await Task.sleep(until: due)
+                due = max(due + interval * settings.concurrency, .now)
+            }
             await perform(operation)
         }
     }

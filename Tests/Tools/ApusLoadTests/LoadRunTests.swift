@@ -112,6 +112,26 @@ struct LoadRunTests {
         try await world.stop()
     }
 
+    @Test("A paced load without an end is verified when it is finished")
+    func finishedLoadIsVerified() async throws {
+        let service = FaultyService(.none)
+        let gateway = try await ClientGateway.start(
+            service: service, host: "127.0.0.1", port: 0, logger: quietLogger)
+        var settings = settings
+        (settings.requestsPercent, settings.operationsMax, settings.rate) = (0, nil, 100)
+        let load = try LoadRun(settings, nodes: [NodeLocation(host: "127.0.0.1", port: gateway.port)])
+        async let running = load.run()
+        while load.model.withLock({ $0.acknowledgedCount }) < 20 {
+            try await Task.sleep(for: .milliseconds(10))
+        }
+        #expect(load.finish() && !load.finish())
+        let report = try await running
+        // A busy machine can only lower the rate.
+        #expect(report.exitCode == 0 && report.throughput <= 106)
+        #expect(report.model.counters.countersVerified == 7)
+        await gateway.stop(within: .zero)
+    }
+
     @Test("A service that duplicates or loses an increment fails", arguments: [0, 1, 2])
     func aFaultIsFound(number: Int) async throws {
         let fault = [FaultyService.Fault.none, .doubles, .loses][number]
