@@ -4,11 +4,14 @@ import ApusReplicationCore
 
 /// Measures the control plane of a cluster without clients: its idle traffic, and the failover of one node.
 package struct ControlPlaneLoad {
-    /// The control messages that one machine has exchanged with others, excluding gossip.
+    /// The control and gossip messages that one machine has exchanged with others.
     struct Traffic {
         var messages: Int = 0
         var bytes: Int = 0
     }
+
+    /// The size of a frame header and of a TLS 1.3 record's header, type and tag.
+    static let bytesPerMessage: Int = 12 + 22
 
     package let voters: Int
     /// The minimum and maximum number of partitions that a node owns.
@@ -29,6 +32,10 @@ package struct ControlPlaneLoad {
         (settings.faults, settings.hasOperator, settings.faultyMicros) = (.none, false, 300_000_000)
         settings.extremes.latePercent = 0
         settings.extremes.awaitTicks = Controller.Settings().downGraceTicks
+        settings.extremes.raftHeartbeatTicks = 3
+        settings.extremes.moveLimits.transfersMax = 512
+        settings.extremes.moveLimits.transfersPerNodeMax = 128
+        settings.extremes.moveLimits.promotionsMax = 64
         let simulation = try Simulation(settings)
         let map = try simulation.advance { map in
             map.nodes.allSatisfy(\.isUp) && simulation.servesAll(map)
@@ -47,7 +54,11 @@ package struct ControlPlaneLoad {
         mapBytes = server.state.encoded().count
 
         let idle = try simulation.busiestTraffic { try simulation.advance(seconds: 5) }
-        (messagesPerSecond, bytesPerSecond) = (idle.messages / 5, idle.bytes / 5)
+        // The simulated network has no keepalives. A voter has two idle connections to each peer, and each
+        // carries a ping and a pong per idle period.
+        let keepalives: Int = 2 * (nodes - 1) * 2 / Int(MeshSettings().deadlines.idle.components.seconds)
+        messagesPerSecond = idle.messages / 5 + keepalives
+        bytesPerSecond = idle.bytes / 5 + keepalives * Self.bytesPerMessage
 
         let (victim, killedAt) = ((leader.index + nodes - 1) % nodes, simulation.now)
         let failover = try simulation.busiestTraffic {
@@ -69,11 +80,12 @@ extension Simulation {
         case .raft(let message): bytes = message.encoded().count
         case .request(let request): bytes = request.encoded().count
         case .reply(let reply): bytes = reply.encoded().count
+        case .gossip(let message): bytes = message.count
         default: return
         }
         for machine in [from, to] {
             controlTraffic?[machine].messages += 1
-            controlTraffic?[machine].bytes += bytes
+            controlTraffic?[machine].bytes += bytes + ControlPlaneLoad.bytesPerMessage
         }
     }
 

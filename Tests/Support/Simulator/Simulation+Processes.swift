@@ -11,8 +11,7 @@ extension Simulation {
 
     var cluster: ClusterID { cluster(of: 0) }
     var formats: FormatVersions {
-        settings.measuresHealth
-            ? FormatVersions(.v5) : FormatVersions(journal: FormatVersions.journalWithStateEdits, map: 1)
+        settings.measuresHealth ? FormatVersions(.v5) : FormatVersions(journal: 2, map: 1)
     }
 
     func profile(_ machine: Int) -> NodeProfile {
@@ -71,7 +70,8 @@ extension Simulation {
             number: nextProcessNumber(), server: server,
             client: ControlClient(
                 registration: registration, voters: peers(of: founder), seed: seed),
-            controller: Controller(me: id, settings: controllerSettings))
+            controller: Controller(
+                me: id, settings: controllerSettings, planner: Planner(limits: settings.extremes.moveLimits)))
         machine.process = process
         addTrace(
             "m\(index) starts with store \(machine.disk.store.high), "
@@ -247,6 +247,7 @@ extension Simulation {
     private var controllerSettings: Controller.Settings {
         var controller = Controller.Settings()
         controller.planTicks = 8
+        controller.settleTicks = 0
         controller.downGraceTicks = settings.extremes.awaitTicks
         controller.stableTicks = settings.extremes.stableTicks
         var failures = Controller.FailureSettings()
@@ -260,6 +261,7 @@ extension Simulation {
 
     private var raftSettings: Raft.Settings {
         var raft = Raft.Settings()
+        raft.heartbeatTicks = settings.extremes.raftHeartbeatTicks
         raft.compactionBytes = settings.extremes.compactionBytes
         raft.snapshotChunkBytes = settings.extremes.snapshotChunkBytes
         raft.retainedEntries = settings.extremes.retainedEntries

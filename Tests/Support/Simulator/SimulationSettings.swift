@@ -1,3 +1,4 @@
+import ApusClusterCore
 import ApusReplicationCore
 
 /// The plan of one simulation: the cluster's size and its fault rates. Times are in virtual microseconds.
@@ -91,6 +92,10 @@ package struct Extremes: Hashable, Sendable {
     package var unreachableTicks: UInt64 = 40
     package var silentTicks: UInt64 = 120
     package var breakerPercent = 20
+    /// The interval between Raft heartbeats. Production uses 3.
+    package var raftHeartbeatTicks: Int = 1
+    /// The planner's limits on concurrent moves, which are lower than in production to prolong each move.
+    package var moveLimits: Planner.Limits = Planner.Limits()
     /// Whether the controller knows the replicas' log ends.
     package var reportsLogs = true
 

@@ -21,8 +21,6 @@ package struct FormatVersions: Hashable, Sendable {
     package var journal: UInt8
     package var map: UInt8
 
-    /// The first journal version in which turns may store incremental state changes (`ItemSpace.stateEdit`).
-    package static let journalWithStateEdits: UInt8 = 2
     /// The first map version that contains access tokens.
     package static let mapWithAccessTokens: UInt8 = 2
 
