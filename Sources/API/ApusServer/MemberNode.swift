@@ -292,6 +292,7 @@ private struct MemberControl: ControlPlane {
     }
     func isBootstrapping() async -> Bool { await member.control.isBootstrapping() }
     func views() async -> [NodeID: MemberView] { await member.gossip.views() }
+    func health() async -> UInt8 { await member.gossip.health }
     func formatUpgrade() async -> FormatUpgrade? { await member.formats.upgrade }
     func requestFormatUpgrade() async { await member.formats.requestUpgrade() }
 }

@@ -10,6 +10,14 @@ extension ClusterService {
 
     package var hasCaughtUp: Bool { maps.hasCaughtUp.load(ordering: .relaxed) }
 
+    package var bootstrapAdvice: String? { maps.map?.bootstrapAdvice }
+
+    /// Adds the cause to the error of a request that found no owner during the cluster's bootstrap.
+    func explainingBootstrap(_ error: ActorError) -> ActorError {
+        guard error == .ownerUnavailable, let bootstrapAdvice else { return error }
+        return ActorError(.nodeUnavailable, "the request was not executed: \(bootstrapAdvice)")
+    }
+
     package func busiest(limit: Int) async -> LoadDocument { await local.busiest(limit: limit) }
 
     package func metrics() async -> [NodeMetric] {
@@ -66,7 +74,7 @@ extension ClusterService {
     private func ownership() throws(ActorError) -> [Ownership] {
         var all: [Ownership] = []
         for partition in maps.map?.partitions ?? [] {
-            guard let owner = partition.owner?.node else { throw .ownerUnavailable }
+            guard let owner = partition.owner?.node else { throw explainingBootstrap(.ownerUnavailable) }
             all.append(Ownership(epoch: partition.epoch, owner: owner))
         }
         guard !all.isEmpty else { throw .ownerUnavailable }

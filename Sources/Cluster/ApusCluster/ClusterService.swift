@@ -134,7 +134,7 @@ package final class ClusterService: ActorService {
         }
         for effect in effects {
             switch effect {
-            case .reply(let reply, let result): reply(result)
+            case .reply(let reply, let result): reply(result.mapError(explainingBootstrap))
             case .submit(let attempt, let request):
                 let token = host.submit(request) { [self, stream = request.stream] in
                     finishAttempt(attempt, .answered($0), stream, stripe)

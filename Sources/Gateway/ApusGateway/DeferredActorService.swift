@@ -58,6 +58,7 @@ package final class DeferredActorService: ActorService {
     package func status() async -> Payload { await service?.status() ?? .object(["waiting": reason.message]) }
 
     package var hasCaughtUp: Bool { service?.hasCaughtUp ?? false }
+    package var bootstrapAdvice: String? { service?.bootstrapAdvice }
 
     package func busiest(limit: Int) async -> LoadDocument {
         await service?.busiest(limit: limit) ?? LoadDocument()

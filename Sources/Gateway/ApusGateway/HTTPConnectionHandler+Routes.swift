@@ -126,8 +126,9 @@ extension HTTPConnectionHandler {
         if exchange.route == .success(.readiness), !isLeaving, gateway.service.healthProblem == nil,
             !gateway.service.hasCaughtUp
         {
-            return respond(
-                GatewayResponse(ActorError(.nodeCatchingUp, "the node's replicas are not in sync yet")))
+            let advice: String? = isKnown ? gateway.service.bootstrapAdvice : nil
+            let message: String = advice ?? "the node's replicas are not in sync yet"
+            return respond(GatewayResponse(ActorError(.nodeCatchingUp, message)))
         }
         respondInTask { [gateway] (_) throws(ActorError) in
             try await gateway.health(showsDetails: isKnown, isStopping: isLeaving)

@@ -199,6 +199,9 @@ package protocol ActorService: Sendable {
     /// Whether the node's replicas have caught up at least once since the process started.
     var hasCaughtUp: Bool { get }
 
+    /// The reason why a new cluster does not serve requests yet, or `nil` after its bootstrap.
+    var bootstrapAdvice: String? { get }
+
     /// Lists up to `limit` stored actors in address order. Returns a JSON object whose `actors` array has
     /// each actor's address and a short description.
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload
@@ -210,6 +213,7 @@ extension ActorService {
     package func metrics() async -> [NodeMetric] { [] }
     package func busiest(limit: Int) async -> LoadDocument { LoadDocument() }
     package var hasCaughtUp: Bool { true }
+    package var bootstrapAdvice: String? { nil }
 }
 
 /// Identifies a pending request on one node.

@@ -21,7 +21,7 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var voterTarget: Int?
     package var nodes: Int?
     package var nodesUp: Int?
-    /// The running nodes that are marked as slow, if any.
+    /// The running nodes that are marked as slow, or all slow nodes if they are the majority.
     package var slowNodes: [UInt64]?
     /// `true` until a cluster that was bootstrapped for several nodes has all its replicas.
     package var bootstrapping: Bool?

@@ -73,7 +73,7 @@ struct RoutingTests {
     }
 
     /// Returns the map of a cluster with one node and one partition.
-    static func map(isOwned: Bool) throws -> ClusterMap {
+    static func map(isOwned: Bool, then further: [Command] = []) throws -> ClusterMap {
         let ring = try #require(HashRing(partitionCount: 1, seed: (1, 2)))
         let constants = ClusterConstants(
             cluster: ClusterID(high: 1, low: 1), ring: ring, formats: .newestSupported)
@@ -85,7 +85,7 @@ struct RoutingTests {
             .initialize(constants, ClusterSettings(), store: instance.store, profile), .confirm(instance),
         ]
         if isOwned { commands.append(.promote(PartitionID(0), Revision(rawValue: 0), to: instance)) }
-        _ = state.apply(ClusterEntry(time: Timestamp(rawValue: 1), commands: commands), at: 1)
+        _ = state.apply(ClusterEntry(time: Timestamp(rawValue: 1), commands: commands + further), at: 1)
         return try #require(state.map)
     }
 
@@ -178,6 +178,15 @@ struct RoutingTests {
         #expect(waiting.allSatisfy { $0.all.isEmpty })
         service.stop()
         #expect(waiting.allSatisfy { $0.all == [.failure(.ownerUnavailable)] })
+    }
+
+    @Test("During a bootstrap, a rejected request names the nodes that have joined")
+    func rejectionExplainsBootstrap() throws {
+        maps.publish(try Self.map(isOwned: false, then: [.awaitNodes(count: 3, hasData: false)]))
+        let (waiting, _) = try submitRequest()
+        service.stop()
+        let error = #expect(throws: ActorError.self) { try waiting.all.first?.get() }
+        #expect(error?.code == "unavailable" && error?.message.contains("1 joined so far: node 1") == true)
     }
 
     @Test("A60: a client is redirected only if this node knows a newer owner")

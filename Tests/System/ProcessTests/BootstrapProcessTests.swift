@@ -21,7 +21,8 @@ extension ProcessTests {
                 #expect(
                     waiting["partitionsWithoutOwner"] as? Int == 16
                         && waiting["bootstrapping"] as? Bool == true)
-                #expect(try await client.send(.GET, "/readyz", port: first.port).status == 503)
+                let ready = try await client.send(.GET, "/readyz", port: first.port)
+                #expect(ready.status == 503 && "\(ready.json)".contains("1 joined so far: node 1 at"))
                 for member in members.dropFirst() { try await fixture.join(client, member, with: token) }
                 // A repeated join succeeds, and changes nothing.
                 try await fixture.join(client, members[1], with: token)

@@ -39,6 +39,8 @@ import Testing
         #expect(lines.last == "a hint")
         document.slowNodes = [3]
         #expect(ClusterText.summaryLines(document, .plain).contains("slow nodes  3"))
+        document.slowNodes = [1, 3]
+        #expect(ClusterText.summaryLines(document, .plain).contains("partitions  256, all in sync, but slow"))
     }
 
     @Test("An unfinished upgrade names the nodes of the old release")

@@ -7,7 +7,7 @@ import ApusBase
 /// on it, by changing `ClusterMap.slowNodes`.
 package struct SlowNodeDetector: Sendable {
     /// The lowest health score that counts as slow: a delay of 200 ms.
-    static let slowScore: UInt8 = 3
+    package static let slowScore: UInt8 = 3
     /// How long a node must be slower than its peers before it is marked as slow.
     package static let slowTicks: UInt64 = 160
     /// How long a leader may be slower than its peers before it transfers leadership. This is short, because

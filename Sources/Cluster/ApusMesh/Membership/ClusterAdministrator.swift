@@ -173,6 +173,9 @@ package final class ClusterAdministrator: ClusterAdministration {
             (document.bootstrapping, document.survivesNodeLoss) = (true, false)
         }
         document.message = map.bootstrapAdvice ?? map.onlyVoterWarning(at: now)
+        var scores: [NodeID: UInt8] = await control.views().mapValues(\.meta.health)
+        scores[membership.record.node] = await control.health()
+        document.reportSlowMajority(map, scores: scores)
         if let upgrade = await control.formatUpgrade() {
             document.releases = map.nodes.map { ClusterDocument.NodeRelease($0.id, upgrade.release(of: $0)) }
             let low = upgrade.nodesLowOnDisk(in: map).map { "node \($0.rawValue)" }.joined(separator: ", ")

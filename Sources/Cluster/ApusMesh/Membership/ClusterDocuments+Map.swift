@@ -22,22 +22,37 @@ extension ClusterDocument {
         bootstrapping = map.bootstrap == nil ? nil : true
         survivesNodeLoss = map.survivesNodeLoss
     }
+
+    /// Lists the slow nodes if they are the majority, which the cluster does not mark in the map (D45).
+    mutating func reportSlowMajority(_ map: ClusterMap, scores: [NodeID: UInt8]) {
+        let running: [NodeID] = map.nodes.filter(\.isUp).map(\.id)
+        let slow: [NodeID] = running.filter {
+            scores[$0, default: 0] >= SlowNodeDetector.slowScore || map.slowNodes.contains($0)
+        }
+        guard slow.count * 2 > running.count else { return }
+        slowNodes = slow.map(\.rawValue)
+        message = message ?? "most nodes are slow; check their disks, CPU and memory, or reduce the load"
+    }
 }
 
 extension ClusterMap {
     var awaitsJoins: Bool { if case .awaitingNodes(let n, _)? = bootstrap { nodes.count < n } else { false } }
 
     /// Explains what the bootstrap is waiting for, or is nil after the bootstrap.
-    var bootstrapAdvice: String? {
-        switch bootstrap {
-        case .awaitingNodes(let count, _)? where awaitsJoins:
-            """
-            the cluster serves no requests until its \(count) nodes have joined; \(nodes.count) \
-            joined so far, add the others with `apus cluster join`
-            """
-        case .some: "the cluster is new; each partition serves requests once it has all its replicas"
-        case nil: nil
+    package var bootstrapAdvice: String? {
+        guard let bootstrap else { return nil }
+        guard case .awaitingNodes(let count, _) = bootstrap, nodes.count(where: \.isUp) < count else {
+            return "the cluster is new; each partition serves requests once it has all its replicas"
         }
+        // The cluster knows how many nodes to expect, but learns their addresses only when they join.
+        let joined: [String] = nodes.prefix(16).map {
+            "node \($0.id.rawValue) at \($0.profile.clientAddress)" + ($0.isUp ? "" : " (not running)")
+        }
+        return """
+            the cluster serves no requests until its \(count) nodes have joined and are running; \
+            \(nodes.count) joined so far\(nodes.count > joined.count ? ", including" : ":") \
+            \(joined.joined(separator: ", ")); start the others, and add them with `apus cluster join`
+            """
     }
 }
 

@@ -30,6 +30,9 @@ package protocol ControlPlane: Sendable {
     /// Returns the failure detector's view of the other members, which is empty before registration.
     func views() async -> [NodeID: MemberView]
 
+    /// Returns this node's health score (`NodeMeta.health`).
+    func health() async -> UInt8
+
     /// Returns the upgrade state, including each member's release, or nil if it is unavailable.
     func formatUpgrade() async -> FormatUpgrade?
 

@@ -76,7 +76,9 @@ package enum ClusterText {
             parts.append(style(.yellow, "\(count) under-replicated"))
         }
         if parts.isEmpty {
-            return cluster.partitionsOffline == nil ? "" : ", all healthy"
+            guard cluster.partitionsOffline != nil else { return "" }
+            let isSlow: Bool = (cluster.slowNodes?.count ?? 0) * 2 > cluster.nodesUp ?? 0
+            return ", " + (isSlow ? style(.yellow, "all in sync, but slow") : "all healthy")
         }
         return ", " + parts.joined(separator: ", ")
     }

@@ -45,6 +45,16 @@ import Testing
         return done.message
     }
 
+    @Test("D45: the cluster's description lists slow nodes that are too many to be marked")
+    func slowMajorityIsReported() async throws {
+        let map = try #require(try await testCluster().control.map)
+        var document = ClusterDocument(member: true)
+        document.reportSlowMajority(map, scores: [NodeID(rawValue: 1): 8, NodeID(rawValue: 3): 2])
+        #expect(document == ClusterDocument(member: true))
+        document.reportSlowMajority(map, scores: [NodeID(rawValue: 1): 8, NodeID(rawValue: 3): 3])
+        #expect(document.slowNodes == [1, 3] && document.message?.hasPrefix("most nodes are slow") == true)
+    }
+
     @Test("A join and a map command wait for the election of a new leader")
     func commandsWaitForElection() async throws {
         let testCluster = try await testCluster()

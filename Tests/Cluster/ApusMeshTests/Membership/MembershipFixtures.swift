@@ -219,6 +219,8 @@ extension FakeControlPlane {
 
     func views() async -> [NodeID: MemberView] { [:] }
 
+    func health() async -> UInt8 { 0 }
+
     func formatUpgrade() async -> FormatUpgrade? { nil }
 
     func requestFormatUpgrade() async {}
