@@ -13,6 +13,7 @@ APUS =
 BRANCH =
 CONTEXT =
 LOAD =
+SCENARIO = mix
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusModels ApusProviders
 # The programs in Tests/Released must stay exactly as they were written for their releases.
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
@@ -42,10 +43,13 @@ COMPOSE = $(shell docker compose version > /dev/null 2>&1 && echo docker compose
 APUS_PROJECT ?= apus
 COMPOSE_FILE = deploy/docker-compose$(if $(filter zones,$(LAYOUT)),.zones).yml
 CHAOS_PROGRAMS = announced outside-world apus apus-load apus-probe
-chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
+chaos_mix = mix --seconds $$(( $(MINUTES) * 60 )) $(if $(FAULTS),--faults "$(FAULTS)")
+chaos_scale = scale
+chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
+	export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
+	$(if $(filter scale,$(SCENARIO)),export CHAOS_DISK=$${CHAOS_DISK:-none};) \
 	deploy/chaos/cluster up || exit 1; status=0; \
-	deploy/chaos/mix --seconds $$(( $(MINUTES) * 60 )) $(if $(SEED),--seed $(SEED)) \
-		$(if $(FAULTS),--faults "$(FAULTS)") $(if $(REPORT),--report $(REPORT)) || status=$$?; \
+	deploy/chaos/$(chaos_$(SCENARIO)) $(if $(SEED),--seed $(SEED)) $(if $(REPORT),--report $(REPORT)) || status=$$?; \
 	if [ $$status = 0 ]; then deploy/chaos/cluster down; \
 	else echo "the logs are in $$CHAOS_DIR; to stop the cluster, run:"; \
 		echo "CHAOS_IN=$(1) CHAOS_DIR=$$CHAOS_DIR deploy/chaos/cluster down"; fi; \
@@ -110,7 +114,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	shellcheck deploy/build-image deploy/wait-for-cluster Scripts/test-containers Scripts/test-deploy \
 		Tests/Deploy/local-cluster
-	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps
+	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
@@ -182,8 +186,8 @@ fuzz: deps ## Fuzz every decoder for SECONDS_EACH=10 seconds
 chaos: image-chaos ## Inject random faults into containers under load for MINUTES=10 (needs root; SEED, REPORT)
 	@$(call chaos,containers)
 
-chaos-local: deps ## Run the chaos test in network namespaces instead of Docker (needs root)
-	@./Scripts/install-missing curl openssl iproute2 iptables e2fsprogs gcc libc6-dev
+chaos-local: deps ## Run the chaos test in network namespaces instead of Docker (needs root; SCENARIO=scale)
+	@./Scripts/install-missing curl openssl iproute2 iptables e2fsprogs gcc libc6-dev python3
 	@$(call build_release,$(CHAOS_PROGRAMS))
 	@$(if $(PROGRAMS),export APUS_BIN="$(RELEASE)";) $(call chaos,processes)
 

@@ -1,12 +1,11 @@
-// Faults between a node and its kernel, on demand: slow or deadly fsync, a clock that jumps, and
-// a log that nobody reads.
+// A preloaded library that delays fsync, kills the process during fsync, shifts the wall clock or blocks
+// standard error.
 //
 //   cc -shared -fPIC -O2 -o libchaos.so faults.c
 //   CHAOS_CONTROL=/somewhere/control LD_PRELOAD=/somewhere/libchaos.so announced serve ...
 //
-// The control file says what is wrong, in lines of 32 bytes: a name, and a number in columns 21 to 31. The
-// scripts below deploy/chaos/faults write it while the node runs. It is for trials only; no node loads it
-// by itself.
+// The control file selects the faults. Each line has 32 bytes: a name, and a number in columns 21 to 31. The
+// scripts in deploy/chaos/faults change the file while the node runs. Only tests load this library.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -38,7 +37,7 @@ static void prepare(void) {
     const char *path = getenv("CHAOS_CONTROL");
     int file = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
     if (file < 0) {
-        // A trial without its faults would pass for the wrong reason.
+        // Exit, because a test without its faults would pass for the wrong reason.
         static const char sentence[] = "libchaos.so: the file named by CHAOS_CONTROL cannot be opened\n";
         if (write(STDERR_FILENO, sentence, sizeof sentence - 1) < 0) { }
         _exit(64);
@@ -62,13 +61,13 @@ static void set(enum line line, long value) {
     for (int i = 0; i < NUMBER_BYTES; i++) control[line * LINE_BYTES + NUMBER_COLUMN + i] = digits[i];
 }
 
-// Everything was written and nothing is known to be on the disk: the worst moment to die.
+// Kills or delays the process after it has written data, but before the data is known to be on disk.
 static void before_sync(void) {
     pthread_once(&once, prepare);
     pthread_mutex_lock(&countdown);
     long left = number(KILL_AT_FSYNC);
     if (left > 0) {
-        // The next life must not end the same way.
+        // Reset the fault, so that the restarted process is not killed too.
         set(KILL_AT_FSYNC, left - 1);
         if (left == 1) kill(getpid(), SIGKILL);
     }
@@ -90,8 +89,8 @@ int fdatasync(int file) {
     return real_fdatasync(file);
 }
 
-// While the control file says so, replaces standard error with a full pipe. Afterwards, copies the pipe to
-// the real standard error, which also releases blocked writers.
+// Replaces standard error with a full pipe while `stall-log` is set. Afterwards, copies the pipe to the real
+// standard error, which also releases blocked writers.
 static void *stall_log(void *unused) {
     const struct timespec interval = {0, 100000000};
     for (;;) {
@@ -128,7 +127,7 @@ __attribute__((constructor)) static void start_stall_thread(void) {
     pthread_sigmask(SIG_SETMASK, &former, NULL);
 }
 
-// Only the wall clock jumps, as it does when somebody or NTP sets it.
+// Shifts only the wall clock, as an administrator or NTP would.
 int clock_gettime(clockid_t clock, struct timespec *now) {
     pthread_once(&once, prepare);
     int result = real_clock_gettime(clock, now);

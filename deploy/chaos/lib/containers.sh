@@ -1,7 +1,7 @@
-# shellcheck shell=bash disable=SC2154 # trial.sh sets what is not set here
-# Nodes as containers of deploy/docker-compose.yml with deploy/docker-compose.chaos.yml over it: each has a
-# small disk of its own, in a file, and libchaos.so under its C library. Needs root, for disks and for
-# iptables inside of the containers' networks; Docker alone does not offer one-way cuts or loss.
+# shellcheck shell=bash disable=SC2154 # trial.sh sets the other variables
+# Runs nodes as containers, from deploy/docker-compose.yml and deploy/docker-compose.chaos.yml. Each node has
+# a small disk image and preloads libchaos.so. Root is needed to mount the images and to run iptables in the
+# containers' networks, because Docker cannot drop packets selectively.
 
 node_folder() { echo "$CHAOS_DIR/$1"; }
 node_control() { echo "$CHAOS_DIR/$1/control"; }
@@ -25,18 +25,18 @@ node_iptables() { nsenter -t "$(node_inspect "$1" '{{.State.Pid}}')" -n iptables
 node_is_running() { [[ $(node_inspect "$1" '{{.State.Running}}') == true ]]; }
 
 in_client() { docker exec -i "$CHAOS_NAME-client" "$@"; }
-# What runs in a container does not end with who has started it.
+# Killing `docker exec` does not end its process in the container, so restart the container.
 clients_end() { docker restart -t 0 "$CHAOS_NAME-client" > /dev/null; } # PID...
 
 node_start() { docker start "$CHAOS_NAME-$1" > /dev/null; }
-# Docker does not start again what somebody killed or stopped; what ends by itself it does.
+# Docker restarts a container that exits, but not a container that it has killed or stopped.
 node_kill() { docker kill "$CHAOS_NAME-$1" > /dev/null 2>&1 || true; }
 node_stop() { docker stop -t 45 "$CHAOS_NAME-$1" > /dev/null; }
 node_pause() { docker pause "$CHAOS_NAME-$1" > /dev/null; }
 node_resume() { docker unpause "$CHAOS_NAME-$1" > /dev/null 2>&1 || true; }
 node_wipe() { find "$(node_disk "$1")/data" -mindepth 1 -delete; }
 
-# MARK: Up and down
+# MARK: Setup and teardown
 
 make_disk() { # NODE
     local folder
@@ -58,8 +58,8 @@ cluster_up() {
     for node in $(node_names); do make_disk "$node"; done
     certificate_make
     compose up -d node1 node2 node3 outside-world
-    # The name of a container that is down goes on to the DNS outside, whose silence would pass for an outage.
-    # One node at a time is down, so that each comes back at its address.
+    # Docker forwards lookups of a stopped container to the external DNS, and that delay would look like an
+    # outage. Fixed addresses are safe because only one node is down at a time, so it regains its address.
     for node in $(node_names); do hosts+=(--add-host "$node:$(node_address "$node")"); done
     docker run -d --name "$CHAOS_NAME-client" --network "${CHAOS_NAME}_default" --no-healthcheck \
         --env-file "$CHAOS_DIR/operator.env" "${hosts[@]}" apus:chaos sleep infinity > /dev/null

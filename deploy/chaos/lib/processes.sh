@@ -1,15 +1,15 @@
-# shellcheck shell=bash disable=SC2154 # trial.sh sets what is not set here
-# Nodes as plain processes. Each has a network namespace of its own, on a switch that is in another one: no
-# packet of a trial is ever seen by this machine's own network. Each has a small disk of its own, in a file.
-# Needs root.
+# shellcheck shell=bash disable=SC2154 # trial.sh sets the other variables
+# Runs nodes as processes, each with its own network namespace and a small disk image. The bridge between the
+# nodes is in another namespace, so no test traffic reaches the host's network. Needs root.
 
-address_prefix=198.18.42 # of the range that is set aside for tests (RFC 2544)
+address_prefix=198.18.42 # In the range that is reserved for tests (RFC 2544)
 
 node_folder() { echo "$CHAOS_DIR/$1"; }
 node_control() { echo "$CHAOS_DIR/$1/control"; }
 node_disk() { echo "$CHAOS_DIR/$1/disk"; }
 node_address() { echo "$address_prefix.$((10 + ${1#node}))"; }
 node_url() { echo "http://$(node_address "$1"):7420"; }
+node_zone() { echo "zone-$(((${1#node} - 1) % 3 + 1))"; }
 node_iptables() { ip netns exec "$CHAOS_NAME-$1" iptables "${@:2}"; }
 client_address=$address_prefix.100
 outside_url() { echo "http://$client_address:7500"; }
@@ -21,7 +21,7 @@ clients_end() { kill "$@" 2> /dev/null || true; } # PID...
 node_pid() { cat "$CHAOS_DIR/$1/pid" 2> /dev/null; }
 node_is_running() { kill -0 "$(node_pid "$1")" 2> /dev/null; }
 
-# Starts a node, and starts it again whenever it ends by itself, as a supervisor does.
+# Starts a node under a supervisor that restarts it after each exit.
 node_start() { # NODE
     local folder address
     folder=$(node_folder "$1")
@@ -32,12 +32,12 @@ node_start() { # NODE
         APUS_OUTSIDE_URL="$(outside_url)" APUS_LISTEN_TLS="$address:7443" \
         APUS_TLS_CERTIFICATE="$CHAOS_DIR/tls/node.pem" APUS_TLS_KEY="$CHAOS_DIR/tls/node.key" \
         "$APUS_BIN/announced" serve --data "$folder/disk/data" --listen "$address:7420" \
-        --mesh "$address:7430" > /dev/null 2>&1 < /dev/null &
+        --mesh "$address:7430" --zone "$(node_zone "$1")" > /dev/null 2>&1 < /dev/null &
 }
 
 node_signal() { kill -s "$2" "$(node_pid "$1")" 2> /dev/null || true; } # NODE SIGNAL
 
-node_end() { # NODE SIGNAL; it is not started again
+node_end() { # NODE SIGNAL; the supervisor does not restart the node
     touch "$CHAOS_DIR/$1/stopped"
     node_signal "$1" "$2"
 }
@@ -53,9 +53,11 @@ node_stop() {
 }
 node_pause() { node_signal "$1" STOP; }
 node_resume() { node_signal "$1" CONT; }
+node_unplug() { ip -n "$CHAOS_NAME-switch" link set "port-$1" nomaster; }
+node_replug() { ip -n "$CHAOS_NAME-switch" link set "port-$1" master switch; }
 node_wipe() { rm -rf "$(node_disk "$1")/data"; }
 
-# MARK: Up and down
+# MARK: Setup and teardown
 
 plug_in() { # NAME ADDRESS
     local namespace=$CHAOS_NAME-$1
@@ -79,6 +81,11 @@ make_disk() { # NODE
     control_make "$folder/control"
 }
 
+node_prepare() { # NODE
+    plug_in "$1" "$(node_address "$1")"
+    make_disk "$1"
+}
+
 cluster_up() {
     local node program
     [[ $(id -u) == 0 ]] || stop "network namespaces and disks need root"
@@ -99,14 +106,15 @@ cluster_up() {
         "$APUS_BIN/outside-world" --listen "$client_address:7500" > /dev/null 2>&1 < /dev/null &
     certificate_make
     for node in $(node_names); do
-        plug_in "$node" "$(node_address "$node")"
-        make_disk "$node"
+        node_prepare "$node"
         node_start "$node"
     done
 }
 
 cluster_down() {
     local node name
+    # Include the nodes that `scale` has added.
+    while [[ -d $CHAOS_DIR/node$((CHAOS_NODES + 1)) ]]; do CHAOS_NODES=$((CHAOS_NODES + 1)); done
     for name in outside-world $(node_names); do
         [[ -d $CHAOS_DIR/$name ]] && node_resume "$name" && node_kill "$name"
     done

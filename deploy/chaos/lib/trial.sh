@@ -1,12 +1,12 @@
 # shellcheck shell=bash
-# What all scripts of a trial share. Sourced by them; does nothing by itself.
+# Shared functions and settings of the chaos scripts.
 #
-# CHAOS_IN     containers (Docker) or processes (network namespaces)
-# CHAOS_DIR    everything of the trial: disks, control files, the history; default /tmp/apus-chaos
-# CHAOS_NAME   of namespaces and containers; default apus-chaos
-# CHAOS_NODES  how many nodes; default 3
-# APUS_BIN     processes: where announced, apus, apus-load, apus-probe and outside-world are; default
-#              .build-dist/release
+# CHAOS_IN          containers (Docker) or processes (network namespaces)
+# CHAOS_DIR         the folder for disks, logs, control files and the history; default /tmp/apus-chaos
+# CHAOS_NAME        the name prefix of namespaces and containers; default apus-chaos
+# CHAOS_NODES       the number of nodes; default 3
+# CHAOS_PARTITIONS  the number of partitions; default 256
+# APUS_BIN          the folder of the programs, for CHAOS_IN=processes; default .build-dist/release
 
 CHAOS_IN=${CHAOS_IN:-processes}
 CHAOS_DIR=${CHAOS_DIR:-/tmp/apus-chaos}
@@ -16,7 +16,7 @@ chaos_folder=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 deploy_folder=$(dirname "$chaos_folder")
 APUS_BIN=${APUS_BIN:-$(dirname "$deploy_folder")/.build-dist/release}
 
-# The nodes ask for a token, as they do where people work with them.
+# The nodes require a token, as in production.
 APUS_OPERATOR_TOKEN=${APUS_OPERATOR_TOKEN:-the-operator-of-the-trial}
 APUS_ACCESS_TOKEN=$APUS_OPERATOR_TOKEN
 export APUS_OPERATOR_TOKEN APUS_ACCESS_TOKEN
@@ -38,18 +38,17 @@ node_names() {
     for ((number = 1; number <= CHAOS_NODES; number++)); do echo "node$number"; done
 }
 
-# node1 founded the cluster and has the authority's key: who loses that disk needs its backup, and no other
-# cure.
+# The node that bootstraps the cluster. The scripts send their commands to it.
 founder=node1
 
-# A line of the history: FAULT ACT NODE [DETAIL]
+# Appends an event to the history: FAULT ACT NODE [DETAIL]
 note() {
     printf '{"at":%s,"fault":"%s","act":"%s","node":"%s"%s}\n' \
         "$(date +%s%3N)" "$1" "$2" "$3" "${4:+,\"detail\":\"$4\"}" >> "$CHAOS_DIR/history.jsonl"
     say "$2 $1 $3 ${4:+($4)}"
 }
 
-# Calls `inject NODE` or `heal NODE` of a fault's script, with a line in the history before or behind it.
+# Calls a fault script's `inject NODE` or `heal NODE`, and records the event in the history.
 run_fault() {
     local fault act=${1:-} node=${2:-}
     fault=$(basename "$0")
@@ -59,7 +58,7 @@ run_fault() {
     inject)
         note "$fault" inject "$node" "$(declare -F describe > /dev/null && describe)"
         inject "$node"
-        # Docker takes its time, and serves meanwhile: the fault began at the latest now.
+        # The node keeps serving while the Docker command runs, so also record when the command ended.
         if [[ $CHAOS_IN == containers && $fault =~ ^(kill|pause|restart|lost-volume)$ ]]; then
             note "$fault" struck "$node"
         fi
@@ -124,9 +123,9 @@ release_trapped_actor() { # NODE
     : > "$CHAOS_DIR/$1/trapped"
 }
 
-# MARK: The network of a node
+# MARK: Network faults
 
-# Drops what comes from other nodes: NODE [MATCH...]. What goes to them still goes.
+# Drops the packets that a node receives from other nodes: NODE [MATCH...]
 drop_incoming() {
     local node=$1 other
     shift
@@ -143,15 +142,15 @@ drop_outgoing() {
     done
 }
 
-# The tables of a node's namespace belong to the trial alone.
+# Flushing is safe, because only these scripts add rules to a node's namespace.
 network_heal() { # NODE
     node_iptables "$1" -F INPUT 2> /dev/null || true
     node_iptables "$1" -F OUTPUT 2> /dev/null || true
 }
 
-# MARK: What nodes show to clients
+# MARK: The client certificate
 
-# Makes a new certificate, or the first one; nodes look for a newer one every five seconds.
+# Creates or replaces the certificate. Nodes check for a new certificate every five seconds.
 certificate_make() {
     local folder=$CHAOS_DIR/tls
     mkdir -p "$folder"
@@ -171,11 +170,11 @@ json_number() { # NAME < JSON
 
 node_serves() { in_client apus status --node "$(node_url "$1")" > /dev/null 2>&1; } # NODE
 
-# Every node serves, and every partition has an owner and all its copies.
+# Succeeds if every node serves requests, and every partition has an owner and all its replicas.
 is_whole() {
     local node description name
     for node in $(node_names); do node_serves "$node" || return 1; done
-    # Every node must agree: one that was cut off still has the map from before the fault.
+    # Query every node, because a node that was isolated may still have the map from before the fault.
     for node in $(node_names); do
         description=$(in_client apus cluster show --json --node "$(node_url "$node")" 2> /dev/null) || return 1
         for name in partitionsAtRisk partitionsWithoutOwner partitionsOffline; do
@@ -184,7 +183,7 @@ is_whole() {
     done
 }
 
-# What is missing, in few words.
+# Summarizes the cluster's problems.
 describe_cluster() {
     local node missing=
     for node in $(node_names); do node_serves "$node" || missing+="$node does not serve; "; done
@@ -195,7 +194,7 @@ describe_cluster() {
 
 wait_whole() { until_within "$1" is_whole; } # SECONDS
 
-# A node whose disk was lost stays in the list until somebody says that it will never come back.
+# Removes the nodes that are down. A node that lost its disk remains a member until it is removed.
 forget_lost_nodes() {
     local url number
     url=$(node_url "$founder")
@@ -207,5 +206,5 @@ forget_lost_nodes() {
 form_cluster() {
     local urls=() node
     for node in $(node_names); do urls+=("$(node_url "$node")"); done
-    in_client cluster-init "${urls[@]}" >> "$CHAOS_DIR/init.log" 2>&1
+    in_client cluster-init --partitions "${CHAOS_PARTITIONS:-256}" "${urls[@]}" >> "$CHAOS_DIR/init.log" 2>&1
 }
