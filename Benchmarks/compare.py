@@ -17,7 +17,7 @@ HERE = Path(__file__).resolve().parent
 TOLERANCE = 1.02
 # These only watch nodes in other processes, so the tree's code can measure the nodes of both sides alike.
 WATCHING = ("catchup",)
-# The sections that measure the targets in CONTRIBUTING.md, and the sizes at which the targets apply.
+# The sections whose costs CONTRIBUTING.md describes.
 DEFAULT_SECTIONS: tuple[str, ...] = ("parallel", "cluster", "writes", "http", "timers", "connections")
 SETTINGS: dict[str, str] = {"BENCH_TIMERS": "400000"} | {
     name: value for name, value in os.environ.items() if name.startswith("BENCH_")
@@ -75,11 +75,12 @@ def comparable_rows(results: list[dict[str, Any]]) -> dict[str, float]:
     """Returns times and rates by heading, name and unit. An indented row belongs to the heading above it.
 
     >>> list(comparable_rows([
-    ...     {"name": "queries", "unit": "/s", "value": 30, "limit": 120, "limitName": "nginx"},
+    ...     {"name": "queries", "unit": "/s", "value": 30, "baseline": 120, "baselineName": "nginx"},
+    ...     {"name": "actions", "unit": "/s", "value": 12, "limit": 120, "limitName": "nginx"},
     ...     {"name": "  CPU a step, all threads", "unit": "us", "value": 9},
     ...     {"name": "  CPU a step, journal", "unit": "us", "value": 2},
     ... ]).values())
-    [30, 25.0, 9]
+    [30, 25.0, 12, 10.0, 9]
     """
     rows, heading = {}, ""
     for result in results:
@@ -90,9 +91,11 @@ def comparable_rows(results: list[dict[str, Any]]) -> dict[str, float]:
             continue
         if unit in ("us", "ms", "s") or unit.endswith("/s"):
             value = rows[f"{heading}\t{name}\t{unit}"] = max(result["value"], 1e-9)
-            if result.get("limitName") in BASELINES:
-                unit, scale = BASELINES[result["limitName"]]
-                rows[f"{heading}\t{name}\t{unit}"] = scale * value / result["limit"]
+            # Up to release 0.4.0, the member for the baseline was named "limit".
+            member: str = "limit" if "limit" in result else "baseline"
+            if result.get(member + "Name") in BASELINES:
+                unit, scale = BASELINES[result[member + "Name"]]
+                rows[f"{heading}\t{name}\t{unit}"] = scale * value / result[member]
     return rows
 
 

@@ -18,8 +18,7 @@ extension Sections {
         let (message, action) = (messages.percentile(0.5), actions.percentile(0.5))
         return [
             BenchResult(
-                "message taken, state changed, answered, p50", message, "us", beside: (action, "an action"),
-                wanted: ("<= 1.2x", message <= 1.2 * action)),
+                "message taken, state changed, answered, p50", message, "us", beside: (action, "an action")),
             BenchResult(
                 "  commits for each", Double(bench.node.journalCommits - before) / Double(count) - 1, ""),
         ]
@@ -43,8 +42,7 @@ extension Sections {
             metrics.append(
                 BenchResult(
                     "small change of a state of \(kilobytes) KB, p50", time, "us",
-                    beside: (base, "of a small state"),
-                    wanted: ("<= \(2 * kilobytes) us more", time <= base + 2 * Double(kilobytes))))
+                    beside: (base, "of a small state")))
         }
         let edit = ActorRequest.Operation.action("edit", input: Payload("9"))
         let (large, small) = (
@@ -118,7 +116,7 @@ extension Sections {
         return [
             BenchResult(
                 "first request to an actor with 50,000 keys, p50", time, "ms",
-                beside: (none.percentile(0.5) / 1_000, "with none"), wanted: ("<= 2 ms", time <= 2))
+                beside: (none.percentile(0.5) / 1_000, "with none"))
         ]
     }
 

@@ -53,13 +53,10 @@ extension Sections {
         // Single messages vary, because some of them split a database page.
         let (early, late) = (Array(bytes[4..<15]).median, Array(bytes[994..<1_005]).median)
         return [
-            BenchResult(
-                "agent: a tool call and its model checkpoint, p50", overhead, "ms",
-                wanted: ("<= 2 ms", overhead <= 2)),
+            BenchResult("agent: a tool call and its model checkpoint, p50", overhead, "ms"),
             BenchResult(
                 "agent: bytes written by message 1,000, median of 11", late, "B",
-                beside: (early, "message 10"),
-                wanted: ("<= message 10", late <= early)),
+                beside: (early, "message 10")),
         ]
     }
 

@@ -41,14 +41,11 @@ extension Sections {
         let (rates, frequency) = (seconds.map { Double(30_000 * rounds) / $0 }, uploads / seconds[1])
         return [
             BenchResult(
-                "durable steps/s with a continuous backup", rates[1], "steps/s",
-                beside: (rates[0], "without"),
-                wanted: (">= 0.9x", rates[1] >= 0.9 * rates[0])),
-            BenchResult("  uploads under load", frequency, "/s", wanted: ("<= 1", frequency <= 1)),
-            BenchResult("  uploads in three idle seconds", idle, "", wanted: ("0", idle == 0)),
-            BenchResult(
-                "  restore from records", speed, "MB/s", beside: (megabytes, "MB"),
-                wanted: (">= 50", speed >= 50)),
+                "durable steps/s with a continuous backup", rates[1], "steps/s", beside: (rates[0], "without")
+            ),
+            BenchResult("  uploads under load", frequency, "/s"),
+            BenchResult("  uploads in three idle seconds", idle, ""),
+            BenchResult("  restore from records", speed, "MB/s", beside: (megabytes, "MB")),
         ]
     }
 }

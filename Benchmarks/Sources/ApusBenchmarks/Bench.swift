@@ -12,22 +12,13 @@ struct BenchResult: Codable {
     var value: Double
     var unit: String
     /// A baseline measured in the same run, such as raw disk latency.
-    var limit: Double?
-    var limitName: String?
-    /// The performance target, as text.
-    var target: String
-    var reached: Bool
-}
+    var baseline: Double?
+    var baselineName: String?
 
-extension BenchResult {
-    /// Creates a row. `beside` is a baseline and its name. `wanted` is the target and whether it was met.
-    init(
-        _ name: String, _ value: Double, _ unit: String, beside: (Double, String)? = nil,
-        wanted: (String, Bool) = ("-", true)
-    ) {
-        self.init(
-            name: name, value: value, unit: unit, limit: beside?.0, limitName: beside?.1, target: wanted.0,
-            reached: wanted.1)
+    /// Creates a row. `beside` is a baseline and its name.
+    init(_ name: String, _ value: Double, _ unit: String, beside: (Double, String)? = nil) {
+        (self.name, self.value, self.unit) = (name, value, unit)
+        (baseline, baselineName) = (beside?.0, beside?.1)
     }
 }
 
@@ -67,17 +58,19 @@ struct Bench {
         ProcessInfo.processInfo.environment[name].flatMap { Int($0) }
     }
 
+    static let heading: String = line("Measurement", "Result", "Baseline")
+
     static func line(_ metric: BenchResult) -> String {
+        func text(_ value: Double) -> String { String(format: value < 100 ? "%.2f" : "%.0f", value) }
+        let baseline: String? = metric.baseline.map { "\(text($0)) (\(metric.baselineName ?? ""))" }
+        return line(metric.name, "\(text(metric.value)) \(metric.unit)", baseline ?? "")
+    }
+
+    private static func line(_ name: String, _ result: String, _ baseline: String) -> String {
         func pad(_ text: String, _ width: Int) -> String {
             text + String(repeating: " ", count: max(1, width - text.count))
         }
-        let value = String(format: metric.value < 100 ? "%.2f" : "%.0f", metric.value)
-        let limit = metric.limit.map { String(format: $0 < 100 ? "%.2f" : "%.0f", $0) } ?? "-"
-        let verdict =
-            metric.target == "-" ? "" : pad(metric.target, 22) + (metric.reached ? "reached" : "MISSED")
-        let line =
-            pad(metric.name, 66) + pad("\(value) \(metric.unit)", 18)
-            + pad(metric.limitName.map { "\(limit) (\($0))" } ?? "", 46) + verdict
+        let line: String = pad(name, 66) + pad(result, 18) + baseline
         return String(line.reversed().drop { $0 == " " }.reversed())
     }
 }

@@ -39,9 +39,8 @@ extension Sections {
         return [("upload", upload), ("download", download)].flatMap { name, found -> [BenchResult] in
             let rate = Double(count << 20) / 1_000_000 / found.seconds
             let result = BenchResult(
-                "\(name) of a blob of \(count) MiB", rate, "MB/s", beside: (disk, "synced writes to a file"),
-                wanted: (">= 1/2 of the disk", 2 * rate >= disk))
-            return [result] + found.sideEffects(megabytesMax: 100)
+                "\(name) of a blob of \(count) MiB", rate, "MB/s", beside: (disk, "synced writes to a file"))
+            return [result] + found.sideEffects
         }
     }
 }

@@ -45,15 +45,11 @@ extension Sections {
         let seconds = (ContinuousClock.now - began).inSeconds
         let used = try owner.metrics().since(before)
         let rate = stream.megabytes / stream.seconds
-        let limit = losesDisk ? 0.7 * disk : min(100, disk)
         let name = losesDisk ? "with snapshots" : "from the log"
         var metrics = [
             BenchResult(
-                name: "catch-up of \(bytes >> 20) MB \(name), while it flows", value: rate, unit: "MB/s",
-                limit: disk,
-                limitName: "written and synced to the disk, MB/s",
-                target: losesDisk ? ">= 70% of the disk" : ">= 100 or the disk",
-                reached: rate >= limit),
+                "catch-up of \(bytes >> 20) MB \(name), while it flows", rate, "MB/s",
+                beside: (disk, "written and synced to the disk, MB/s")),
             BenchResult("  until every partition has its copies", seconds, "s"),
             BenchResult("  sent", Double(used.meshBytes) / 1_000_000, "MB"),
         ]

@@ -29,12 +29,10 @@ extension Sections {
         let rate = Double(count) / seconds
         let trip = alone.percentile(0.5)
         return [
+            BenchResult("one hot actor, pipelined increments", rate, "actions/s"),
             BenchResult(
-                name: "one hot actor, pipelined increments", value: rate, unit: "actions/s", limit: nil,
-                limitName: nil, target: ">= 30,000", reached: rate >= 30_000),
-            BenchResult(
-                name: "one increment at a time, round trip p50", value: trip, unit: "us", limit: raw,
-                limitName: "raw SQLite commit p50", target: "<= 1.7x the commit", reached: trip <= 1.7 * raw),
+                "one increment at a time, round trip p50", trip, "us",
+                beside: (raw, "raw SQLite commit p50")),
         ]
     }
 
@@ -76,8 +74,8 @@ extension Sections {
         let short = medians[0] ?? .nan
         return [
             BenchResult(
-                name: "message to a run with 500 steps behind it, p50", value: long, unit: "us", limit: short,
-                limitName: "the same with none", target: "no slower (<= 1.1x)", reached: long <= 1.1 * short)
+                "message to a run with 500 steps behind it, p50", long, "us",
+                beside: (short, "the same with none"))
         ] + turned
     }
 }

@@ -25,17 +25,15 @@ extension Sections {
         let raw = try RawDisk.commits(in: cluster.directory, bytes: 64 << 10, count: 300).percentile(0.5)
         let metrics = [
             BenchResult(
-                name: "replicated durable steps/s, 1,000 runs of 10", value: median, unit: "steps/s",
-                limit: 1_000_000 / raw * 256, limitName: "2 x 256 steps per raw 64 KiB commit",
-                target: ">= 100,000", reached: median >= 100_000),
+                "replicated durable steps/s, 1,000 runs of 10", median, "steps/s",
+                beside: (1_000_000 / raw * 256, "2 x 256 steps per raw 64 KiB commit")),
             BenchResult("  best of \(rounds) rounds", rates.max() ?? 0, "steps/s"),
             BenchResult("  steps per fsync", steps / Double(max(1, used.journalCommits)), "steps"),
             BenchResult(
-                name: "  bytes between nodes a step", value: Double(used.meshBytes) / steps, unit: "bytes",
-                limit: Double(used.recordBytes) / steps, limitName: "of records a step", target: "-",
-                reached: true),
+                "  bytes between nodes a step", Double(used.meshBytes) / steps, "bytes",
+                beside: (Double(used.recordBytes) / steps, "of records a step")),
         ]
-        return metrics + used.times.metrics(steps: steps, microsMax: 22)
+        return metrics + used.times.metrics(steps: steps)
     }
 
     private static func pacedRuns(_ cluster: BenchCluster) throws -> [BenchResult] {
@@ -55,12 +53,9 @@ extension Sections {
         let raw = try RawDisk.commits(in: cluster.directory, bytes: 200, count: 1_000).percentile(0.5) / 1_000
         return [
             BenchResult(
-                name: "run of three steps at 100 runs/s, p50", value: percentile(0.5), unit: "ms",
-                limit: raw, limitName: "one raw SQLite commit, ms", target: "<= 3.5 ms",
-                reached: percentile(0.5) <= 3.5),
-            BenchResult(
-                "  p99", percentile(0.99), "ms", beside: (raw, "one raw SQLite commit, ms"),
-                wanted: ("<= 8 ms", percentile(0.99) <= 8)),
+                "run of three steps at 100 runs/s, p50", percentile(0.5), "ms",
+                beside: (raw, "one raw SQLite commit, ms")),
+            BenchResult("  p99", percentile(0.99), "ms", beside: (raw, "one raw SQLite commit, ms")),
         ]
     }
 

@@ -70,15 +70,11 @@ extension Sections {
         return [
             BenchResult(
                 "joins/s at one actor, \(count.grouped) users, \(followers) receive presence", joins,
-                "joins/s",
-                wanted: (">= 5,000", joins >= 5_000)),
-            BenchResult(
-                "  a message reaches all, median", message, "ms", wanted: ("<= 150 ms", message <= 150)),
+                "joins/s"),
+            BenchResult("  a message reaches all, median", message, "ms"),
             BenchResult("  a signal reaches all, median", signal, "ms"),
-            BenchResult("  fsyncs caused by signals", Double(commits), "fsyncs", wanted: ("0", commits == 0)),
-            BenchResult(
-                "  memory of an idle connection and its socket", kilobytes, "KB",
-                wanted: ("<= 20 KB", kilobytes <= 20)),
+            BenchResult("  fsyncs caused by signals", Double(commits), "fsyncs"),
+            BenchResult("  memory of an idle connection and its socket", kilobytes, "KB"),
         ]
     }
 

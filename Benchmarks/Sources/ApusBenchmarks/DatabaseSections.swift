@@ -72,17 +72,13 @@ extension Sections {
         let (fill, wake) = (inserts.percentile(0.5) / 1_000, first.percentile(0.5) / 1_000)
         return [
             BenchResult(
-                name: "turn with an UPDATE and a SELECT, p50", value: rows, unit: "us", limit: state,
-                limitName: "the same on the state", target: "<= 40 us more", reached: rows <= state + 40),
+                "turn with an UPDATE and a SELECT, p50", rows, "us",
+                beside: (state, "the same on the state")),
             BenchResult(
-                name: "10,000 inserts of 100 bytes in one turn, p50", value: fill, unit: "ms", limit: plain,
-                limitName: "plain file, synchronous=FULL", target: "<= 2x", reached: fill <= 2 * plain),
-            BenchResult(
-                name: "scan of 40 MB", value: scan, unit: "ms", limit: plainScan, limitName: "plain file",
-                target: "<= 2x", reached: scan <= 2 * plainScan),
-            BenchResult(
-                name: "first query of a hibernated actor with 45 MB, p50", value: wake, unit: "ms",
-                limit: nil, limitName: nil, target: "<= 1 ms", reached: wake <= 1),
+                "10,000 inserts of 100 bytes in one turn, p50", fill, "ms",
+                beside: (plain, "plain file, synchronous=FULL")),
+            BenchResult("scan of 40 MB", scan, "ms", beside: (plainScan, "plain file")),
+            BenchResult("first query of a hibernated actor with 45 MB, p50", wake, "ms"),
         ]
     }
 

@@ -27,10 +27,8 @@ extension Sections {
         }
         let (median, longest) = (all.percentile(0.5) / 1e6, all.percentile(1) / 1e6)
         return [
-            BenchResult(
-                "SIGKILL of an owner to success elsewhere, p50", median, "s",
-                wanted: ("<= 0.9 s", median <= 0.9)),
-            BenchResult("  longest of \(all.count)", longest, "s", wanted: ("<= 1.5 s", longest <= 1.5)),
+            BenchResult("SIGKILL of an owner to success elsewhere, p50", median, "s"),
+            BenchResult("  longest of \(all.count)", longest, "s"),
             BenchResult("  where it led the control plane, p50", leaders.percentile(0.5) / 1e6, "s"),
         ]
     }

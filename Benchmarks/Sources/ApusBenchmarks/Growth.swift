@@ -23,7 +23,6 @@ enum Growth {
         }
     }
 
-    static let ratioMax = 1.5
     static let rounds = 3
 
     /// Measures the dimensions that `BENCH_GROWTH` lists, or all of them.
@@ -53,8 +52,7 @@ enum Growth {
             let ratio = $1.micros / $0.micros
             return [
                 BenchResult(
-                    "\($0.operation), \(large.grouped) vs \(usual.grouped) \(dimension.unit)", ratio, "x",
-                    wanted: ("at most \(ratioMax)", ratio <= ratioMax)),
+                    "\($0.operation), \(large.grouped) vs \(usual.grouped) \(dimension.unit)", ratio, "x"),
                 BenchResult(
                     "  CPU at \(large.grouped)", $1.micros, "us", beside: ($0.micros, "at \(usual.grouped)")),
             ]

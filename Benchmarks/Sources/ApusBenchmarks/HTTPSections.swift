@@ -27,12 +27,11 @@ extension Sections {
             }
         }
         try await bench.stop()
-        let limit = rates[2].median
-        return zip(rates, [("queries", 2), ("increments", 3)]).flatMap { rates, kind in
+        let baseline = rates[2].median
+        return zip(rates, ["queries", "increments"]).flatMap { rates, kind in
             [
                 BenchResult(
-                    "HTTP \(kind.0), 64 connections, median", rates.median, "/s", beside: (limit, "nginx"),
-                    wanted: (">= 1/\(kind.1) of nginx", rates.median * Double(kind.1) >= limit)),
+                    "HTTP \(kind), 64 connections, median", rates.median, "/s", beside: (baseline, "nginx")),
                 BenchResult("  best of \(rates.count) rounds", rates.max() ?? 0, "/s"),
             ]
         }

@@ -21,10 +21,7 @@ extension Sections {
         try await bench.stop()
         let median = samples.percentile(0.5) / 1_000
         return [
-            BenchResult(
-                name: "wake of a hibernated actor, p50", value: median, unit: "ms", limit: nil,
-                limitName: nil,
-                target: "<= 1 ms", reached: median <= 1)
+            BenchResult("wake of a hibernated actor, p50", median, "ms")
         ]
     }
 
@@ -48,9 +45,8 @@ extension Sections {
         let whole = all.percentile(0.5) / 1_000
         return [
             BenchResult(
-                name: "replay of 5,000 steps, with loading, to the answer", value: whole, unit: "ms",
-                limit: code,
-                limitName: "of it the run's code, ms", target: "<= 50 ms", reached: whole <= 50)
+                "replay of 5,000 steps, with loading, to the answer", whole, "ms",
+                beside: (code, "of it the run's code, ms"))
         ]
     }
 
@@ -61,17 +57,12 @@ extension Sections {
         let count = Bench.setting("BENCH_SLEEPERS") ?? 200_000
         let grown = try child("create", directory, count)
         let fresh = try child("serve", directory, count)
-        let target = TargetAtSize(1_000_000, measured: count)
         return [
             BenchResult(
                 "node with \(count.grouped) hibernated runs, after a restart", fresh.megabytes, "MB",
-                beside: (fresh.baseline, "the same node empty, MB"),
-                wanted: target("<= 250 MB", fresh.megabytes <= 250)),
-            BenchResult(
-                "  in the process that created them all", grown.megabytes, "MB",
-                wanted: target("<= 250 MB", grown.megabytes <= 250)),
-            BenchResult(
-                "  restart to serving", fresh.seconds, "s", wanted: target("<= 5 s", fresh.seconds <= 5)),
+                beside: (fresh.baseline, "the same node empty, MB")),
+            BenchResult("  in the process that created them all", grown.megabytes, "MB"),
+            BenchResult("  restart to serving", fresh.seconds, "s"),
         ]
     }
 

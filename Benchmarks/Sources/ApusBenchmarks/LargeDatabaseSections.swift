@@ -27,16 +27,11 @@ extension Sections {
         /// The latency of calls to other actors, in milliseconds.
         var latency: (p99: Double, slowest: Double)
 
-        func sideEffects(megabytesMax: Int) -> [BenchResult] {
+        var sideEffects: [BenchResult] {
             [
-                BenchResult(
-                    "  extra memory", extraMegabytes, "MB",
-                    wanted: ("< \(megabytesMax) MB", extraMegabytes < Double(megabytesMax))
-                ),
+                BenchResult("  extra memory", extraMegabytes, "MB"),
                 BenchResult("  calls of other actors, p99", latency.p99, "ms"),
-                BenchResult(
-                    "  calls of other actors, slowest", latency.slowest, "ms",
-                    wanted: ("< 1 s", latency.slowest < 1_000)),
+                BenchResult("  calls of other actors, slowest", latency.slowest, "ms"),
             ]
         }
     }
@@ -66,11 +61,7 @@ extension Sections {
     private static func metrics(
         _ name: String, _ found: Measurement, beside plain: Double, _ plainName: String
     ) -> [BenchResult] {
-        [
-            BenchResult(
-                name, found.seconds, "s", beside: (plain, plainName),
-                wanted: ("<= 3x", found.seconds <= 3 * plain))
-        ] + found.sideEffects(megabytesMax: 200)
+        [BenchResult(name, found.seconds, "s", beside: (plain, plainName))] + found.sideEffects
     }
 
     /// Times `work` and the archive's next response.

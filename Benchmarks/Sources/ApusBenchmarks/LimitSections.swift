@@ -36,7 +36,7 @@ extension Sections {
         try await bench.stop()
         let rate = Double(runs * 10) / seconds
         return [
-            BenchResult("steps/s through one limit key", rate, "steps/s", wanted: (">= 5,000", rate >= 5_000))
+            BenchResult("steps/s through one limit key", rate, "steps/s")
         ]
     }
 
@@ -45,13 +45,11 @@ extension Sections {
         let directory = BenchNode.freshDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let count = Bench.setting("BENCH_BACKLOG") ?? 100_000
-        let target = TargetAtSize(500_000, measured: count)
         let report = try child("backlog", directory, count)
         return [
             BenchResult(
                 "peak memory, \(count.grouped) runs behind a slow service", report.megabytes, "MB",
-                beside: (report.baseline, "the same node empty, MB"),
-                wanted: target("<= 500 MB", report.megabytes <= 500)),
+                beside: (report.baseline, "the same node empty, MB")),
             BenchResult("  until all have finished, once it responds", report.seconds, "s"),
         ]
     }

@@ -13,9 +13,6 @@ enum MeshSections {
         var count: Int
         /// The rate's unit: frames per second for small frames, and MB/s for large ones.
         var unit: String
-        /// The target, as a percentage of plain C. The C program moves bytes and does not look at frames, so
-        /// the target is lower for many small frames.
-        var percent = 50
         func rate(_ seconds: Double) -> Double {
             unit == "MB/s" ? Double(count * bytes) / seconds / 1_000_000 : Double(count) / seconds
         }
@@ -25,7 +22,7 @@ enum MeshSections {
         Shape(name: "mesh round trips, 64 bytes", bytes: 64, window: 1, count: 40_000, unit: "/s"),
         Shape(
             name: "mesh frames of 64 bytes, 256 under way", bytes: 64, window: 256, count: 1_500_000,
-            unit: "/s", percent: 20),
+            unit: "/s"),
         Shape(
             name: "mesh echo of 64 KiB, 16 under way", bytes: 65_536, window: 16, count: 30_000,
             unit: "MB/s"),
@@ -38,20 +35,17 @@ enum MeshSections {
             let plainC = shape.rate(echo_seconds(CInt(shape.bytes), CInt(shape.window), shape.count, 0))
             metrics.append(
                 BenchResult(
-                    name: "\(shape.name), C with TLS",
-                    value: shape.rate(echo_seconds(CInt(shape.bytes), CInt(shape.window), shape.count, 1)),
-                    unit: shape.unit, limit: plainC, limitName: "plain C libuv", target: "-", reached: true))
+                    "\(shape.name), C with TLS",
+                    shape.rate(echo_seconds(CInt(shape.bytes), CInt(shape.window), shape.count, 1)),
+                    shape.unit, beside: (plainC, "plain C libuv")))
             for (name, issuer) in [("plain", nil), ("TLS", authority)] {
                 let pair = try await MeshPair(issuer, bytes: shape.bytes, window: shape.window)
                 _ = await pair.run(shape.count / 10)
                 let rate = shape.rate(await pair.run(shape.count))
                 await pair.close()
-                let isReached = rate * 100 >= plainC * Double(shape.percent)
                 metrics.append(
                     BenchResult(
-                        name: "\(shape.name), \(name)", value: rate, unit: shape.unit, limit: plainC,
-                        limitName: "plain C libuv", target: ">= \(shape.percent)% of plain C",
-                        reached: isReached))
+                        "\(shape.name), \(name)", rate, shape.unit, beside: (plainC, "plain C libuv")))
             }
         }
         return metrics

@@ -42,7 +42,6 @@ extension Sections {
         let bench = try await BenchNode(idle: .milliseconds(1), polls: false)
         defer { bench.remove() }
         let count = Bench.setting("BENCH_SEARCHED") ?? 200_000
-        let target = TargetAtSize(1_000_000, measured: count)
         try await bench.performAll("purchase", 0..<count, batch: 10_000, .getOrCreate(input: nil))
         try await bench.allAsleep()
         let client = try Client(BenchRegistry.self, node: "http://127.0.0.1:\(bench.node.port)")
@@ -61,17 +60,13 @@ extension Sections {
         var metrics: [BenchResult] = []
         for (name, perform) in searches {
             let millis = try await medianMillis(perform)
-            metrics.append(
-                BenchResult(
-                    "\(count.grouped) actors: \(name), p50", millis, "ms",
-                    wanted: target("<= 50 ms", millis <= 50))
-            )
+            metrics.append(BenchResult("\(count.grouped) actors: \(name), p50", millis, "ms"))
         }
         let groups = try await medianMillis {
             _ = try await purchases.count(failed, by: [.step, .errorType])
         }
         metrics.append(BenchResult("  1% failed runs by step and error, p50", groups, "ms"))
-        metrics.append(try await metricsCost(bench, count: count, target))
+        metrics.append(try await metricsCost(bench, count: count))
         // An idle node closes its state stores after five seconds.
         try await Task.sleep(for: .seconds(7))
         let cold = try await ContinuousClock().measure { _ = try await purchases.list(customer) }
@@ -103,15 +98,12 @@ extension Sections {
         return [
             BenchResult(
                 "CPU that an attribute adds to a turn", added, "us",
-                beside: (micros[0], "the turn without it"),
-                wanted: ("<= 10 us", added <= 10))
+                beside: (micros[0], "the turn without it"))
         ]
     }
 
     /// Measures a metrics scrape. Every partition changes between scrapes, so no cached value is used.
-    private static func metricsCost(
-        _ bench: BenchNode, count: Int, _ target: TargetAtSize
-    ) async throws -> BenchResult {
+    private static func metricsCost(_ bench: BenchNode, count: Int) async throws -> BenchResult {
         var millis: [Double] = []
         for _ in 0..<3 {
             try await bench.performAll("purchase", 0..<min(count, 3_000), .action("touch", input: .null))
@@ -121,9 +113,7 @@ extension Sections {
             _ = await bench.node.host.metrics()
             millis.append((ProcessorTime.seconds - began) * 1e3)
         }
-        return BenchResult(
-            "  CPU for /metrics, p50", millis.median, "ms",
-            wanted: target("<= 20 ms", millis.median <= 20))
+        return BenchResult("  CPU for /metrics, p50", millis.median, "ms")
     }
 
     private static func medianMillis(_ body: () async throws -> Void) async throws -> Double {

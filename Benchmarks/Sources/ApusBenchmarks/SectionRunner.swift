@@ -19,6 +19,8 @@ enum SectionRunner {
         }
         let names = known.filter { wanted.isEmpty || wanted.contains($0) }
         var (figures, failures, total) = ([BenchResult](), [String](), 0.0)
+        print(Bench.heading)
+        fflush(nil)
         for name in names {
             Bench.log("measuring \(name) …")
             let began = ContinuousClock.now

@@ -29,12 +29,8 @@ enum Sections {
         try await bench.stop()
         let raw = try RawDisk.commits(in: bench.directory, bytes: 110, count: 2000).percentile(0.5)
         return [
-            BenchResult(
-                name: "sequential durable step, p50", value: step, unit: "us", limit: raw,
-                limitName: "raw SQLite commit p50", target: "<= 1.2x the commit", reached: step <= 1.2 * raw),
-            BenchResult(
-                name: "sequential durable step, p99", value: high, unit: "us", limit: nil, limitName: nil,
-                target: "-", reached: true),
+            BenchResult("sequential durable step, p50", step, "us", beside: (raw, "raw SQLite commit p50")),
+            BenchResult("sequential durable step, p99", high, "us"),
         ]
     }
 
@@ -63,17 +59,12 @@ enum Sections {
         let median = rates.sorted()[rounds / 2]
         let metrics = [
             BenchResult(
-                name: "durable steps/s, 1,000 runs of 10 steps, median", value: median, unit: "steps/s",
-                limit: 1_000_000 / raw * 512, limitName: "512 steps per raw 64 KiB commit",
-                target: ">= 160,000", reached: median >= 160_000),
-            BenchResult(
-                name: "  best of \(rounds) rounds", value: rates.max() ?? 0, unit: "steps/s", limit: nil,
-                limitName: nil, target: "-", reached: true),
-            BenchResult(
-                name: "  steps per fsync", value: steps / Double(max(1, commits)), unit: "steps", limit: nil,
-                limitName: nil, target: "-", reached: true),
+                "durable steps/s, 1,000 runs of 10 steps, median", median, "steps/s",
+                beside: (1_000_000 / raw * 512, "512 steps per raw 64 KiB commit")),
+            BenchResult("  best of \(rounds) rounds", rates.max() ?? 0, "steps/s"),
+            BenchResult("  steps per fsync", steps / Double(max(1, commits)), "steps"),
         ]
-        return metrics + used.metrics(steps: steps, microsMax: 11)
+        return metrics + used.metrics(steps: steps)
     }
 
     /// Runs the workload of `peers/dbos_steps.py` and prints each round's duration in seconds.

@@ -46,17 +46,14 @@ extension Sections {
         return [
             BenchResult(
                 "token from a step to its reader, p99", one.p99Millis, "ms",
-                beside: (one.p50Millis, "p50, ms"),
-                wanted: ("<= 10 ms", one.p99Millis <= 10)),
+                beside: (one.p50Millis, "p50, ms")),
             BenchResult(
                 "\(count) streams of 50 tokens/s, delivered", many.tokensPerSecond, "tokens/s",
-                beside: (offered, "offered"),
-                wanted: (">= 98% of offered", many.tokensPerSecond >= 0.98 * offered)),
+                beside: (offered, "offered")),
             BenchResult("  token to reader, p99", many.p99Millis, "ms", beside: (many.p50Millis, "p50, ms")),
             BenchResult(
                 "  peak memory of node and readers", many.megabytes, "MB",
-                beside: (one.megabytes, "one stream, MB"),
-                wanted: ("< 300 MB", many.megabytes < 300)),
+                beside: (one.megabytes, "one stream, MB")),
         ]
     }
 

@@ -45,10 +45,9 @@ struct ThreadTimes: Codable {
     var shares: [(String, Double)] { micros.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
 
     /// The time for each step, in total and for each group of threads.
-    func metrics(steps: Double, microsMax: Int) -> [BenchResult] {
+    func metrics(steps: Double) -> [BenchResult] {
         let total = micros.values.reduce(0, +) / steps
-        let target = ("<= \(microsMax) us", total <= Double(microsMax))
-        return [BenchResult("  CPU a step, all threads", total, "us", wanted: target)]
+        return [BenchResult("  CPU a step, all threads", total, "us")]
             + shares.map { BenchResult("  CPU a step, \($0)", $1 / steps, "us") }
     }
 }

@@ -49,11 +49,8 @@ extension Sections {
         let (median, tail) = (writes.percentile(0.5) / 1_000, writes.percentile(0.99) / 1_000)
         let read = (reads.percentile(0.5) / 1_000, "warm read p50")
         var metrics = [
-            BenchResult(
-                "replicated write over HTTP, at the owner, p50", median, "ms", beside: commit,
-                wanted: ("<= 3 commits", median <= 3 * commit.0)),
-            BenchResult(
-                "  p99", tail, "ms", beside: commit, wanted: ("<= 10 commits", tail <= 10 * commit.0)),
+            BenchResult("replicated write over HTTP, at the owner, p50", median, "ms", beside: commit),
+            BenchResult("  p99", tail, "ms", beside: commit),
             BenchResult("  raw SQLite commit, p99", raw.percentile(0.99) / 1_000, "ms"),
         ]
         for (name, samples, limit) in [
