@@ -22,4 +22,3 @@ static inline int apus_tcp_user_timeout(const uv_tcp_t *handle, unsigned int mil
 /// The handle as what libuv calls its base type, which is a cast in C.
 static inline uv_handle_t *apus_handle(void *handle) { return (uv_handle_t *)handle; }
 static inline uv_stream_t *apus_stream(uv_tcp_t *handle) { return (uv_stream_t *)handle; }
-static inline uv_req_t *apus_request(void *request) { return (uv_req_t *)request; }

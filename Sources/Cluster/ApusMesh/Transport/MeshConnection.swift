@@ -146,9 +146,9 @@ final class MeshConnection {
         guard state != .closing, let transport else { return }
         close()
         if isTLSError, let message {
-            transport.linkTLSFailed(id, message)
+            transport.linkEnded(id, .tlsFailed(id, message))
         } else {
-            transport.linkEnded(id, message)
+            transport.linkEnded(id, .ended(id, failure: message))
         }
     }
 

@@ -18,12 +18,8 @@ extension MeshTransport {
 
     nonisolated func linkWrote(_ id: LinkID, _ bytes: Int) { assumeIsolated { $0.handleWrite(id, bytes) } }
 
-    nonisolated func linkTLSFailed(_ id: LinkID, _ message: String) {
-        assumeIsolated { $0.tlsFailed(id, message) }
-    }
-
-    nonisolated func linkEnded(_ id: LinkID, _ failure: String?) {
-        assumeIsolated { $0.handleDisconnect(id, failure) }
+    nonisolated func linkEnded(_ id: LinkID, _ input: MeshInput) {
+        assumeIsolated { $0.handleDisconnect(id, input) }
     }
 
     nonisolated func handleClosed() { assumeIsolated { $0.handleReleased() } }

@@ -307,14 +307,9 @@ package actor MeshTransport {
         armDeadlineTimer()
     }
 
-    func handleDisconnect(_ id: LinkID, _ failure: String?) {
+    func handleDisconnect(_ id: LinkID, _ input: MeshInput) {
         connections[id] = nil
-        handle(.ended(id, failure: failure))
-    }
-
-    func tlsFailed(_ id: LinkID, _ message: String) {
-        connections[id] = nil
-        handle(.tlsFailed(id, message))
+        handle(input)
     }
 
     func handleWrite(_ id: LinkID, _ bytes: Int) {

@@ -19,10 +19,9 @@ final class HostLookup {
     deinit { request.deallocate() }
 
     static func start(
-        _ address: MeshAddress, on thread: LoopThread?,
+        _ address: MeshAddress, on thread: LoopThread,
         _ whenDone: @escaping (Result<[SocketAddress], UVError>) -> Void
     ) {
-        guard let thread else { return }
         let lookUp = HostLookup(whenDone)
         lookUp.request.pointee.data = Unmanaged.passRetained(lookUp).toOpaque()
         var hints = addrinfo()

@@ -1,11 +1,7 @@
+import ApusStorage
 import CApusLibUV
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// The thread of an `EventLoop`. It runs jobs between libuv's polls, and wakes up when another thread submits
 /// a job.
@@ -74,40 +70,20 @@ package final class LoopThread: @unchecked Sendable {
         precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")
         startedAt = uv_now(loop)
         let me = Unmanaged.passUnretained(self).toOpaque()
-        uv_async_init(loop, wakeUpHandle) { LoopThread.fromHandle($0)?.collectQueuedWork() }
+        uv_async_init(loop, wakeUpHandle) { LoopThread.fromContext($0?.pointee.data)?.collectQueuedWork() }
         uv_prepare_init(loop, prepareHandle)
         uv_check_init(loop, checkHandle)
         uv_idle_init(loop, idleHandle)
         wakeUpHandle.pointee.data = me
         prepareHandle.pointee.data = me
         checkHandle.pointee.data = me
-        uv_prepare_start(prepareHandle) { LoopThread.fromHandle($0)?.drain() }
-        uv_check_start(checkHandle) { LoopThread.fromHandle($0)?.drain() }
-        #if os(Linux)
-        var thread = uv_thread_t()
-        #else
-        var thread: uv_thread_t?
-        #endif
-        let context = Unmanaged.passRetained(self)
-        let started = uv_thread_create(
-            &thread,
-            { raw in
-                guard let raw else { return }
-                Unmanaged<LoopThread>.fromOpaque(raw).takeRetainedValue().run()
-            }, context.toOpaque())
-        // The mesh cannot run without its thread. Trapping at startup loses no acknowledged data.
-        precondition(started == 0, "cannot create a thread: \(UVError(started))")
-        if let thread = thread as uv_thread_t? { pthread_detach(thread) }
+        uv_prepare_start(prepareHandle) { LoopThread.fromContext($0?.pointee.data)?.drain() }
+        uv_check_start(checkHandle) { LoopThread.fromContext($0?.pointee.data)?.drain() }
+        Thread.detach(named: name) { [self] in run() }
     }
 
-    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_async_t>?) -> LoopThread? {
-        handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
-    }
-    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_prepare_t>?) -> LoopThread? {
-        handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
-    }
-    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_check_t>?) -> LoopThread? {
-        handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
+    private static func fromContext(_ data: UnsafeMutableRawPointer?) -> LoopThread? {
+        data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
     }
 
     private func run() {
@@ -118,7 +94,6 @@ package final class LoopThread: @unchecked Sendable {
         sigemptyset(&signals)
         sigaddset(&signals, SIGPIPE)
         pthread_sigmask(SIG_BLOCK, &signals, nil)
-        nameThread()
         uv_run(loop, UV_RUN_DEFAULT)
         onExit(uv_loop_close(loop))
     }
@@ -205,15 +180,4 @@ package final class LoopThread: @unchecked Sendable {
 
     /// Runs `body` after the jobs of the current round. Must be called on this thread.
     package func atEndOfRound(_ body: @escaping @Sendable () -> Void) { endOfRoundWork.append(.call(body)) }
-
-    private func nameThread() {
-        #if os(Linux)
-        // Use procfs, because glibc's `pthread_setname_np` is not visible to Swift.
-        let file = open("/proc/thread-self/comm", O_WRONLY)
-        guard file >= 0 else { return }
-        let bytes = Array(name.utf8.prefix(15))
-        _ = bytes.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
-        close(file)
-        #endif
-    }
 }

@@ -100,27 +100,20 @@ final class JournalWriter: Sendable {
 
     /// Queues a reset of a partition's log, after all entries appended so far.
     /// - Returns: false if the writer has stopped.
-    func append(_ reset: ControlEntry) -> Bool {
+    func append(_ reset: ControlEntry) -> Bool { enqueueUnlessStopped { $0.add(reset) } }
+
+    /// Queues a read. The journal thread performs it between two commits and calls its `reply`.
+    func read(_ read: ReadRequest) { if !enqueueUnlessStopped({ $0.reads.append(read) }) { read.reply(nil) } }
+
+    private func enqueueUnlessStopped(_ add: (inout WorkQueue) -> Void) -> Bool {
         let (mustWake, isEnded) = workQueue.withLock { workQueue in
             if workQueue.isStopped { return (false, true) }
-            workQueue.add(reset)
+            add(&workQueue)
             defer { workQueue.isAsleep = false }
             return (workQueue.isAsleep, false)
         }
         if mustWake { wakeSignal.signal() }
         return !isEnded
-    }
-
-    /// Queues a read. The journal thread performs it between two commits and calls its `reply`.
-    func read(_ read: ReadRequest) {
-        let (mustWake, isEnded) = workQueue.withLock { workQueue in
-            if workQueue.isStopped { return (false, true) }
-            workQueue.reads.append(read)
-            defer { workQueue.isAsleep = false }
-            return (workQueue.isAsleep, false)
-        }
-        if mustWake { wakeSignal.signal() }
-        if isEnded { read.reply(nil) }
     }
 
     /// Completes all pending reads with nil.
