@@ -88,15 +88,18 @@ final class ReplicaWorkQueue: Sendable {
     }
 
     /// Adds work and wakes the loop if necessary. Returns false if the queue is closed.
+    /// - Parameter runsIdleLoop: Whether the calling thread does the work itself if the loop is idle.
     @discardableResult
-    private func enqueue(_ body: (inout Content) -> Void) -> Bool {
+    private func enqueue(runsIdleLoop: Bool = false, _ body: (inout Content) -> Void) -> Bool {
         let (isTaken, mustWake) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
             body(&state.content)
             defer { state.isPosted = true }
             return (true, !state.isPosted)
         }
-        if mustWake { loop.post { [self] in listener.withLock { $0 }?.wake() } }
+        guard mustWake else { return isTaken }
+        let wake: @Sendable () -> Void = { [self] in listener.withLock { $0 }?.wake() }
+        if runsIdleLoop { loop.perform(wake) } else { loop.post(wake) }
         return isTaken
     }
 }

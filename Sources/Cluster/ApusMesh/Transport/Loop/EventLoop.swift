@@ -24,6 +24,10 @@ package final class EventLoop: SerialExecutor, Sendable {
     /// Runs `body` asynchronously on the loop's thread. Calls from the same thread run in order.
     package func post(_ body: @escaping @Sendable () -> Void) { thread.post(body) }
 
+    /// Like `post`, but saves a thread wake-up by running `body` on the calling thread if the loop is idle.
+    /// The caller must not hold a lock that the loop's callbacks take.
+    package func perform(_ body: @escaping @Sendable () -> Void) { thread.perform(body) }
+
     package func asUnownedSerialExecutor() -> UnownedSerialExecutor { UnownedSerialExecutor(ordinary: self) }
 
     package func checkIsolated() {

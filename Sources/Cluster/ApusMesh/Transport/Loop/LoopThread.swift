@@ -4,10 +4,10 @@ import Foundation
 import Synchronization
 
 /// The thread of an `EventLoop`. It runs jobs between libuv's polls, and wakes up when another thread submits
-/// a job.
+/// a job. It sleeps outside libuv, so that another thread can own the idle loop for a moment (R29).
 ///
-/// `@unchecked Sendable`: a lock protects `workQueue`, and `uv_async_send` is thread-safe. All other mutable
-/// state is accessed only on this thread (see `isCurrent`).
+/// `@unchecked Sendable`: a lock protects `workQueue`, and `uv_async_send` is thread-safe. Only the thread
+/// that has locked `ownership` accesses libuv and the other mutable state (see `isCurrent`).
 package final class LoopThread: @unchecked Sendable {
     private enum Work {
         case job(UnownedJob)
@@ -30,6 +30,9 @@ package final class LoopThread: @unchecked Sendable {
     private let name: String
     private let onExit: @Sendable (CInt) -> Void
     private let workQueue = Mutex(WorkQueue())
+    /// The lock of the loop. Its value is the loop time at which the poll of this thread times out.
+    private let ownership: Mutex<UInt64> = Mutex(0)
+    /// The thread that has locked `ownership`, or 0.
     private let threadID = Atomic<UInt>(0)
     private weak var owner: EventLoop?
     private var work: [Work] = []
@@ -39,6 +42,13 @@ package final class LoopThread: @unchecked Sendable {
     private var reusableBuffer: [Work] = []
     /// The maximum number of job rounds between polls, so that jobs that enqueue more jobs cannot starve I/O.
     private static let roundsMax = 16
+    #if os(Linux)
+    /// Before libuv 1.44, `uv_backend_timeout` ignores sockets that epoll does not watch yet.
+    private static let runMode: uv_run_mode = uv_version() >= 0x01_2C_00 ? UV_RUN_NOWAIT : UV_RUN_DEFAULT
+    #else
+    /// Not every system can poll a kqueue, so the thread sleeps in libuv and never releases the loop.
+    private static let runMode: uv_run_mode = UV_RUN_DEFAULT
+    #endif
 
     init(name: String, whenEnded: @escaping @Sendable (CInt) -> Void) {
         self.name = name
@@ -69,6 +79,8 @@ package final class LoopThread: @unchecked Sendable {
         // The mesh cannot run without a loop. Trapping at startup loses no acknowledged data.
         precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")
         startedAt = uv_now(loop)
+        // Any thread may write to a reset connection, which must fail instead of killing the process.
+        signal(SIGPIPE, SIG_IGN)
         let me = Unmanaged.passUnretained(self).toOpaque()
         uv_async_init(loop, wakeUpHandle) { LoopThread.fromContext($0?.pointee.data)?.collectQueuedWork() }
         uv_prepare_init(loop, prepareHandle)
@@ -87,15 +99,28 @@ package final class LoopThread: @unchecked Sendable {
     }
 
     private func run() {
-        threadID.store(Self.currentThread, ordering: .releasing)
-        // Block SIGPIPE, so that writing to a reset connection returns an error instead of killing the
-        // process.
-        var signals = sigset_t()
-        sigemptyset(&signals)
-        sigaddset(&signals, SIGPIPE)
-        pthread_sigmask(SIG_BLOCK, &signals, nil)
-        uv_run(loop, UV_RUN_DEFAULT)
+        var events: pollfd = pollfd(fd: uv_backend_fd(loop), events: Int16(POLLIN), revents: 0)
+        var isAlive: Bool = true
+        while isAlive {
+            let timeoutMillis: CInt = ownership.withLock { wakeTime in
+                let next = runAsOwner { isAlive = uv_run(loop, Self.runMode) != 0 }
+                wakeTime = next.wakeTime
+                return next.timeoutMillis
+            }
+            if timeoutMillis != 0 { poll(&events, 1, timeoutMillis) }
+        }
         onExit(uv_loop_close(loop))
+    }
+
+    /// Runs `body` and the pending jobs, and returns when libuv must run next. Lock `ownership` first.
+    private func runAsOwner(_ body: () -> Void) -> (timeoutMillis: CInt, wakeTime: UInt64) {
+        threadID.store(Self.currentThread, ordering: .relaxed)
+        defer { threadID.store(0, ordering: .relaxed) }
+        body()
+        drain()
+        uv_update_time(loop)
+        let timeout: CInt = uv_backend_timeout(loop)
+        return (timeout, timeout < 0 ? .max : uv_now(loop) + UInt64(timeout))
     }
 
     var isCurrent: Bool { threadID.load(ordering: .relaxed) == Self.currentThread }
@@ -114,6 +139,18 @@ package final class LoopThread: @unchecked Sendable {
 
     /// Runs `body` on this thread, after the work that is already queued.
     func post(_ body: @escaping @Sendable () -> Void) { enqueue(.call(body)) }
+
+    /// Like `post`, but if the loop is idle, the calling thread runs `body` and the work that it causes.
+    func perform(_ body: @escaping @Sendable () -> Void) {
+        let isIdle: Bool = threadID.load(ordering: .relaxed) == 0 && workQueue.withLock { $0.work.isEmpty }
+        guard isIdle else { return post(body) }
+        let mustWake: Bool? = ownership.withLockIfAvailable { wakeTime in
+            work.append(.call(body))
+            return runAsOwner { uv_update_time(loop) }.wakeTime < wakeTime
+        }
+        guard let mustWake else { return post(body) }
+        if mustWake { uv_async_send(wakeUpHandle) }
+    }
 
     private func enqueue(_ new: Work) {
         if isCurrent { return work.append(new) }
