@@ -61,7 +61,9 @@ final class ReplicaWorkQueue: Sendable {
         if !enqueue({ $0.reads.append((partition, reply)) }) { reply(false) }
     }
 
-    func batchPersisted(_ batch: UInt64) { enqueue { $0.persistedBatch = batch } }
+    func batchPersisted(_ batch: UInt64, runsIdleLoop: Bool) {
+        enqueue(runsIdleLoop: runsIdleLoop) { $0.persistedBatch = batch }
+    }
 
     func logRead(_ partition: PartitionID, _ event: ReplicaEvent) {
         enqueue { $0.logReadEvents.append((partition, event)) }

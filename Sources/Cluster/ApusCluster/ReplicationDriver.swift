@@ -51,7 +51,9 @@ package final class ReplicationDriver: StoreOnDisk {
         replicas.begin(onEvents: onEvents)
         base.start(
             onCommit: { [inbox] commit in
-                if commit.batch > 0 { inbox.batchPersisted(commit.batch) }
+                // Under load, a wake-up serves many partitions, and the journal has the next batch to write.
+                let isLight: Bool = commit.marks.count <= 1
+                if commit.batch > 0 { inbox.batchPersisted(commit.batch, runsIdleLoop: isLight) }
             },
             onFailure: { [replicas] error in
                 replicas.reportFailure(error)
