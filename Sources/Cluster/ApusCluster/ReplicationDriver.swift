@@ -61,7 +61,11 @@ package final class ReplicationDriver: StoreOnDisk {
             })
     }
 
-    package func append(_ records: [SealedRecord]) { inbox.append(records) }
+    package func append(_ records: [SealedRecord]) {
+        // A shard with a single record is not busy, so it sends the record instead of waking the mesh thread.
+        if records.count == 1, runOutsideShard({ inbox.append(records, runsIdleLoop: true) }) { return }
+        inbox.append(records)
+    }
 
     package func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
         inbox.confirmRead(partition, reply)
