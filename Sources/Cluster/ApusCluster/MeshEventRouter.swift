@@ -127,7 +127,7 @@ final class MeshEventRouter: Sendable {
                 level: reason.isExpected ? .debug : .warning,
                 "rejected a connection from \(address): \(reason)")
             checkForRejection(reason, drivers)
-        case .backPressure, .stopped: break
+        case .stopped: break
         }
     }
 

@@ -27,7 +27,6 @@ extension MeshCore {
         let flush = links[id]?.queue.hasQueuedBytes == false ? [MeshEffect.flush(id)] : []
         switch links[id]?.queue.offer(frame) {
         case .taken: return (.queued, flush)
-        case .takenToHighMark: return (.queued, flush + [.report(.backPressure(peer, isHigh: true))])
         case .full, nil: return (.full, [])
         }
     }
@@ -60,12 +59,7 @@ extension MeshCore {
     }
 
     mutating func recordWrite(_ id: LinkID, _ bytes: Int, _ now: Duration) {
-        guard links[id]?.queue.recordWrite(bytes) == true else { return recordProgress(id, now) }
-        recordProgress(id, now)
-        if let peer = links[id]?.peer { effects.append(.report(.backPressure(peer, isHigh: false))) }
-    }
-
-    private mutating func recordProgress(_ id: LinkID, _ now: Duration) {
+        links[id]?.queue.recordWrite(bytes)
         let isDone = links[id]?.queue.inFlightBytes == 0
         links[id]?.deadlines.recordWrite(isDone: isDone, now: now)
         if case .closing = links.phase(of: id), links[id]?.queue.isEmpty == true {

@@ -28,9 +28,6 @@ package enum MeshEvent: Hashable, Sendable {
     /// The connection has closed. Undelivered frames are lost, and the mesh does not resend them.
     case disconnected(MeshPeer, LinkCloseReason)
     case frame(Frame, from: MeshPeer)
-    /// The peer's send queue has crossed a watermark. `isHigh` is true if the queue has reached its high
-    /// watermark, and false if it has drained to its low watermark.
-    case backPressure(MeshPeer, isHigh: Bool)
     /// A dial has failed. The node is nil for `MeshInput.introduce`. `retryIn` is nil if there will be no
     /// retry.
     case dialFailed(NodeID?, MeshAddress, MeshLane, LinkCloseReason, retryIn: Duration?)

@@ -4,14 +4,12 @@ package struct QueueLimits: Hashable, Sendable {
     /// frame is larger than `Frame.bytesMax` (see `OutgoingQueue.offer`).
     package var bytesMax: Int
     package var framesMax: Int
-    /// The pending size in bytes at which back pressure starts. Back pressure ends at `lowWatermark`.
-    package var highWatermark: Int
+    /// The pending size in bytes up to which a frame larger than `Frame.bytesMax` is accepted.
     package var lowWatermark: Int
 
-    package init(bytesMax: Int, framesMax: Int, highBytes: Int, lowBytes: Int) {
+    package init(bytesMax: Int, framesMax: Int, lowBytes: Int) {
         self.bytesMax = bytesMax
         self.framesMax = framesMax
-        self.highWatermark = highBytes
         self.lowWatermark = lowBytes
     }
 }
@@ -21,9 +19,6 @@ package struct OutgoingQueue: Sendable {
     /// The result of offering a frame.
     package enum OfferResult: Hashable, Sendable {
         case taken
-        /// The frame was queued, and the queue has reached its high watermark. Pause sending until it drains
-        /// to the low watermark.
-        case takenToHighMark
         /// The frame was rejected because the queue is full.
         case full
     }
@@ -44,7 +39,6 @@ package struct OutgoingQueue: Sendable {
     private var queuedBytes = 0
     /// The bytes that `fill` has copied and `recordWrite` has not confirmed yet.
     package private(set) var inFlightBytes = 0
-    package private(set) var isAboveHighMark = false
 
     package init(limits: QueueLimits, lane: MeshLane) {
         self.limits = limits
@@ -73,9 +67,7 @@ package struct OutgoingQueue: Sendable {
             ? pendingBytes <= limits.lowWatermark : pendingBytes + bytes <= limits.bytesMax
         guard isEmpty || fits && pendingFrameCount < limits.framesMax else { return .full }
         push(frame)
-        guard !isAboveHighMark, pendingBytes >= limits.highWatermark else { return .taken }
-        isAboveHighMark = true
-        return .takenToHighMark
+        return .taken
     }
 
     /// Appends a frame without checking the limits. Used directly for handshake, ping and close frames, which
@@ -140,12 +132,5 @@ package struct OutgoingQueue: Sendable {
     }
 
     /// Records that the socket has accepted bytes from `fill`.
-    ///
-    /// - Returns: Whether the queue has just drained to its low watermark.
-    package mutating func recordWrite(_ bytes: Int) -> Bool {
-        inFlightBytes = max(0, inFlightBytes - bytes)
-        guard isAboveHighMark, pendingBytes <= limits.lowWatermark else { return false }
-        isAboveHighMark = false
-        return true
-    }
+    package mutating func recordWrite(_ bytes: Int) { inFlightBytes = max(0, inFlightBytes - bytes) }
 }

@@ -39,6 +39,8 @@ final class MeshConnection {
         socket = TCPSocket(on: transport.loop.thread, for: self)
     }
 
+    private func report(_ input: MeshInput) { transport?.assumeIsolated { $0.handle(input) } }
+
     // MARK: Opening
 
     func dial(_ address: MeshAddress, from source: SocketAddress?) {
@@ -59,7 +61,7 @@ final class MeshConnection {
         setReading(true)
         guard session != nil else {
             state = .open
-            transport?.linkSecured(id, nil)
+            report(.secured(id, nil))
             return
         }
         continueHandshake()
@@ -83,7 +85,7 @@ final class MeshConnection {
                     isTLSError: true)
             }
             state = .open
-            transport?.linkSecured(id, identity)
+            report(.secured(id, identity))
         }
     }
 
@@ -96,7 +98,7 @@ final class MeshConnection {
     var canWrite: Bool { state == .open && socket?.canWrite == true }
 
     /// Writes `bytes`, and returns true if the socket accepted all of them immediately. After a partial
-    /// write, buffers the rest and later calls `linkWrote`. After an error, closes the connection.
+    /// write, buffers the rest and later notifies the transport. An error closes the connection.
     func write(_ bytes: UnsafeRawBufferPointer) -> Bool {
         guard let session else { return send(bytes, plainBytes: bytes.count) }
         guard session.write(bytes) else {
@@ -145,11 +147,9 @@ final class MeshConnection {
     private func fail(_ message: String?, isTLSError: Bool = false) {
         guard state != .closing, let transport else { return }
         close()
-        if isTLSError, let message {
-            transport.linkEnded(id, .tlsFailed(id, message))
-        } else {
-            transport.linkEnded(id, .ended(id, failure: message))
-        }
+        var input: MeshInput = .ended(id, failure: message)
+        if isTLSError, let message { input = .tlsFailed(id, message) }
+        transport.assumeIsolated { [id, input] in $0.handleDisconnect(id, input) }
     }
 
     func close() {
@@ -162,7 +162,7 @@ final class MeshConnection {
 extension MeshConnection: TCPSocketOwner {
     func socketConnected() {
         guard state == .connecting else { return }
-        transport?.linkConnected(id)
+        report(.connected(id))
         if state == .connecting { startHandshake() }
     }
 
@@ -202,14 +202,14 @@ extension MeshConnection: TCPSocketOwner {
         if let session { sendOutput(of: session, plainBytes: 0) }
         // Notify the transport even if only TLS protocol data was written, because queued frames may be
         // waiting for the socket to become writable.
-        transport?.linkWrote(id, plainBytes)
+        transport?.assumeIsolated { [id] in $0.handleWrite(id, plainBytes) }
     }
 
     func socketClosed() {
         let transport = transport
         self.transport = nil
         socket = nil
-        transport?.handleClosed()
+        transport?.assumeIsolated { $0.handleReleased() }
     }
 }
 

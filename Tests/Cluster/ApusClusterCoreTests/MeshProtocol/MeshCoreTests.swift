@@ -287,7 +287,7 @@ import Testing
     func stalledPeerIsDisconnected() {
         var settings = MeshSettings()
         settings.dataQueue = QueueLimits(
-            bytesMax: 1 << 20, framesMax: 100, highBytes: 1 << 18, lowBytes: 1 << 16)
+            bytesMax: 1 << 20, framesMax: 100, lowBytes: 1 << 16)
         settings.deadlines.writeProgress = .seconds(3)
         var mesh = connectedPair(settings: settings)
         let link =
@@ -298,8 +298,6 @@ import Testing
         for _ in 0..<100 { outcomes.append(mesh.send(payload, from: 0, to: 1)) }
         #expect(outcomes.last == .full)
         #expect(mesh.cores[0].pendingBytes(to: mesh.id(1), on: .data) <= settings.dataQueue.bytesMax)
-        let marks = mesh.events[0].filter { if case .backPressure = $0 { true } else { false } }
-        #expect(marks.count == 1)
         // The socket accepts a partial write and then blocks.
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) {
             _ = mesh.cores[0].fill($0, for: link, now: mesh.now)

@@ -4,7 +4,7 @@ import Testing
 @testable import ApusClusterCore
 
 @Suite("Bounded outgoing queues") struct OutgoingQueueTests {
-    static let limits = QueueLimits(bytesMax: 1000, framesMax: 5, highBytes: 400, lowBytes: 100)
+    static let limits = QueueLimits(bytesMax: 1000, framesMax: 5, lowBytes: 100)
 
     private func frame(_ payload: Int) -> Frame {
         Frame(FrameKind(rawValue: 20), (0..<payload).map { UInt8(truncatingIfNeeded: $0) })
@@ -27,7 +27,7 @@ import Testing
             }
             guard !part.isEmpty else { break }
             #expect(queue.inFlightBytes == part.count)
-            _ = queue.recordWrite(part.count)
+            queue.recordWrite(part.count)
             bytes += part
         }
         #expect(bytes == frames.flatMap { $0.encoded(on: .data) })
@@ -37,7 +37,7 @@ import Testing
     @Test("Byte and frame limits are enforced, but an empty queue accepts any frame")
     func queueLimitsAreEnforced() {
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
-        expect(queue.offer(frame(5000)) == .takenToHighMark)
+        expect(queue.offer(frame(5000)) == .taken)
         expect(queue.offer(frame(0)) == .full)
         #expect(queue.pendingBytes == 5012)
         queue = OutgoingQueue(limits: Self.limits, lane: .data)
@@ -51,27 +51,14 @@ import Testing
     @Test("Bytes in flight count toward the limit")
     func inFlightBytesCountTowardLimit() {
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
-        expect(queue.offer(frame(880)) == .takenToHighMark)
+        expect(queue.offer(frame(880)) == .taken)
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) { expect(queue.fill($0) == 892) }
         #expect(queue.pendingBytes == 892 && queue.pendingFrameCount == 0)
         expect(queue.offer(frame(200)) == .full)
-        expect(!queue.recordWrite(700))
-        expect(queue.recordWrite(150))
-        expect(!queue.recordWrite(42))
+        queue.recordWrite(850)
+        #expect(queue.pendingBytes == 42)
+        queue.recordWrite(42)
         #expect(queue.isEmpty)
-    }
-
-    @Test("The high and low watermarks are each reported once")
-    func watermarksAreReportedOnce() {
-        var queue = OutgoingQueue(limits: Self.limits, lane: .data)
-        expect(queue.offer(frame(300)) == .taken)
-        expect(queue.offer(frame(100)) == .takenToHighMark)
-        expect(queue.offer(frame(100)) == .taken)
-        withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) { _ = queue.fill($0) }
-        expect(!queue.recordWrite(435))
-        expect(queue.recordWrite(1))
-        expect(!queue.recordWrite(1))
-        expect(queue.offer(frame(300)) == .takenToHighMark)
     }
 }
 

@@ -79,7 +79,7 @@ struct TransportTests {
         // The peer also ignores pings, so prevent the idle timeout from firing first.
         settings.deadlines.idle = .seconds(600)
         settings.dataQueue = QueueLimits(
-            bytesMax: 2 << 20, framesMax: 1000, highBytes: 1 << 20, lowBytes: 1 << 19)
+            bytesMax: 2 << 20, framesMax: 1000, lowBytes: 1 << 19)
         let lab = try TestMesh()
         let node = try await lab.node(1, plain: true, settings: settings)
         let peer = TestMesh.identity(2)
@@ -99,7 +99,6 @@ struct TransportTests {
         }
         #expect(outcome == .notConnected)
         #expect(await node.waitForFailure() == .notReading)
-        #expect(node.log.events.contains { if case .backPressure(_, true) = $0 { true } else { false } })
         withExtendedLifetime(socket) {}
         await node.transport.close()
     }
@@ -129,10 +128,8 @@ struct TransportTests {
             let payload = [UInt8](repeating: UInt8(index), count: 1 << 20)
             #expect(await left.transport.send(frame(payload), to: right.id, on: .data) == .queued)
         }
-        await left.log.wait { if case .backPressure(_, true) = $0 { true } else { false } }
         #expect(await left.transport.pendingBytes(to: right.id, on: .data) > 4 << 20)
         await right.transport.pauseReading(left.id, on: .data, false)
-        await left.log.wait { if case .backPressure(_, false) = $0 { true } else { false } }
         let payloads = await right.payloads(from: left, count: count)
         #expect(payloads.map { $0[0] } == (0..<count).map { UInt8($0) })
         await left.transport.close()
