@@ -10,6 +10,28 @@ extension Sections {
         return try parallelRuns(cluster) + paced
     }
 
+    /// Measures the processor time of the nodes of a cluster without clients.
+    @Sendable static func idle() async throws -> [BenchResult] {
+        let cluster: BenchCluster = try BenchCluster(size: 3)
+        defer { cluster.end() }
+        func processorSeconds() throws -> [Double] {
+            try cluster.sendToAll { _ in .usage }.map {
+                try JSONDecoder().decode(NodeUsage.self, from: Data($0.utf8)).processorSeconds
+            }
+        }
+        // Wait until the nodes have applied the records of the bootstrap and closed their state stores.
+        try await Task.sleep(for: .seconds(12))
+        let seconds: Int = Bench.setting("BENCH_IDLE_SECONDS") ?? 20
+        let before: [Double] = try processorSeconds()
+        try await Task.sleep(for: .seconds(seconds))
+        let percents: [Double] = zip(try processorSeconds(), before).map { ($0 - $1) * 100 / Double(seconds) }
+        return [
+            BenchResult(
+                "idle CPU of the busiest of three nodes", percents.max() ?? 0, "% of a core",
+                beside: (percents.min() ?? 0, "the least busy node"))
+        ]
+    }
+
     private static func parallelRuns(_ cluster: BenchCluster) throws -> [BenchResult] {
         let (runs, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 60)
         for round in 0..<3 { _ = try timedRound(cluster, "w\(round)-", runs) }

@@ -11,7 +11,8 @@ enum Sections {
         ("streams", streams), ("connections", connections),
         ("limits", limits), ("backlog", backlog), ("failover", failover),
         ("large-database", largeDatabase), ("blobs", blobs), ("search", search), ("attributes", attributes),
-        ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp), ("agents", agents),
+        ("mesh", MeshSections.all), ("cluster", cluster), ("idle", idle), ("catchup", catchUp),
+        ("agents", agents),
         ("writes", writes), ("shipping", shipping), ("growth", Growth.all),
     ]
 
