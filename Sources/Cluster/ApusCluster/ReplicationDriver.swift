@@ -1,5 +1,6 @@
 import ApusBase
 import ApusClusterCore
+import ApusMesh
 import ApusRuntime
 import ApusStorage
 
@@ -52,7 +53,7 @@ package final class ReplicationDriver: StoreOnDisk {
         base.start(
             onCommit: { [inbox] commit in
                 // Under load, a wake-up serves many partitions, and the journal has the next batch to write.
-                let isLight: Bool = commit.marks.count <= 1
+                let isLight: Bool = commit.marks.count <= 1 && LoopThread.lead(1)
                 if commit.batch > 0 { inbox.batchPersisted(commit.batch, runsIdleLoop: isLight) }
             },
             onFailure: { [replicas] error in
@@ -63,7 +64,11 @@ package final class ReplicationDriver: StoreOnDisk {
 
     package func append(_ records: [SealedRecord]) {
         // A shard with a single record is not busy, so it sends the record instead of waking the mesh thread.
-        if records.count == 1, runOutsideShard({ inbox.append(records, runsIdleLoop: true) }) { return }
+        if records.count == 1, LoopThread.lead(3),
+            runOutsideShard({ inbox.append(records, runsIdleLoop: true) })
+        {
+            return
+        }
         inbox.append(records)
     }
 

@@ -18,6 +18,7 @@ final class DirectReply: Sendable {
         var unsent: ByteBuffer?
     }
 
+    static let isOn: Bool = ProcessInfo.processInfo.environment["APUS_TRIAL_LEADS"]?.contains("2") ?? true
     private let state: Mutex<State>
     private let inbox: LoopWorkQueue
     private let drainTracker: DrainTracker
@@ -25,7 +26,7 @@ final class DirectReply: Sendable {
     /// Returns nil if another connection of the event loop has a direct reply. That bounds the descriptors,
     /// and leaves most writes to the event loop under load.
     init?(to exchange: HTTPExchange, on connection: HTTPConnectionHandler) {
-        guard !connection.inbox.hasDirectReply.load(ordering: .relaxed),
+        guard Self.isOn, !connection.inbox.hasDirectReply.load(ordering: .relaxed),
             let socket: CInt = try? connection.context?.pipeline.syncOperations
                 .withUnsafeTransportIfAvailable(of: CInt.self, { fcntl($0, F_DUPFD_CLOEXEC, 0) }), socket >= 0
         else { return nil }
