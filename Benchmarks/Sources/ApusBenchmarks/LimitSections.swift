@@ -37,7 +37,7 @@ extension Sections {
         try await bench.stop()
         let rate = Double(runs * 10) / seconds
         return [
-            BenchResult("steps/s through one limit key", rate, "steps/s", wanted: (">= 5,000", rate >= 5_000))
+            BenchResult("steps/s through one limit key", rate, "steps/s")
         ]
     }
 

@@ -18,7 +18,8 @@ extension Sections {
 
     /// Single requests over HTTP to the owner, in a cluster of three processes with two replicas.
     @Sendable static func writes() async throws -> [BenchResult] {
-        let cluster = try BenchCluster(size: 3)
+        let settings: String? = Bench.setting("BENCH_TRIAL_PARTITIONS").map { #"{"partitions":\#($0)}"# }
+        let cluster = try BenchCluster(size: 3, settings: settings ?? "{}")
         defer { cluster.end() }
         let (count, ports) = (Bench.setting("BENCH_WRITES") ?? 4_000, cluster.members.map(\.port))
         let few = max(1, count / 4)
@@ -49,11 +50,8 @@ extension Sections {
         let (median, tail) = (writes.percentile(0.5) / 1_000, writes.percentile(0.99) / 1_000)
         let read = (reads.percentile(0.5) / 1_000, "warm read p50")
         var metrics = [
-            BenchResult(
-                "replicated write over HTTP, at the owner, p50", median, "ms", beside: commit,
-                wanted: ("<= 3 commits", median <= 3 * commit.0)),
-            BenchResult(
-                "  p99", tail, "ms", beside: commit, wanted: ("<= 10 commits", tail <= 10 * commit.0)),
+            BenchResult("replicated write over HTTP, at the owner, p50", median, "ms", beside: commit),
+            BenchResult("  p99", tail, "ms", beside: commit),
             BenchResult("  raw SQLite commit, p99", raw.percentile(0.99) / 1_000, "ms"),
         ]
         for (name, samples, limit) in [

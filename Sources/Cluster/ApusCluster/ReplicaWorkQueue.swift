@@ -47,11 +47,11 @@ final class ReplicaWorkQueue: Sendable {
 
     var recordBytes: Int { state.withLock { $0.content.recordBytes } }
 
-    func append(_ records: [SealedRecord]) {
+    func append(_ records: [SealedRecord], runsIdleLoop: Bool = false) {
         let bytes = records.reduce(0) { $0 + $1.bytes.count }
         recordsTotal.add(UInt64(records.count), ordering: .relaxed)
         recordBytesTotal.add(UInt64(bytes), ordering: .relaxed)
-        enqueue { content in
+        enqueue(runsIdleLoop: runsIdleLoop) { content in
             content.records += records
             content.recordBytes += bytes
         }
@@ -61,7 +61,9 @@ final class ReplicaWorkQueue: Sendable {
         if !enqueue({ $0.reads.append((partition, reply)) }) { reply(false) }
     }
 
-    func batchPersisted(_ batch: UInt64) { enqueue { $0.persistedBatch = batch } }
+    func batchPersisted(_ batch: UInt64, runsIdleLoop: Bool) {
+        enqueue(runsIdleLoop: runsIdleLoop) { $0.persistedBatch = batch }
+    }
 
     func logRead(_ partition: PartitionID, _ event: ReplicaEvent) {
         enqueue { $0.logReadEvents.append((partition, event)) }
@@ -88,15 +90,18 @@ final class ReplicaWorkQueue: Sendable {
     }
 
     /// Adds work and wakes the loop if necessary. Returns false if the queue is closed.
+    /// - Parameter runsIdleLoop: Whether the calling thread does the work itself if the loop is idle.
     @discardableResult
-    private func enqueue(_ body: (inout Content) -> Void) -> Bool {
+    private func enqueue(runsIdleLoop: Bool = false, _ body: (inout Content) -> Void) -> Bool {
         let (isTaken, mustWake) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
             body(&state.content)
             defer { state.isPosted = true }
             return (true, !state.isPosted)
         }
-        if mustWake { loop.post { [self] in listener.withLock { $0 }?.wake() } }
+        guard mustWake else { return isTaken }
+        let wake: @Sendable () -> Void = { [self] in listener.withLock { $0 }?.wake() }
+        if runsIdleLoop { loop.perform(wake) } else { loop.post(wake) }
         return isTaken
     }
 }

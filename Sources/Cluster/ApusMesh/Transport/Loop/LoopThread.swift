@@ -1,17 +1,13 @@
+import ApusStorage
 import CApusLibUV
+import Foundation
 import Synchronization
 
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
-
 /// The thread of an `EventLoop`. It runs jobs between libuv's polls, and wakes up when another thread submits
-/// a job.
+/// a job. It sleeps outside libuv, so that another thread can own the idle loop for a moment (R29).
 ///
-/// `@unchecked Sendable`: a lock protects `workQueue`, and `uv_async_send` is thread-safe. All other mutable
-/// state is accessed only on this thread (see `isCurrent`).
+/// `@unchecked Sendable`: a lock protects `workQueue`, and `uv_async_send` is thread-safe. Only the thread
+/// that has locked `ownership` accesses libuv and the other mutable state (see `isCurrent`).
 package final class LoopThread: @unchecked Sendable {
     private enum Work {
         case job(UnownedJob)
@@ -34,6 +30,9 @@ package final class LoopThread: @unchecked Sendable {
     private let name: String
     private let onExit: @Sendable (CInt) -> Void
     private let workQueue = Mutex(WorkQueue())
+    /// The lock of the loop. Its value is the loop time at which the poll of this thread times out.
+    private let ownership: Mutex<UInt64> = Mutex(0)
+    /// The thread that has locked `ownership`, or 0.
     private let threadID = Atomic<UInt>(0)
     private weak var owner: EventLoop?
     private var work: [Work] = []
@@ -43,6 +42,14 @@ package final class LoopThread: @unchecked Sendable {
     private var reusableBuffer: [Work] = []
     /// The maximum number of job rounds between polls, so that jobs that enqueue more jobs cannot starve I/O.
     private static let roundsMax = 16
+    #if os(Linux)
+    /// Before libuv 1.44, `uv_backend_timeout` ignores sockets that epoll does not watch yet.
+    private static let runMode: uv_run_mode =
+        uv_version() >= 0x01_2C_00 && (lead(1) || lead(3)) ? UV_RUN_NOWAIT : UV_RUN_DEFAULT
+    #else
+    /// Not every system can poll a kqueue, so the thread sleeps in libuv and never releases the loop.
+    private static let runMode: uv_run_mode = UV_RUN_DEFAULT
+    #endif
 
     init(name: String, whenEnded: @escaping @Sendable (CInt) -> Void) {
         self.name = name
@@ -73,56 +80,54 @@ package final class LoopThread: @unchecked Sendable {
         // The mesh cannot run without a loop. Trapping at startup loses no acknowledged data.
         precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")
         startedAt = uv_now(loop)
+        // Any thread may write to a reset connection, which must fail instead of killing the process.
+        signal(SIGPIPE, SIG_IGN)
         let me = Unmanaged.passUnretained(self).toOpaque()
-        uv_async_init(loop, wakeUpHandle) { LoopThread.fromHandle($0)?.collectQueuedWork() }
+        uv_async_init(loop, wakeUpHandle) { LoopThread.fromContext($0?.pointee.data)?.collectQueuedWork() }
         uv_prepare_init(loop, prepareHandle)
         uv_check_init(loop, checkHandle)
         uv_idle_init(loop, idleHandle)
         wakeUpHandle.pointee.data = me
         prepareHandle.pointee.data = me
         checkHandle.pointee.data = me
-        uv_prepare_start(prepareHandle) { LoopThread.fromHandle($0)?.drain() }
-        uv_check_start(checkHandle) { LoopThread.fromHandle($0)?.drain() }
-        #if os(Linux)
-        var thread = uv_thread_t()
-        #else
-        var thread: uv_thread_t?
-        #endif
-        let context = Unmanaged.passRetained(self)
-        let started = uv_thread_create(
-            &thread,
-            { raw in
-                guard let raw else { return }
-                Unmanaged<LoopThread>.fromOpaque(raw).takeRetainedValue().run()
-            }, context.toOpaque())
-        // The mesh cannot run without its thread. Trapping at startup loses no acknowledged data.
-        precondition(started == 0, "cannot create a thread: \(UVError(started))")
-        if let thread = thread as uv_thread_t? { pthread_detach(thread) }
+        uv_prepare_start(prepareHandle) { LoopThread.fromContext($0?.pointee.data)?.drain() }
+        uv_check_start(checkHandle) { LoopThread.fromContext($0?.pointee.data)?.drain() }
+        Thread.detach(named: name) { [self] in run() }
     }
 
-    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_async_t>?) -> LoopThread? {
-        handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
-    }
-    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_prepare_t>?) -> LoopThread? {
-        handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
-    }
-    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_check_t>?) -> LoopThread? {
-        handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
+    private static func fromContext(_ data: UnsafeMutableRawPointer?) -> LoopThread? {
+        data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
     }
 
     private func run() {
-        threadID.store(Self.currentThread, ordering: .releasing)
-        // Block SIGPIPE, so that writing to a reset connection returns an error instead of killing the
-        // process.
-        var signals = sigset_t()
-        sigemptyset(&signals)
-        sigaddset(&signals, SIGPIPE)
-        pthread_sigmask(SIG_BLOCK, &signals, nil)
-        nameThread()
-        uv_run(loop, UV_RUN_DEFAULT)
+        var events: pollfd = pollfd(fd: uv_backend_fd(loop), events: Int16(POLLIN), revents: 0)
+        var isAlive: Bool = true
+        while isAlive {
+            let timeoutMillis: CInt = ownership.withLock { wakeTime in
+                let next = runAsOwner { isAlive = uv_run(loop, Self.runMode) != 0 }
+                wakeTime = next.wakeTime
+                return next.timeoutMillis
+            }
+            if timeoutMillis != 0 { poll(&events, 1, timeoutMillis) }
+        }
         onExit(uv_loop_close(loop))
     }
 
+    /// Runs `body` and the pending jobs, and returns when libuv must run next. Lock `ownership` first.
+    private func runAsOwner(_ body: () -> Void) -> (timeoutMillis: CInt, wakeTime: UInt64) {
+        threadID.store(Self.currentThread, ordering: .relaxed)
+        defer { threadID.store(0, ordering: .relaxed) }
+        body()
+        drain()
+        uv_update_time(loop)
+        let timeout: CInt = uv_backend_timeout(loop)
+        return (timeout, timeout < 0 ? .max : uv_now(loop) + UInt64(timeout))
+    }
+
+    private static let leads: [Bool] = ["0", "1", "2", "3"].map {
+        ProcessInfo.processInfo.environment["APUS_TRIAL_LEADS"]?.contains($0 as Character) ?? true
+    }
+    package static func lead(_ number: Int) -> Bool { leads[number] }
     var isCurrent: Bool { threadID.load(ordering: .relaxed) == Self.currentThread }
 
     private static var currentThread: UInt {
@@ -139,6 +144,18 @@ package final class LoopThread: @unchecked Sendable {
 
     /// Runs `body` on this thread, after the work that is already queued.
     func post(_ body: @escaping @Sendable () -> Void) { enqueue(.call(body)) }
+
+    /// Like `post`, but if the loop is idle, the calling thread runs `body` and the work that it causes.
+    func perform(_ body: @escaping @Sendable () -> Void) {
+        let isIdle: Bool = threadID.load(ordering: .relaxed) == 0 && workQueue.withLock { $0.work.isEmpty }
+        guard isIdle else { return post(body) }
+        let mustWake: Bool? = ownership.withLockIfAvailable { wakeTime in
+            work.append(.call(body))
+            return runAsOwner { uv_update_time(loop) }.wakeTime < wakeTime
+        }
+        guard let mustWake else { return post(body) }
+        if mustWake { uv_async_send(wakeUpHandle) }
+    }
 
     private func enqueue(_ new: Work) {
         if isCurrent { return work.append(new) }
@@ -205,15 +222,4 @@ package final class LoopThread: @unchecked Sendable {
 
     /// Runs `body` after the jobs of the current round. Must be called on this thread.
     package func atEndOfRound(_ body: @escaping @Sendable () -> Void) { endOfRoundWork.append(.call(body)) }
-
-    private func nameThread() {
-        #if os(Linux)
-        // Use procfs, because glibc's `pthread_setname_np` is not visible to Swift.
-        let file = open("/proc/thread-self/comm", O_WRONLY)
-        guard file >= 0 else { return }
-        let bytes = Array(name.utf8.prefix(15))
-        _ = bytes.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
-        close(file)
-        #endif
-    }
 }
