@@ -1,21 +1,14 @@
-import ApusBase
 import ApusProtocol
 import Logging
 import NIOCore
 import NIOWebSocket
 
-/// Serves one WebSocket on its event loop, by performing the I/O that `ClientSession` requests.
+/// Serves one WebSocket on its event loop, by performing the I/O that `WebSocketConnectionState` and
+/// `ClientSession` request.
 final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, TokenHolder {
     typealias InboundIn = WebSocketFrame
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
-
-    private enum Phase {
-        case open
-        /// A close frame is queued or sent. Input is discarded.
-        case closing
-        case closed
-    }
 
     private let gateway: GatewayContext
     private let inbox: LoopWorkQueue
@@ -24,25 +17,20 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     /// The client's credentials, from the upgrade request or from `hello`.
     private var credentials: ClientAuth
     private var context: ChannelHandlerContext?
-    private var phase = Phase.open
+    private var state = WebSocketConnectionState<ClientFrame>()
     private var session: ClientSession
     private var codec: WebSocketCodec
-    /// Covers the incomplete message and the messages in `heldFrames`.
+    /// Covers the incomplete message and the frames that `state` holds.
     private var input: BufferReservation = BufferReservation()
     /// Covers the output that the socket has not accepted.
     private var output: BufferReservation = BufferReservation()
     /// Cover the large requests that have no reply yet, keyed by request ID.
     private var requestReservations: [UInt64: BufferReservation] = [:]
-    private var isReadPending = false
     private var mapRequests: [UInt64: Task<Void, Never>] = [:]
     /// The reply channels of the requests that accept a streamed reply, keyed by request ID.
     private var channels: [UInt64: ReplyChannel] = [:]
     private lazy var connectionID = session.session.map(ConnectionID.init(hashing:))
     var pendingDeliveries: Int = 0
-    private var isReading = false
-    /// Whether authorization is pending. Reading pauses, and later frames wait in `heldFrames`.
-    private var awaitsAuth = false
-    private var heldFrames = CircularBuffer<(frame: ClientFrame, bytes: Int)>(initialCapacity: 1)
     /// The timer that limits how long reading stays paused.
     private var pauseTimer: Scheduled<Void>?
 
@@ -84,7 +72,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        phase = .closed
+        state.disconnect()
         releaseResources()
         context.fireChannelInactive()
     }
@@ -98,7 +86,6 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         mapRequests = [:]
         for channel in channels.values { channel.close() }
         (channels, requestReservations, input) = ([:], [:], BufferReservation())
-        heldFrames.removeAll()
         codec.discardFragments()
         decoder.discardsInput = true
         pauseTimer.take()?.cancel()
@@ -114,13 +101,13 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     // MARK: Input
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard phase == .open else { return }
-        isReading = true
+        guard state.isOpen else { return }
+        state.isReading = true
         switch codec.receive(unwrapInboundIn(data)) {
         case .nothing: break
         case .frame(let frame, let bytes):
             let frame: ClientFrame = gateway.configuration.kindAliases.resolve(frame)
-            if awaitsAuth { heldFrames.append((frame, bytes)) } else { perform(frame, bytes: bytes) }
+            if !state.hold(frame, bytes: bytes) { perform(frame, bytes: bytes) }
         case .invalid(let reply?, _) where session.hasReceivedHello: append(reply)
         case .invalid(_, let reason), .close(let reason): close(reason)
         case .ping(let payload): append(opcode: 10, payload)
@@ -128,15 +115,15 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        isReading = false
+        state.isReading = false
         reserveInput()
         flush()
         context.fireChannelReadComplete()
     }
 
     private func reserveInput() {
-        guard phase == .open else { return }
-        let bytes: Int = heldFrames.reduce(decoder.bufferedBytes + codec.fragmentBytes) { $0 + $1.bytes }
+        guard state.isOpen else { return }
+        let bytes: Int = decoder.bufferedBytes + codec.fragmentBytes + state.heldBytes
         if !input.resize(to: bytes, .input, in: gateway.buffers) { close(.buffersFull) }
     }
 
@@ -145,8 +132,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             credentials.setToken(token)
             // Validate the token now, so that its expiry closes the connection even if no request is sent.
             let then = { [self] (_: KindDecision) in credentials.markAccepted(ifValidAt: gateway.access) }
-            awaitsAuth = gateway.access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, then))
-            if !awaitsAuth { then(.notEvaluated) }
+            state.awaitsAuth = gateway.access.awaitKey(
+                for: credentials, reply: inbox.authCallback(for: self, then))
+            if !state.awaitsAuth { then(.notEvaluated) }
         }
         if case .renewToken(let id, let token) = frame, session.hasReceivedHello {
             return renew(token, id: id)
@@ -163,16 +151,16 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             }
             if reservation.bytes > 0 { requestReservations[id] = reservation }
             if case .request(_, let frame) = frame { prepare(&request, id: id, from: frame) }
-            awaitsAuth = gateway.access.authorizeKind(
+            state.awaitsAuth = gateway.access.authorizeKind(
                 of: request.target, about: .init(request.operation), credentials,
                 reply: inbox.authCallback(for: self) { [request] in self.submit(request, id: id, $0) })
-            if !awaitsAuth { submit(request, id: id, .notEvaluated) }
+            if !state.awaitsAuth { submit(request, id: id, .notEvaluated) }
         case .subscribe(let asked):
             let then = { [self] in if subscribe(asked, $0) { append(.subscribed(id: asked.id)) } }
-            awaitsAuth = gateway.access.authorizeKind(
+            state.awaitsAuth = gateway.access.authorizeKind(
                 of: asked.actor, about: .init(event: asked.event), credentials,
                 reply: inbox.authCallback(for: self, then))
-            if !awaitsAuth { then(.notEvaluated) }
+            if !state.awaitsAuth { then(.notEvaluated) }
         case .abandon(let token): gateway.service.abandon(token)
         case .map(let id, let after, let waitMillis):
             requestMap(id, .map(after: after, waitMillis: waitMillis))
@@ -186,8 +174,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         let then = { [self] (_: KindDecision) in
             append(gateway.access.renew(&credentials, as: renewed, id: id))
         }
-        awaitsAuth = gateway.access.awaitKey(for: renewed, reply: inbox.authCallback(for: self, then))
-        if !awaitsAuth { then(.notEvaluated) }
+        state.awaitsAuth = gateway.access.awaitKey(for: renewed, reply: inbox.authCallback(for: self, then))
+        if !state.awaitsAuth { then(.notEvaluated) }
     }
 
     private func prepare(_ request: inout ActorRequest, id: UInt64, from frame: RequestFrame) {
@@ -238,7 +226,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     /// Resumes the subscriptions and streams that were paused for a slow reader.
     private func resumeSubscriptions() {
-        guard phase == .open else { return }
+        guard state.isOpen else { return }
         for asked in session.takeResumable() { _ = subscribe(asked, .allowed) }
         sendStreams()
         if codec.hasOutput { flush() }
@@ -260,7 +248,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     // MARK: Deliveries
 
     func receive(_ delivery: Delivery) {
-        guard phase == .open else { return }
+        guard state.isOpen else { return }
         switch delivery {
         case .reply(let id, let result):
             guard session.streams.contains(id) else { return finish(id, result) }
@@ -298,11 +286,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             case .failure(let error): append(.error(id: id, error))
             }
         case .verdict(let verdict, let then):
-            awaitsAuth = false
+            state.awaitsAuth = false
             then.value(verdict)
-            while !awaitsAuth, phase == .open, let held = heldFrames.popFirst() {
-                perform(held.frame, bytes: held.bytes)
-            }
+            while let held = state.takeHeldFrame() { perform(held.frame, bytes: held.bytes) }
             reserveInput()
         case .document, .response, .result: break
         }
@@ -326,7 +312,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     /// Sends stream values until half the output budget is used, which leaves room for replies and events.
     private func sendStreams() {
-        while phase == .open, session.outbound.isLow, let next = session.streams.next() {
+        while state.isOpen, session.outbound.isLow, let next = session.streams.next() {
             switch next {
             case .end(let id, let result): finish(id, result)
             case .value(let id, let frame, let cost):
@@ -350,7 +336,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     /// Writes the buffered frames. Does nothing during a read, because `channelReadComplete` flushes.
     private func flush() {
-        guard context != nil, let socket = activity.context, !isReading, phase != .closed else { return }
+        guard context != nil, let socket = activity.context, state.mayWrite else { return }
         sendStreams()
         if codec.hasOutput {
             let (buffer, frames) = codec.takeOutput()
@@ -379,20 +365,19 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     }
 
     func read(context: ChannelHandlerContext) {
-        isReadPending = true
+        state.isReadPending = true
         resumeReading()
     }
 
     private func resumeReading() {
-        guard isReadPending, let context else { return }
-        // While closing, keep reading and discarding input to detect the peer's close.
-        if phase == .open {
-            guard !awaitsAuth else { return }
-            guard session.mayRead() else { return startPauseTimer(on: context.eventLoop) }
+        guard let context else { return }
+        switch state.nextRead(hasRoom: session.mayRead()) {
+        case .nothing: break
+        case .pause: startPauseTimer(on: context.eventLoop)
+        case .read:
+            pauseTimer.take()?.cancel()
+            context.read()
         }
-        pauseTimer.take()?.cancel()
-        isReadPending = false
-        context.read()
     }
 
     private func startPauseTimer(on loop: any EventLoop) {
@@ -408,19 +393,17 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     // MARK: Closing
 
     private func abort() {
-        phase = .closed
+        state.disconnect()
         context?.close(promise: nil)
     }
 
     private func closeIfDrained() {
-        if phase == .open, session.isDrained { close(.stopping) }
+        if state.isOpen, session.isDrained { close(.stopping) }
     }
 
     /// Sends a close frame, and closes the channel when the peer closes or the linger time ends.
     private func close(_ reason: CloseReason) {
-        guard phase == .open, let context else { return }
-        isReading = false
-        phase = .closing
+        guard let context, state.beginClosing() else { return }
         releaseResources()
         append(opcode: 8, [UInt8(reason.code >> 8), UInt8(reason.code & 0xFF)] + Array(reason.text.utf8))
         flush()
