@@ -1,12 +1,7 @@
 import ApusBase
 import ApusProtocol
-import Synchronization
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
+import Synchronization
 
 /// The date strategies for user values. Decoding accepts numbers and common text formats. Encoding uses the
 /// `DateMarker` format.

@@ -1,10 +1,5 @@
 import ApusProtocol
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Decodes a stored value, filling in missing fields from their default values.
 ///

@@ -1,11 +1,6 @@
 import ApusBase
 import ApusProtocol
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Encodes and decodes user values, such as state, inputs and results. The format is JSON, so that people and
 /// tools can read stored data. All functions are thread-safe.

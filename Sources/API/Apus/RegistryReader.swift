@@ -10,15 +10,18 @@ package enum RegistryReader {
             guard let definition = child.value as? any DurableActor, let label = child.label else { continue }
             _ = try ActorKind(label)
             let kind = kind(definition, named: label)
-            guard hasStorableOutput(definition) else { throw InvalidRunOutput(kind: label) }
+            guard hasStorableOutput(definition) else {
+                throw SetupError("\(label): the return type of \"run\" must be Codable and Sendable")
+            }
             _ = try ActorKind(kind.name)
             try kind.checkEvolution()
             try checkDeadLetters(of: kind)
-            try InvalidSearchAttributes.check(kind)
+            try kind.checkSearchAttributes()
             try kind.retention.validate(kind: label)
             try InvalidAuthorize.check(definition, kind: label)
             if let event = kind.events.first(where: { $0.hasPrefix("@") }) {
-                throw EventNameReserved(kind: kind.name, event: event)
+                // The prefix is reserved for built-in events such as `@changes`.
+                throw SetupError("\(kind.name): event name \"\(event)\" must not start with @")
             }
             kinds.append(kind)
         }
@@ -32,7 +35,10 @@ package enum RegistryReader {
         for (name, queue) in kind.queues.sorted(by: { $0.key < $1.key }) {
             guard let deadLetter = queue.rules.deadLetterQueue else { continue }
             guard deadLetter != name, let other = kind.queues[deadLetter], other.bodyType == queue.bodyType
-            else { throw InvalidDeadLetter(kind: kind.name, queue: name, deadLetterQueue: deadLetter) }
+            else {
+                let wanted: String = "a separate dead-letter queue \"\(deadLetter)\" with the same body type"
+                throw SetupError("\(kind.name): queue \"\(name)\" needs \(wanted)")
+            }
         }
     }
 
@@ -45,32 +51,5 @@ package enum RegistryReader {
         _ definition: Definition, named name: String
     ) -> any ActorKindDefinition {
         KindDefinition(name: name, definition: definition)
-    }
-}
-
-/// The error for an event name that starts with `@`, which is reserved for built-in events such as
-/// `@changes`.
-package struct EventNameReserved: Error, CustomStringConvertible {
-    var kind: String
-    var event: String
-    package var description: String { "\(kind): event name \"\(event)\" must not start with @" }
-}
-
-/// The error for a `run` method whose return type cannot be stored.
-package struct InvalidRunOutput: Error, CustomStringConvertible {
-    var kind: String
-    package var description: String { "\(kind): the return type of \"run\" must be Codable and Sendable" }
-}
-
-/// The error for a dead-letter queue that is missing, is the source queue, or has another body type.
-package struct InvalidDeadLetter: Error, CustomStringConvertible {
-    var kind: String
-    var queue: String
-    var deadLetterQueue: String
-    package var description: String {
-        """
-        \(kind): queue "\(queue)" needs a separate dead-letter queue "\(deadLetterQueue)" with the same body \
-        type
-        """
     }
 }

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// How long a kind keeps finished runs and idle actors before it deletes them.
 ///
 /// ```swift
@@ -49,18 +51,9 @@ public struct RetentionPolicy: Hashable, Sendable {
     /// The shortest of the periods; nil if the policy deletes nothing.
     package var shortestPeriod: Duration? { [completed, failed, cancelled, idle].compactMap { $0 }.min() }
 
-    func validate(kind: String) throws(RetentionPeriodTooShort) {
+    func validate(kind: String) throws(SetupError) {
         guard let period = shortestPeriod, period < .seconds(1) else { return }
-        throw RetentionPeriodTooShort(kind: kind, period: period)
-    }
-}
-
-/// The error for a retention period below the minimum of one second.
-package struct RetentionPeriodTooShort: Error, CustomStringConvertible {
-    var kind: String
-    var period: Duration
-
-    package var description: String {
-        "\(kind): a retention period must be at least one second, not \(period); use nil to keep actors"
+        throw SetupError(
+            "\(kind): a retention period must be at least one second, not \(period); use nil to keep actors")
     }
 }

@@ -102,12 +102,10 @@ extension KindDefinition {
     }
 }
 
-/// The error for search attributes that cannot be indexed.
-package struct InvalidSearchAttributes: Error, CustomStringConvertible {
-    package let description: String
-
-    static func check(_ kind: any ActorKindDefinition) throws(InvalidSearchAttributes) {
-        let names = kind.attributeSchema.attributes.map(\.name)
+extension ActorKindDefinition {
+    /// Throws if the search attributes cannot be indexed.
+    func checkSearchAttributes() throws(SetupError) {
+        let names = attributeSchema.attributes.map(\.name)
         var problem: String?
         if names.count > AttributeSchema.countMax {
             problem = "\(names.count) search attributes exceed the limit of \(AttributeSchema.countMax)"
@@ -116,6 +114,6 @@ package struct InvalidSearchAttributes: Error, CustomStringConvertible {
         } else if let name = zip(names, names.dropFirst()).first(where: { $0 == $1 })?.0 {
             problem = "two search attributes are named \"\(name)\""
         }
-        if let problem { throw InvalidSearchAttributes(description: "\(kind.name): \(problem)") }
+        if let problem { throw SetupError("\(name): \(problem)") }
     }
 }

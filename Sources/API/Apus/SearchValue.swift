@@ -1,10 +1,5 @@
 import ApusBase
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A type that a search attribute can have: a string, an integer, a `Double`, a `Bool`, a date or a `UUID`.
 ///

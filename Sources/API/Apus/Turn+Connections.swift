@@ -1,5 +1,4 @@
 import ApusActorCore
-import ApusProtocol
 
 extension Turn {
     /// The connection of the client whose request started this turn, or `nil` if that client has none.

@@ -1,12 +1,7 @@
 import ApusActorCore
 import ApusBase
 import ApusProtocol
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Scheduled actions.
 ///

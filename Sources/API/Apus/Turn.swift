@@ -43,20 +43,6 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     var deferredError: (any Error)?
     private(set) var discardsUnreadValues: Bool = false
 
-    init(
-        state: Definition.State, key: ActorKey, now: Timestamp, db: Database, scheduledAt: Timestamp?,
-        scheduleNumber: UInt64, memory: Definition.MakeMemoryOutput, instance: TypedInstance<Definition>
-    ) {
-        self.state = state
-        self.key = key
-        self.now = now
-        self.db = db
-        self.scheduledAt = scheduledAt
-        self.scheduleNumber = scheduleNumber
-        self.memory = memory
-        self.instance = instance
-    }
-
     /// The actor struct, which provides its dependencies.
     public var definition: Definition { instance.definition }
 

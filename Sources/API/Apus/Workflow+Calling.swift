@@ -1,6 +1,5 @@
 import ApusBase
 import ApusProtocol
-import ApusWorkflowCore
 
 extension Workflow {
     /// Sends a message to another actor exactly once. Creates that actor if necessary.

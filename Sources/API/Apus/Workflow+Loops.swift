@@ -1,5 +1,3 @@
-import ApusWorkflowCore
-
 /// The outcome of a loop iteration: repeat, or finish with a result.
 public enum LoopStep<Result: Sendable>: Sendable {
     case again

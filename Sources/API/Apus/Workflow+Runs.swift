@@ -1,6 +1,5 @@
 import ApusBase
 import ApusProtocol
-import ApusWorkflowCore
 
 /// The effect on a child run when its parent ends.
 public enum EndOfParent: Sendable {

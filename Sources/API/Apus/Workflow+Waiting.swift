@@ -1,11 +1,6 @@
 import ApusBase
 import ApusWorkflowCore
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 extension Workflow {
     /// Waits for a duration, across restarts and hibernation.

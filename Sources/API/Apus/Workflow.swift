@@ -24,18 +24,7 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
     let branch: WorkflowCore.Node
     let path: HistoryPath
     /// The number of random values generated in this scope.
-    private var randomCount: UInt64 = 0
-
-    init(
-        instance: TypedInstance<Definition>, driver: any RunDriver, scope: WorkflowCore.Node,
-        branch: WorkflowCore.Node, path: HistoryPath
-    ) {
-        self.instance = instance
-        self.driver = driver
-        self.scope = scope
-        self.branch = branch
-        self.path = path
-    }
+    var randomCount: UInt64 = 0
 
     /// The actor's key.
     public var key: ActorKey { driver.address.key }

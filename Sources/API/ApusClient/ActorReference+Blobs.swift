@@ -1,7 +1,5 @@
 import Apus
-import ApusBase
 import ApusProtocol
-import ApusTransport
 
 extension ActorReference {
     /// The actor's blobs. Transfers continue after a lost connection or a failover.

@@ -1,7 +1,6 @@
 import Apus
 import ApusBase
 import ApusProtocol
-import ApusTransport
 import Logging
 
 /// A client whose kinds, actions, queues and events are typed by a registry.

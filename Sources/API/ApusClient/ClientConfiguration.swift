@@ -1,5 +1,3 @@
-import ApusProtocol
-
 /// The settings of a client.
 public struct ClientConfiguration: Sendable {
     /// The access token, for nodes that require authentication.

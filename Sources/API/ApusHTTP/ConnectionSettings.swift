@@ -1,14 +1,9 @@
 import Apus
 import ApusTLS
 import AsyncHTTPClient
+import Foundation
 import NIOCore
 import NIOSSL
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
 
 /// The proxy and TLS settings for outgoing requests, read from environment variables such as `https_proxy`.
 struct ConnectionSettings: Sendable {

@@ -1,6 +1,3 @@
-import Apus
-import ApusProtocol
-
 /// An HTTP client for steps, whose requests can be cancelled at any moment.
 ///
 /// ```swift

@@ -1,10 +1,5 @@
 import Apus
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// An HTTP response.
 public struct HTTPAnswer: Sendable {

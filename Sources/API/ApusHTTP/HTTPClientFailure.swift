@@ -2,16 +2,11 @@ import Apus
 import ApusTLS
 import ApusTransport
 import AsyncHTTPClient
+import Foundation
 import NIOCore
 import NIOHTTP1
 import NIOHTTP2
 import NIOSSL
-
-#if canImport(Glibc)
-import Glibc
-#else
-import Darwin
-#endif
 
 /// Classifies an error from async-http-client or SwiftNIO, to determine whether the request can be resent.
 struct HTTPClientFailure {

@@ -1,10 +1,5 @@
 import ApusBase
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Parses dates in HTTP headers.
 enum HTTPDate {

@@ -2,17 +2,12 @@ import Apus
 import ApusTLS
 import ApusTracing
 import AsyncHTTPClient
+import Foundation
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import Synchronization
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
 
 /// Sends requests through async-http-client. It limits concurrency for each server, resends requests when
 /// that is safe, and follows redirects.

@@ -1,12 +1,7 @@
+import Foundation
 import NIOCore
 import NIOPosix
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#else
-import Darwin
-#endif
 
 /// Suspends requests to one server until `Admission` admits or rejects them.
 final class ServerGate: Sendable {

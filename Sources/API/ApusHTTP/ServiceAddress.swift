@@ -1,10 +1,5 @@
 import Apus
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A validated URL, split into its server and its request target.
 struct ServiceAddress: Hashable, Sendable {

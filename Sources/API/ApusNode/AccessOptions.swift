@@ -26,8 +26,7 @@ struct AccessOptions: ParsableArguments {
             Without authentication, also accept requests for this domain name, such as apus.example.com or \
             *.example.com. Repeat for several names. Environment: APUS_ALLOW_HOST (space-separated).
             """, valueName: "name"))
-    var allowHost: [String] =
-        ServeCommand.environment("APUS_ALLOW_HOST")?.split(separator: " ").map(String.init) ?? []
+    var allowHost: [String] = ServeCommand.list("APUS_ALLOW_HOST")
 
     @Option(
         help: ArgumentHelp(

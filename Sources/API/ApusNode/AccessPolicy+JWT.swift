@@ -1,3 +1,4 @@
+import ApusBase
 import ApusGateway
 import ApusServer
 import Logging
@@ -10,10 +11,10 @@ import ApusHTTP
 
 extension AccessPolicy {
     /// Accepts the tokens of these issuers in addition to stored tokens.
-    mutating func accept(_ issuers: [JWTIssuer], logger: Logger) async throws(InvalidJWTIssuer) {
+    mutating func accept(_ issuers: [JWTIssuer], logger: Logger) async throws(SetupError) {
         guard !issuers.isEmpty else { return }
         guard requiresTokens else {
-            throw InvalidJWTIssuer("JWTs need authentication to be enabled; add --operator-token-file FILE")
+            throw SetupError("JWTs need authentication to be enabled; add --operator-token-file FILE")
         }
         jwtVerifier = try await TrustedIssuers(issuers, logger: logger, download: Self.download)
     }
@@ -25,10 +26,10 @@ extension AccessPolicy {
         // Following redirects is safe, because the client never follows one from HTTPS to HTTP.
         call.followsRedirects = true
         let answer = try await HTTP.send(call)
-        guard answer.status == 200 else { throw InvalidJWTIssuer("the response has status \(answer.status)") }
+        guard answer.status == 200 else { throw SetupError("the response has status \(answer.status)") }
         return answer.body
         #else
-        throw InvalidJWTIssuer("the JWT trait is disabled")
+        throw SetupError("the JWT trait is disabled")
         #endif
     }
 }

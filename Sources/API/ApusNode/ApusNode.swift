@@ -11,12 +11,6 @@ import Logging
 import NIOCore
 import NIOPosix
 
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
-
 /// A server for the actors of a registry.
 ///
 /// ```swift
@@ -76,7 +70,6 @@ public enum ApusNode {
             dataDirectory: command.data, host: listen.host, port: listen.port,
             cluster: command.membership.configuration)
         configuration.ownsProcess = true
-        try configuration.checkDataDirectory()
         try command.threads.apply(to: &configuration)
         try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion
@@ -116,7 +109,8 @@ public enum ApusNode {
     private static func pausedKinds(of registry: some Registry, _ names: [String]) throws -> Set<String> {
         let known = try RegistryReader.kinds(of: registry).map(\.name)
         for name in names where name != "*" && !known.contains(name) {
-            throw UnknownKind(name: name, knownNames: known)
+            let list: String = known.sorted().joined(separator: ", ")
+            throw SetupError("unknown kind \"\(name)\" in --pause; expected one of: \(list)")
         }
         return Set(names)
     }
@@ -160,14 +154,5 @@ public enum ApusNode {
             _ = Array("\(text)\n".utf8).withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
         }
         LogQueue.shared.add(byteCount: text.utf8.count, write: { writeLine(text) }, reportDrops: writeLine)
-    }
-}
-
-private struct UnknownKind: Error, CustomStringConvertible {
-    var name: String
-    var knownNames: [String]
-
-    var description: String {
-        "unknown kind \"\(name)\" in --pause; expected one of: \(knownNames.sorted().joined(separator: ", "))"
     }
 }

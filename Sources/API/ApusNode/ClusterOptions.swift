@@ -82,21 +82,15 @@ struct ClusterOptions: ParsableArguments {
     var journalMib: Int?
 
     func validate() throws {
-        if let text = ServeCommand.environment("APUS_JOURNAL_MIB"), Int(text) == nil {
-            throw ValidationError("APUS_JOURNAL_MIB is \"\(text)\"; expected a number")
-        }
+        _ = try ServeCommand.value("APUS_JOURNAL_MIB", as: Int.self, expected: "a number")
         guard resolvedJournalMiB.map({ 1...65_536 ~= $0 }) ?? true else {
             throw ValidationError("--journal-mib must be between 1 and 65536")
         }
         for name in ["APUS_ADVERTISE_CLIENTS", "APUS_JOIN"] {
-            if let text = ServeCommand.environment(name), ClientURL(argument: text) == nil {
-                throw ValidationError("\(name) is \"\(text)\"; expected HOST:PORT or https://HOST:PORT")
-            }
+            _ = try ServeCommand.value(name, as: ClientURL.self, expected: "HOST:PORT or https://HOST:PORT")
         }
         for name in ["APUS_MESH", "APUS_ADVERTISE"] {
-            if let text = ServeCommand.environment(name), ListenAddress(argument: text) == nil {
-                throw ValidationError("\(name) is \"\(text)\"; expected HOST:PORT")
-            }
+            _ = try ServeCommand.value(name, as: ListenAddress.self, expected: "HOST:PORT")
         }
         guard let configuration else {
             guard advertise == nil, dialFrom == nil, advertiseClients == nil, zone == nil, join == nil,

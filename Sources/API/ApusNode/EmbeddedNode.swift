@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusGateway
 import ApusRuntime
 import ApusServer
@@ -99,7 +100,6 @@ extension ApusNode {
         node.settings.idleOverride = configuration.idle
         node.settings.handlesTraps = configuration.handlesTraps
         node.settings.tunesAllocator = false
-        try node.checkDataDirectory()
         if let bytes = configuration.memoryBytesMax { node.settings.fit(memoryBytes: bytes) }
         if let count = configuration.runningStepsMax { node.settings.runningStepsMax = count }
         node.gateway.access.trustsRemoteClients = configuration.isOpen
@@ -194,15 +194,11 @@ public final class EmbeddedNode: Service {
 }
 
 extension BrowserOrigins {
-    init(allowing texts: [String]) throws(InvalidOrigin) {
+    init(allowing texts: [String]) throws(SetupError) {
         self.init()
-        for text in texts where !allow(text) { throw InvalidOrigin(text: text) }
-    }
-}
-
-struct InvalidOrigin: Error, CustomStringConvertible {
-    var text: String
-    var description: String {
-        "\"\(text)\" is not a valid origin; expected https://HOST, http://HOST:PORT or *"
+        for text in texts where !allow(text) {
+            throw SetupError(
+                "\"\(text)\" is not a valid origin; expected https://HOST, http://HOST:PORT or *")
+        }
     }
 }

@@ -1,13 +1,8 @@
 import Apus
 import ApusProtocol
 import ApusRuntime
+import Foundation
 import Logging
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// A log handler that writes one JSON object per line to standard error.
 ///

@@ -11,7 +11,7 @@ struct JWTOptions: ParsableArguments {
             Accept JWTs from the OpenID Connect provider with this issuer URL. Repeat for several \
             providers. Environment: APUS_OIDC_ISSUER (space-separated).
             """, valueName: "url"))
-    var oidcIssuer: [String] = Self.environmentList("APUS_OIDC_ISSUER")
+    var oidcIssuer: [String] = ServeCommand.list("APUS_OIDC_ISSUER")
 
     @Option(
         name: .customLong("jwks-url"),
@@ -20,7 +20,7 @@ struct JWTOptions: ParsableArguments {
             Accept JWTs from the identity provider that publishes this key set. Repeat it with \
             --jwt-issuer for several providers. Environment: APUS_JWKS_URL (space-separated).
             """, valueName: "url"))
-    var jwksURL: [String] = Self.environmentList("APUS_JWKS_URL")
+    var jwksURL: [String] = ServeCommand.list("APUS_JWKS_URL")
 
     @Option(
         help: ArgumentHelp(
@@ -28,7 +28,7 @@ struct JWTOptions: ParsableArguments {
             Accept JWTs signed with the HMAC secret in this file. Repeat to rotate secrets. Environment: \
             APUS_JWT_SECRET_FILE (space-separated), or APUS_JWT_SECRET for the secret itself.
             """, valueName: "file"))
-    var jwtSecretFile = Self.environmentList("APUS_JWT_SECRET_FILE")
+    var jwtSecretFile = ServeCommand.list("APUS_JWT_SECRET_FILE")
 
     @Option(
         help: ArgumentHelp(
@@ -36,7 +36,7 @@ struct JWTOptions: ParsableArguments {
             Accept JWTs that this PEM public key verifies. Repeat to rotate keys. Environment: \
             APUS_JWT_PUBLIC_KEY_FILE (space-separated).
             """, valueName: "file"))
-    var jwtPublicKeyFile = Self.environmentList("APUS_JWT_PUBLIC_KEY_FILE")
+    var jwtPublicKeyFile = ServeCommand.list("APUS_JWT_PUBLIC_KEY_FILE")
 
     @Option(
         help: ArgumentHelp(
@@ -45,7 +45,7 @@ struct JWTOptions: ParsableArguments {
             several issuers. Environment: APUS_JWT_ISSUER, or APUS_JWT_ISSUERS (space-separated).
             """, valueName: "issuer"))
     var jwtIssuer: [String] =
-        Self.environmentValue("APUS_JWT_ISSUER") + Self.environmentList("APUS_JWT_ISSUERS")
+        Self.environmentValue("APUS_JWT_ISSUER") + ServeCommand.list("APUS_JWT_ISSUERS")
 
     @Option(
         help: ArgumentHelp(
@@ -54,7 +54,7 @@ struct JWTOptions: ParsableArguments {
             APUS_JWT_AUDIENCES (space-separated).
             """, valueName: "audience"))
     var jwtAudience: [String] =
-        Self.environmentValue("APUS_JWT_AUDIENCE") + Self.environmentList("APUS_JWT_AUDIENCES")
+        Self.environmentValue("APUS_JWT_AUDIENCE") + ServeCommand.list("APUS_JWT_AUDIENCES")
 
     @Option(
         help: ArgumentHelp(
@@ -62,7 +62,7 @@ struct JWTOptions: ParsableArguments {
             A claim that can name the audience in addition to `aud`, such as azp or client_id. Environment: \
             APUS_JWT_AUDIENCE_CLAIM (space-separated).
             """, valueName: "claim"))
-    var jwtAudienceClaim: [String] = Self.environmentList("APUS_JWT_AUDIENCE_CLAIM")
+    var jwtAudienceClaim: [String] = ServeCommand.list("APUS_JWT_AUDIENCE_CLAIM")
 
     @Option(
         help: ArgumentHelp(
@@ -70,14 +70,14 @@ struct JWTOptions: ParsableArguments {
             Accept only these algorithms, instead of HS256 for secrets and RS256, ES256 and EdDSA for \
             public keys. Environment: APUS_JWT_ALGORITHM (space-separated).
             """, valueName: "names"))
-    var jwtAlgorithm = Self.environmentList("APUS_JWT_ALGORITHM")
+    var jwtAlgorithm = ServeCommand.list("APUS_JWT_ALGORITHM")
 
     @Option(
         help: ArgumentHelp(
             """
             The scopes of JWTs without an `apus.may` claim, such as call,follow. Environment: APUS_JWT_MAY.
             """, valueName: "scopes"))
-    var jwtMay = Self.environmentList("APUS_JWT_MAY")
+    var jwtMay = ServeCommand.list("APUS_JWT_MAY")
 
     @Option(
         help: ArgumentHelp(
@@ -85,7 +85,7 @@ struct JWTOptions: ParsableArguments {
             Restrict JWTs without an `apus.kinds` claim to this kind. Repeat for several kinds. \
             Environment: APUS_JWT_KIND (space-separated).
             """, valueName: "kind"))
-    var jwtKind = Self.environmentList("APUS_JWT_KIND")
+    var jwtKind = ServeCommand.list("APUS_JWT_KIND")
 
     @Option(
         help: ArgumentHelp(
@@ -93,11 +93,7 @@ struct JWTOptions: ParsableArguments {
             Restrict JWTs without an `apus.keys` claim to this key pattern, in which {sub} is the subject. \
             Repeat for several patterns. Environment: APUS_JWT_KEY (space-separated).
             """, valueName: "pattern"))
-    var jwtKey = Self.environmentList("APUS_JWT_KEY")
-
-    private static func environmentList(_ name: String) -> [String] {
-        ServeCommand.environment(name)?.split(separator: " ").map(String.init) ?? []
-    }
+    var jwtKey = ServeCommand.list("APUS_JWT_KEY")
 
     private static func environmentValue(_ name: String) -> [String] {
         ServeCommand.environment(name).map { [$0] } ?? []

@@ -2,15 +2,9 @@ import ApusBase
 import ApusClusterCore
 import ApusGateway
 import ApusProtocol
-import ApusServer
 import ArgumentParser
+import Foundation
 import Logging
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// The command-line flags of a node. Most can also be set by environment variables.
 struct ServeCommand: ParsableCommand {
@@ -53,8 +47,7 @@ struct ServeCommand: ParsableCommand {
             Allow web pages from this origin, such as https://shop.example, to call the node. Repeat for \
             several origins, or pass * for all. Environment: APUS_ALLOW_ORIGIN (space-separated).
             """, valueName: "origin"))
-    var allowOrigin: [String] =
-        Self.environment("APUS_ALLOW_ORIGIN")?.split(separator: " ").map(String.init) ?? []
+    var allowOrigin: [String] = Self.list("APUS_ALLOW_ORIGIN")
 
     @OptionGroup(title: "Cluster") var membership: ClusterOptions
 
@@ -80,7 +73,7 @@ struct ServeCommand: ParsableCommand {
             Pause every run of this kind on this node until you resume it with `apus runs resume`. Repeat \
             for several kinds, or pass * for all. Environment: APUS_PAUSE (space-separated).
             """, valueName: "kind"))
-    var pause: [String] = Self.environment("APUS_PAUSE")?.split(separator: " ").map(String.init) ?? []
+    var pause: [String] = Self.list("APUS_PAUSE")
 
     @Option(
         help: ArgumentHelp(
@@ -88,7 +81,7 @@ struct ServeCommand: ParsableCommand {
             Serve the actions, queues and runs of this kind as MCP tools at /mcp. Repeat for several kinds, \
             or pass * for all. Environment: APUS_MCP (space-separated).
             """, valueName: "kind"))
-    var mcp: [String] = Self.environment("APUS_MCP")?.split(separator: " ").map(String.init) ?? []
+    var mcp: [String] = Self.list("APUS_MCP")
 
     @Option(
         name: .customLong("log"),
@@ -121,17 +114,11 @@ struct ServeCommand: ParsableCommand {
     var deployCheck: String?
 
     func validate() throws {
-        if let text = Self.environment("APUS_LISTEN"), PlainListener(argument: text) == nil {
-            throw ValidationError("APUS_LISTEN is \"\(text)\"; expected HOST:PORT or none")
-        }
+        _ = try Self.value("APUS_LISTEN", as: PlainListener.self, expected: "HOST:PORT or none")
         _ = try mainAddress
-        if let text = Self.environment("APUS_LOG"), Logger.Level(rawValue: text) == nil {
-            throw ValidationError(
-                "APUS_LOG is \"\(text)\"; expected trace, debug, info, notice, warning, error or critical")
-        }
-        if let text = Self.environment("APUS_LOG_FORMAT"), LogFormat(rawValue: text) == nil {
-            throw ValidationError("APUS_LOG_FORMAT is \"\(text)\"; expected text or json")
-        }
+        let levels: String = "trace, debug, info, notice, warning, error or critical"
+        _ = try Self.value("APUS_LOG", as: Logger.Level.self, expected: levels)
+        _ = try Self.value("APUS_LOG_FORMAT", as: LogFormat.self, expected: "text or json")
         _ = try origins
         for flag in ["idle-seconds", "no-inspector", "no-polling"] {
             let name: String = "APUS_" + flag.uppercased().replacing("-", with: "_")
@@ -177,14 +164,25 @@ struct ServeCommand: ParsableCommand {
         getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
+    /// Returns the space-separated values of the environment variable `name`.
+    static func list(_ name: String) -> [String] {
+        environment(name)?.split(separator: " ").map(String.init) ?? []
+    }
+
+    /// Parses the environment variable `name` like the value of a flag. Returns nil if it is not set.
+    static func value<Value: ExpressibleByArgument>(
+        _ name: String, as: Value.Type, expected: String
+    ) throws -> Value? {
+        guard let text = environment(name) else { return nil }
+        guard let value = Value(argument: text) else {
+            throw ValidationError("\(name) is \"\(text)\"; expected \(expected)")
+        }
+        return value
+    }
+
     /// Returns `flag` if it is set. Otherwise parses the environment variable `name` as an integer.
     static func number(_ flag: Int?, _ name: String) throws -> Int? {
-        if let flag { return flag }
-        guard let text = environment(name) else { return nil }
-        guard let number = Int(text) else {
-            throw ValidationError("\(name) is \"\(text)\"; expected a number")
-        }
-        return number
+        try flag ?? value(name, as: Int.self, expected: "a number")
     }
 }
 

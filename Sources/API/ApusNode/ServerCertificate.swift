@@ -1,16 +1,12 @@
 #if TLS
+import ApusBase
 import ApusGateway
+import Foundation
 import Logging
 import NIOCore
 import NIOSSL
 import NIOTLS
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#else
-import Darwin
-#endif
 
 /// The certificate that a node presents to clients, loaded from files that can be replaced at run time.
 package final class ServerCertificate: ListenerCertificate {
@@ -30,7 +26,7 @@ package final class ServerCertificate: ListenerCertificate {
     /// Loads a certificate and its private key.
     /// - Parameter chain: A PEM file with the certificate, followed by any intermediate certificates.
     /// - Parameter key: A PEM file with the unencrypted private key.
-    package init(chain: String, key: String) throws(UnusableCertificate) {
+    package init(chain: String, key: String) throws(SetupError) {
         self.chainPath = chain
         self.keyPath = key
         loadedCertificate = Mutex(try Self.load(chain: chain, key: key))
@@ -51,14 +47,14 @@ package final class ServerCertificate: ListenerCertificate {
         let stamps = [FileStamp(chainPath), FileStamp(keyPath)]
         guard loadedCertificate.withLock({ $0.stamps != stamps || $0.retryAt <= now }) else { return }
         var retryAt = Double.infinity
-        do throws(UnusableCertificate) {
+        do throws(SetupError) {
             let new = try Self.load(chain: chainPath, key: keyPath)
             guard now <= new.expiry else {
-                throw UnusableCertificate(description: "the certificate in \(chainPath) has expired")
+                throw SetupError("the certificate in \(chainPath) has expired")
             }
             guard new.notBefore <= now else {
                 retryAt = new.notBefore
-                throw UnusableCertificate(description: "the certificate in \(chainPath) is not valid yet")
+                throw SetupError("the certificate in \(chainPath) is not valid yet")
             }
             loadedCertificate.withLock { $0 = new }
             logger.notice("loaded a new certificate from \(chainPath) for new connections")
@@ -68,13 +64,13 @@ package final class ServerCertificate: ListenerCertificate {
         }
     }
 
-    private static func load(chain: String, key: String) throws(UnusableCertificate) -> LoadedCertificate {
+    private static func load(chain: String, key: String) throws(SetupError) -> LoadedCertificate {
         let stamps = [FileStamp(chain), FileStamp(key)]
         func cause(_ path: String) -> String {
             access(path, R_OK) == 0 ? "" : ": \(String(cString: strerror(errno)))"
         }
         guard let certificates = try? NIOSSLCertificate.fromPEMFile(chain), let leaf = certificates.first
-        else { throw UnusableCertificate(description: "\(chain) contains no PEM certificate\(cause(chain))") }
+        else { throw SetupError("\(chain) contains no PEM certificate\(cause(chain))") }
         do {
             var configuration = TLSConfiguration.makeServerConfiguration(
                 certificateChain: certificates.map { .certificate($0) },
@@ -93,16 +89,11 @@ package final class ServerCertificate: ListenerCertificate {
                 expiry: Double(expiry),
                 stamps: stamps)
         } catch {
-            throw UnusableCertificate(
-                description: "\(key) contains no unencrypted PEM private key that matches \(chain)"
+            throw SetupError(
+                "\(key) contains no unencrypted PEM private key that matches \(chain)"
                     + cause(key))
         }
     }
-}
-
-/// The error for certificate files that cannot be loaded.
-package struct UnusableCertificate: Error, Hashable, Sendable, CustomStringConvertible {
-    package var description: String
 }
 
 /// Closes a connection whose handshake takes too long.

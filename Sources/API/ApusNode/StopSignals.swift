@@ -1,12 +1,7 @@
 import Apus
 import CApusTraps
 import Dispatch
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
+import Foundation
 
 /// Delivers SIGTERM and SIGINT to an async caller. A repeated signal exits the process immediately. The
 /// process also exits if the graceful stop misses its deadline, for example because a thread is blocked.

@@ -27,13 +27,8 @@ struct TLSOptions: ParsableArguments {
 
     var address: ListenAddress? {
         get throws {
-            guard listenTls == nil, let text = ServeCommand.environment("APUS_LISTEN_TLS") else {
-                return listenTls
-            }
-            guard let address = ListenAddress(argument: text) else {
-                throw ValidationError("APUS_LISTEN_TLS is \"\(text)\"; expected HOST:PORT")
-            }
-            return address
+            try listenTls
+                ?? ServeCommand.value("APUS_LISTEN_TLS", as: ListenAddress.self, expected: "HOST:PORT")
         }
     }
     private var certificatePath: String? {

@@ -2,12 +2,7 @@ import Apus
 import ApusBase
 import ApusHTTP
 import ApusModels
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// The URL and API key of a model provider, and the HTTP request logic that all providers share.
 struct ProviderEndpoint: Sendable {

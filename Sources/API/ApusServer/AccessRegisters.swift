@@ -17,12 +17,10 @@ final class AccessFile: TokenRegistry {
     init(directory: String, formatVersion: FormatVersion) throws {
         self.formatVersion = formatVersion
         path = directory + "/access"
-        let bytes = try Self.read(path)
+        let bytes = try StoreFile.read(path)
         cachedTable = Mutex(
             try bytes.map { (bytes) throws(WireError) in try AccessTable.decode(bytes) } ?? .init())
     }
-
-    private static func read(_ path: String) throws(StoreError) -> [UInt8]? { try StoreFile.read(path) }
 
     var table: AccessTable? { cachedTable.withLock { $0 } }
 

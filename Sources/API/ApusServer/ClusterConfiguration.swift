@@ -19,7 +19,7 @@ package struct ClusterConfiguration: Sendable {
     /// The failure domain. Replicas of a partition are placed in different zones.
     package var zone: String
     /// The node's share of the partitions relative to other nodes. A node with weight 0 holds no partitions.
-    package var weight: Int
+    package var weight: Int = 1
     /// Overrides how much journal is retained for offline nodes. A node that falls further behind receives
     /// full snapshots.
     package var journalBytesMax: Int?
@@ -29,15 +29,13 @@ package struct ClusterConfiguration: Sendable {
 
     package init(
         mesh: MeshAddress, advertisedMesh: MeshAddress? = nil, advertisedClients: MeshAddress? = nil,
-        zone: String = "", weight: Int = 1, journalBytesMax: Int? = nil, join: UnattendedJoin? = nil
+        zone: String = "", journalBytesMax: Int? = nil
     ) {
         self.mesh = mesh
         self.advertisedMesh = advertisedMesh
         self.advertisedClientAddress = advertisedClients
         self.zone = zone
-        self.weight = weight
         self.journalBytesMax = journalBytesMax
-        self.join = join
     }
 
     /// An error message if other nodes cannot connect to these addresses, or nil if they are valid.

@@ -153,7 +153,7 @@ package final class MemberNode: Sendable {
             return false
         }
         guard !isStopped else { return await member.stop() }
-        let control = MemberControl(member)
+        let control = MemberControl(member: member)
         administrator.attach(control)
         access.attach(control, maps: member.control.maps)
         service.setService(member.service)
@@ -278,8 +278,6 @@ package final class MemberNode: Sendable {
 /// Adapts a member's control plane for operator commands.
 private struct MemberControl: ControlPlane {
     let member: ClusterMember
-
-    init(_ member: ClusterMember) { self.member = member }
 
     func currentMap() async -> ClusterMap? { member.control.maps.map }
     func propose(_ commands: [Command]) async throws -> [Outcome] {

@@ -6,7 +6,6 @@ import ApusGateway
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
-import Foundation
 import Logging
 
 /// The startup settings of a node.
@@ -64,23 +63,6 @@ extension NodeConfiguration {
         var settings = settings
         settings.exits = ExitLedger(directory: dataDirectory, ownsProcess: ownsProcess, logger: logger)
         return settings
-    }
-
-    /// Throws if the data directory cannot be created at its path. Missing parents are not created, because
-    /// they often mean that a volume is not mounted.
-    package func checkDataDirectory() throws(StoreError) {
-        let parent: String = URL(filePath: dataDirectory).deletingLastPathComponent().path
-        let problem: String? =
-            if access(dataDirectory + "/.", F_OK) == 0 || errno == EACCES {
-                nil
-            } else if access(dataDirectory, F_OK) == 0 {
-                "a file with that name exists"
-            } else {
-                access(parent + "/.", F_OK) == 0 ? nil : "the directory \(parent) does not exist"
-            }
-        if let problem {
-            throw .configuration("cannot create the data directory \(dataDirectory): \(problem)")
-        }
     }
 
     /// Returns a copy in which the gateway and the actors share one audit log.

@@ -56,10 +56,6 @@ final class NodeBackups: BackupSource {
             + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
     }
 
-    func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload {
-        try await perform(operation, session: .null)
-    }
-
     func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
         try state.withLock { (state) throws(ActorError) in
             guard operation != .hold else { return }
@@ -222,10 +218,6 @@ final class DeferredBackups: BackupSource {
     func attach(_ source: any BackupSource) { self.source.withLock { $0 = source } }
 
     func metrics() -> [NodeMetric] { source.withLock { $0 }.metrics() }
-
-    func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload {
-        try await source.withLock { $0 }.perform(operation)
-    }
 
     func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
         try await source.withLock { $0 }.perform(operation, session: session)

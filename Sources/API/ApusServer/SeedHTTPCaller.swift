@@ -1,3 +1,4 @@
+import ApusBase
 import ApusMesh
 import ApusTransport
 import NIOHTTP1
@@ -13,19 +14,14 @@ package struct SeedHTTPCaller: SeedCaller {
     package init(caFile: String? = nil) { self.caFile = caFile }
 
     package func post(_ body: [UInt8], to path: String, at seed: String) async throws -> SeedReply {
-        guard let address = NodeAddress(seed) else { throw InvalidAddress(text: seed) }
+        guard let address = NodeAddress(seed) else {
+            throw SetupError("\"\(seed)\" is not a valid address; expected \(NodeAddress.acceptedForms)")
+        }
         // Create a dialer for each attempt, so that a corrected CA file takes effect without a restart.
         let reply = try await NodeDialer(caFile: caFile).send(
             .POST, path, to: address, json: body, responseBytesMax: Self.responseBytesMax,
             timeout: .seconds(10)
         )
         return SeedReply(status: reply.status, body: reply.body)
-    }
-
-    private struct InvalidAddress: Error, CustomStringConvertible {
-        var text: String
-        var description: String {
-            "\"\(text)\" is not a valid address; expected \(NodeAddress.acceptedForms)"
-        }
     }
 }

@@ -154,14 +154,6 @@ final class RestartableHost: ActorService {
         for _ in 0..<2 { _ = await activity(of: instance) }
     }
 
-    /// Performs a request, retrying across crashes.
-    func perform(_ request: ActorRequest) async throws -> ActorReply {
-        let result = await withCheckedContinuation { continuation in
-            _ = submit(request) { continuation.resume(returning: $0) }
-        }
-        return try result.get()
-    }
-
     // MARK: ActorService
 
     var kinds: [String] { instance.host.kinds }

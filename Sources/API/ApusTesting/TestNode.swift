@@ -190,7 +190,9 @@ public final class TestNode<R: Registry>: Sendable {
         of actor: ActorReference<Definition>
     ) async throws -> String {
         let request = ActorRequest(target: actor.address, operation: .history)
-        guard case .document(let document) = try await restartableHost.perform(request) else { return "" }
+        guard case .document(let document) = try await request.reply(from: restartableHost.submit) else {
+            return ""
+        }
         return try HistoryText.lines(document.bytes).joined(separator: "\n")
     }
 }

@@ -1,5 +1,4 @@
 import ApusBase
-import ApusWorkflowCore
 import Synchronization
 
 /// A snapshot of a host's work in progress. Tests use it to wait until the host is idle before they advance

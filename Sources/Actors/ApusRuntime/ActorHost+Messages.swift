@@ -1,6 +1,5 @@
 import ApusActorCore
 import ApusBase
-import ApusProtocol
 
 extension ActorHost {
     /// Delivers a batch of messages to the actors of a partition that this node owns (W60).

@@ -1,11 +1,6 @@
 import ApusBase
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// The time source of a host.
 package protocol HostClock: Sendable {

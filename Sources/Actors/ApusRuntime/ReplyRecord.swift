@@ -13,8 +13,7 @@ package enum ReplyRecord {
         switch result {
         case .success(let reply): return encode(reply)
         case .failure(let error):
-            var writer = ByteWriter(capacity: 64)
-            writer.byte(version)
+            var writer = ByteWriter(version: version, capacity: 64)
             writer.byte(5)
             for text in [error.group, error.code, error.message] { writer.string(text) }
             let metadata = error.metadata.sorted { $0.key < $1.key }.prefix(metadataMax)
@@ -28,8 +27,7 @@ package enum ReplyRecord {
     }
 
     package static func encode(_ reply: ActorReply) -> [UInt8] {
-        var writer = ByteWriter(capacity: 32)
-        writer.byte(version)
+        var writer = ByteWriter(version: version, capacity: 32)
         switch reply {
         case .output(let payload):
             writer.byte(0)
@@ -50,8 +48,7 @@ package enum ReplyRecord {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Result<ActorReply, ActorError> {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "reply", newest: version)
+        var reader = try ByteReader(versioned: bytes, "reply", newest: version)
         let reply: Result<ActorReply, ActorError>
         switch try reader.byte() {
         case 0: reply = .success(.output(Payload(try reader.blob())))

@@ -1,8 +1,4 @@
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Detects a single-value command-line option that is given more than once. ArgumentParser would silently
 /// keep only the last value.

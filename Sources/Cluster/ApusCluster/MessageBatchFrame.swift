@@ -14,16 +14,14 @@ package struct MessageBatchFrame: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: bytes.count + 12)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: bytes.count + 12)
         writer.varint(id)
         writer.raw(bytes)
         return writer.bytes
     }
 
     package static func decode(_ payload: [UInt8]) throws(WireError) -> MessageBatchFrame {
-        var reader = ByteReader(payload)
-        try reader.checkVersion(of: "messages between nodes", newest: version)
+        var reader = try ByteReader(versioned: payload, "messages between nodes", newest: version)
         let id = try reader.varint()
         return MessageBatchFrame(id: id, Array(payload[reader.offset...]))
     }

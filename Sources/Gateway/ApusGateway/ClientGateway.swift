@@ -1,16 +1,12 @@
+import ApusBase
 import ApusProtocol
+import Foundation
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOWebSocket
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#else
-import Darwin
-#endif
 
 /// The server for clients: HTTP/1.1, and WebSocket at `/connect`. See `docs/reference/protocol.md`.
 ///
@@ -54,7 +50,7 @@ package final class ClientGateway: Sendable {
     ///
     /// Pass a `DeferredActorService` as `service` if the node is not ready yet, and 0 as `port` to use any
     /// free port. `cluster`, `access` and `backups` implement `/cluster`, `/access` and `/backup`.
-    /// - Throws: `CannotListen` if the address cannot be bound.
+    /// - Throws: `SetupError` if the address cannot be bound.
     package static func start(
         service: any ActorService, cluster: any ClusterAdministration = NoCluster(),
         access: any TokenRegistry = NoTokenRegistry(), backups: any BackupSource = NoBackups(),
@@ -114,7 +110,7 @@ package final class ClientGateway: Sendable {
         } catch {
             for server in servers { try? await server.close().get() }
             try? await group.shutdownGracefully()
-            throw CannotListen(host: place.host, port: place.port, error: error)
+            throw Self.cannotListen(on: "\(place.host):\(place.port)", error)
         }
         let gateway = ClientGateway(
             servers: servers, group: group, inboxes: Array(inboxes.values), connections: connections,
@@ -157,6 +153,11 @@ package final class ClientGateway: Sendable {
         for inbox in inboxes { await inbox.close() }
         try? await group.shutdownGracefully()
         logger.info("no longer serving clients")
+    }
+
+    private static func cannotListen(on address: String, _ error: any Error) -> SetupError {
+        let reason: String = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
+        return SetupError("cannot listen on \(address): \(reason); free the address or choose another one")
     }
 
     private struct ConnectionLimitReached: Error {}
@@ -264,26 +265,5 @@ final class ConnectionRegistry: Sendable {
         }
         if isEmpty { promise.succeed() }
         return promise.futureResult
-    }
-}
-
-/// The error thrown when the gateway cannot bind its listening address.
-package struct CannotListen: Error, CustomStringConvertible {
-    package let host: String
-    package let port: Int
-    private let reason: String
-
-    init(host: String, port: Int, error: any Error) {
-        self.host = host
-        self.port = port
-        if let error = error as? IOError {
-            reason = String(cString: strerror(error.errnoCode))
-        } else {
-            reason = "\(error)"
-        }
-    }
-
-    package var description: String {
-        "cannot listen on \(host):\(port): \(reason); free the address or choose another one"
     }
 }

@@ -6,8 +6,6 @@ import ApusProtocol
 package struct KindAliases: Sendable {
     package var storedNames: [String: ActorKind] = [:]
 
-    package init() {}
-
     func resolve(_ route: HTTPRoute) -> HTTPRoute {
         guard !storedNames.isEmpty else { return route }
         return switch route {

@@ -1,8 +1,4 @@
-#if canImport(Glibc)
-import Glibc
-#else
-import Darwin
-#endif
+import Foundation
 
 /// Manages the process's limit on open file descriptors. Each client connection needs one descriptor.
 package enum OpenFiles {

@@ -1,4 +1,3 @@
-import ApusProtocol
 import NIOCore
 import NIOHTTP1
 import NIOWebSocket

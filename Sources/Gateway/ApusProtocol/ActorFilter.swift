@@ -1,5 +1,3 @@
-import ApusBase
-
 /// Selects actors for a list, a count or a bulk command. An actor must meet all conditions.
 ///
 /// ```swift

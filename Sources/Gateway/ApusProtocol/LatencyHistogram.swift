@@ -12,8 +12,6 @@ package struct LatencyHistogram: Hashable, Sendable {
 
     package init() {}
 
-    package var count: UInt64 { counts.reduce(0, +) }
-
     package mutating func observe(micros: UInt64) {
         let bounds = Self.boundsMicros
         var bucket = 0

@@ -1,5 +1,3 @@
-import ApusBase
-
 /// A node's WebSocket frame: one JSON object per message. See `docs/reference/protocol.md`.
 package enum ServerFrame: Hashable, Sendable {
     /// The reply to `hello`. `node` is a name for display and logs.

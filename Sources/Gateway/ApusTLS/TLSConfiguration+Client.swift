@@ -1,10 +1,5 @@
-import NIOSSL
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
+import NIOSSL
 
 extension TLSConfiguration {
     /// Returns the settings of every outgoing TLS connection.

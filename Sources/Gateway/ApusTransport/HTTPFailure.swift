@@ -1,11 +1,6 @@
+import Foundation
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// The reason why an HTTP request failed without receiving a response.
 package enum HTTPFailure: Error, Hashable, Sendable, CustomStringConvertible {

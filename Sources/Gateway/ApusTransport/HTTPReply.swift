@@ -3,10 +3,5 @@ package struct HTTPReply: Sendable {
     package var status: Int
     package var body: [UInt8]
 
-    package init(status: Int, body: [UInt8]) {
-        self.status = status
-        self.body = body
-    }
-
     package var isSuccess: Bool { 200..<300 ~= status }
 }

@@ -5,13 +5,7 @@ package struct EffectModel: Sendable {
     package struct Call: Hashable, Sendable, Decodable {
         package var path: String
         package var idempotencyKey: String?
-        package var status: Int
-
-        package init(path: String, idempotencyKey: String?, status: Int = 200) {
-            self.path = path
-            self.idempotencyKey = idempotencyKey
-            self.status = status
-        }
+        package var status: Int = 200
     }
 
     private var keys: [String: Set<String>] = [:]

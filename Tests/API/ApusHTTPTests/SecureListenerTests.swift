@@ -1,3 +1,4 @@
+import ApusBase
 import ApusGateway
 import ApusNode
 import ApusTLS
@@ -142,7 +143,7 @@ struct SecureListenerTests {
             (one.file, one.file, "no unencrypted PEM private key"),
             (one.file, foreign, "private key that matches"),
         ] {
-            let error = #expect(throws: UnusableCertificate.self) {
+            let error = #expect(throws: SetupError.self) {
                 try ServerCertificate(chain: chain, key: key)
             }
             #expect(error?.description.contains(sentence) == true, "\(error?.description ?? "")")

@@ -234,12 +234,12 @@ struct JWTTests {
             (Self.issuer(.jwks(url: "http://localhost.example/keys")), "https"),
         ]
         for (issuer, hint) in cases {
-            let error = await #expect(throws: InvalidJWTIssuer.self) { try await Self.verifier(issuer) }
+            let error = await #expect(throws: SetupError.self) { try await Self.verifier(issuer) }
             #expect(error?.description.contains(hint) == true, "\(hint)")
         }
         var configuration = ApusNode.Configuration(data: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         configuration.jwtIssuers = [Self.issuer(.secret(fixtures.secret))]
-        await #expect(throws: InvalidJWTIssuer.self) { try await ApusNode.start(Shop(), configuration) }
+        await #expect(throws: SetupError.self) { try await ApusNode.start(Shop(), configuration) }
     }
 
     @Test("Claims are read by path and type")

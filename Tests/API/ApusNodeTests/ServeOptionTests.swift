@@ -1,3 +1,4 @@
+import ApusMesh
 import ApusRuntime
 import ApusServer
 import ApusStorage
@@ -37,13 +38,19 @@ import Testing
                 == ["the environment variable APUS_BACKUPS_TO is ignored; did you mean APUS_BACKUP_TO?"])
     }
 
-    @Test("A missing parent of the data directory is named")
-    func missingParentIsNamed() throws {
+    @Test("A missing parent of the data directory is a configuration error", arguments: [false, true])
+    func missingParentIsNamed(isMember: Bool) throws {
         let parent = NSTemporaryDirectory() + "apus-\(UUID())"
         let error = #expect(throws: (any Error).self) {
-            try PartitionStore.open(StoreConfiguration(directory: parent + "/a"))
+            if isMember {
+                _ = try MemberDirectory.open(parent + "/a")
+            } else {
+                _ = try PartitionStore.open(StoreConfiguration(directory: parent + "/a"))
+            }
         }
-        #expect("\(error as Any)".contains("\(parent) does not exist"))
+        let text = "\(try #require(error))"
+        #expect(text.contains("\(parent) does not exist"))
+        #expect(text.contains("configuration") && !text.contains("disk"))
         try StoreFile.createDirectory(parent + "/")
         try FileManager.default.removeItem(atPath: parent)
     }

@@ -1,6 +1,5 @@
 import ApusBase
 import ApusClusterCore
-import ApusMesh
 import ApusReplicationCore
 import ApusRuntime
 import ApusStorage
@@ -9,6 +8,7 @@ import Logging
 import Synchronization
 
 @testable import ApusCluster
+@testable import ApusMesh
 
 /// A test cluster that runs in one process, with real disks, loopback sockets and mutual TLS.
 final class ClusterLab: Sendable {

@@ -1,6 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import ApusMesh
+
+@testable import ApusClusterCore
 
 extension FuzzTarget {
     /// Checks that a decoded Raft message is unchanged after encoding and decoding again.

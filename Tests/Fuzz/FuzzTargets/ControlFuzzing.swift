@@ -1,5 +1,6 @@
 import ApusBase
-import ApusClusterCore
+
+@testable import ApusClusterCore
 
 extension FuzzTarget {
     /// Checks that a decoded request is unchanged after encoding and decoding again.

@@ -1,5 +1,6 @@
 import ApusBase
-import ApusClusterCore
+
+@testable import ApusClusterCore
 
 extension FuzzTarget {
     /// Checks that a decoded gossip message round-trips. Delivering the message repeatedly must not make a

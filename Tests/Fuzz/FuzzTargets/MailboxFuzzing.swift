@@ -1,7 +1,8 @@
 import ApusActorCore
 import ApusBase
 import ApusProtocol
-import ApusRuntime
+
+@testable import ApusRuntime
 
 extension FuzzTarget {
     /// Checks that a decoded queue message round-trips, and that the next message number cannot overflow.

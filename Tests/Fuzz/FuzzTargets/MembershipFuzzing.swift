@@ -1,6 +1,7 @@
 import ApusBase
 import ApusClusterCore
-import ApusMesh
+
+@testable import ApusMesh
 
 /// Fuzz targets for membership files and join messages.
 extension FuzzTarget {

@@ -1,8 +1,9 @@
 import ApusBase
 import ApusCLI
-import ApusGateway
 import ApusProtocol
 import Foundation
+
+@testable import ApusGateway
 
 extension FuzzTarget {
     /// Checks that a validated JSON value is still valid when extracted, that its accessors never trap, and

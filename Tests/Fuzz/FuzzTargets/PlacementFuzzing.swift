@@ -1,5 +1,6 @@
 import ApusBase
-import ApusClusterCore
+
+@testable import ApusClusterCore
 
 extension FuzzTarget {
     /// Checks that applying a decoded entry keeps the partition map valid, and that a `MapFollower` reaches

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusReplicationCore
-import ApusStorage
+
+@testable import ApusStorage
 
 extension FuzzTarget {
     /// Fuzzes the header of a journal row. The input is also tried with a valid checksum, which mutation

@@ -2,7 +2,6 @@ import Apus
 import ApusBase
 import ApusClusterCore
 import ApusGateway
-import ApusMesh
 import ApusProtocol
 import ApusServer
 import ApusStorage
@@ -14,6 +13,7 @@ import Testing
 
 @testable import ApusBackup
 @testable import ApusCLI
+@testable import ApusMesh
 
 private struct Note: DurableActor {
     struct State: DurableState { var text = "" }

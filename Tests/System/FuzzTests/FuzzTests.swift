@@ -84,6 +84,7 @@ struct FuzzTests {
         "ApusProtocol/RoutingMap": "RoutingMap",
         "ApusProtocol/ServerFrame": "ServerFrame",
         "ApusActorCore/Mailbox/DeduplicationCore": "DeduplicationEntry",
+        "ApusActorCore/Mailbox/RequestIdentityID": "DeduplicationEntry",
         "ApusActorCore/Mailbox/RequestFingerprint": "DeduplicationEntry",
         "ApusRuntime/Retention/RetentionItem": "RetentionItem",
         "ApusRuntime/Exits/ExitLedger": "ExitLedger",

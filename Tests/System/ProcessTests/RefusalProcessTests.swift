@@ -1,11 +1,12 @@
 import ApusBase
-import ApusClusterCore
 import ApusMesh
 import ApusStorage
 import Foundation
 import NIOHTTP1
 import TestSupport
 import Testing
+
+@testable import ApusClusterCore
 
 extension ProcessTests {
     /// Checks that a node that does not belong in the cluster is rejected, with a message that explains the

@@ -219,7 +219,7 @@ struct RunTextTests {
     func coloursAppearOnlyWhenAsked() throws {
         let runText = try Self.runText(run: Self.waitingRun, entries: Self.retriedStep)
         #expect(!runText.lines(now: Self.now, .plain).joined().contains("\u{1B}"))
-        let coloured = runText.lines(now: Self.now, Style(isColoured: true)).joined()
+        let coloured = runText.lines(now: Self.now, Style(usesColor: true)).joined()
         #expect(coloured.contains("\u{1B}[32mcompleted\u{1B}[0m"))
     }
 }

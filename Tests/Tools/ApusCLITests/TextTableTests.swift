@@ -1,5 +1,6 @@
-import ApusCLI
 import Testing
+
+@testable import ApusCLI
 
 @Suite("Tables on a terminal")
 struct TextTableTests {
@@ -12,7 +13,7 @@ struct TextTableTests {
 
     @Test("Lines fit the terminal, and the first column is never truncated", arguments: [60, 80, 100])
     func linesFitNarrowTerminal(columns: Int) {
-        let lines = Self.table.lines(Style(isColoured: false, columns: columns))
+        let lines = Self.table.lines(Style(usesColor: false, columns: columns))
         #expect(lines.allSatisfy { $0.count <= columns }, "\(lines)")
         #expect(lines[1].hasPrefix("order/a-very-long-key-of-an-order  "))
     }
@@ -20,7 +21,7 @@ struct TextTableTests {
     @Test("Nothing is truncated in a file or a wide terminal")
     func wideOutputIsNotTruncated() {
         let whole = Self.table.lines(.plain)
-        #expect(whole == Self.table.lines(Style(isColoured: false, columns: 200)))
+        #expect(whole == Self.table.lines(Style(usesColor: false, columns: 200)))
         #expect(whole[1].hasSuffix(#"waits for its payment  {"status":"new"}"#))
     }
 }

@@ -1,10 +1,5 @@
 import ApusBase
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Decoding settings for JSON from third-party services, such as API responses and webhook requests.
 package enum ForeignJSON {

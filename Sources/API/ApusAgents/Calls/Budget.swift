@@ -1,5 +1,3 @@
-import ApusModels
-
 /// A limit on model calls that includes failed attempts and sub-agents, and survives crashes.
 ///
 /// The limit is checked before each attempt, so the last attempt can exceed `tokens`.

@@ -1,4 +1,3 @@
-import Apus
 import ApusModels
 
 /// The policy that keeps a long chat within the model's context window.

@@ -1,5 +1,4 @@
 import Apus
-import ApusModels
 
 /// A function that a model can call.
 ///

@@ -1,11 +1,6 @@
 import Apus
 import ApusModels
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// The kinds of tools that run as workflows. A history that one kind recorded cannot be replayed by another.
 enum WorkflowToolKind: String, Codable, Sendable { case workflow, localAgent, remoteAgent }

@@ -1,10 +1,5 @@
 import Apus
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// The request body that the AI SDK's `useChat` posts. Only the last message is used, because the actor
 /// already stores the earlier messages.

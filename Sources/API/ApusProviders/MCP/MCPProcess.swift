@@ -1,14 +1,7 @@
 import ApusModels
 import Dispatch
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Musl)
-import Musl
-#else
-import Darwin
-#endif
 
 /// The stdio transport: a child process that exchanges one JSON-RPC message per line.
 ///

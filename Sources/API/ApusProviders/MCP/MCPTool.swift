@@ -1,10 +1,5 @@
 import ApusModels
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A tool that an MCP server offers.
 public struct MCPTool: Hashable, Sendable, Codable {

@@ -1,11 +1,6 @@
 import ApusBase
 import ApusModels
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A file's content, converted to a format that provider APIs accept.
 enum FileContent {

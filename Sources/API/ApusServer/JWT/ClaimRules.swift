@@ -8,13 +8,13 @@ struct ClaimRules {
 
     let issuer: JWTIssuer
 
-    init(_ issuer: JWTIssuer) throws(InvalidJWTIssuer) {
+    init(_ issuer: JWTIssuer) throws(SetupError) {
         self.issuer = issuer
         guard !issuer.scopes.contains(.cluster) else {
-            throw InvalidJWTIssuer("a JWT cannot have the cluster scope; use `apus tokens create`")
+            throw SetupError("a JWT cannot have the cluster scope; use `apus tokens create`")
         }
         for template in issuer.keyPatterns where Self.patterns(template, claim: { _ in "x" }) == nil {
-            throw InvalidJWTIssuer("\"\(template)\" is not a valid key pattern; expected one like {sub}/*")
+            throw SetupError("\"\(template)\" is not a valid key pattern; expected one like {sub}/*")
         }
     }
 

@@ -65,10 +65,3 @@ public struct JWTIssuer: Sendable {
         self.audiences = audiences
     }
 }
-
-/// The error for an invalid JWT setting, which prevents the node from starting.
-package struct InvalidJWTIssuer: Error, CustomStringConvertible {
-    package let description: String
-
-    package init(_ description: String) { self.description = description }
-}

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import Logging
 import Synchronization
@@ -116,7 +117,7 @@ final class RemoteKeySet: Sendable {
                 skipped.append($0)
             }
             guard let keys else {
-                throw InvalidJWTIssuer("the response is not a JSON object with \"keys\" or \"jwks_uri\"")
+                throw SetupError("the response is not a JSON object with \"keys\" or \"jwks_uri\"")
             }
             let names = algorithms.joined(separator: ", ")
             if keys.isEmpty {
@@ -152,14 +153,14 @@ final class RemoteKeySet: Sendable {
     }
 
     /// Throws unless the URL uses HTTPS, or is a loopback URL and `allowsLoopback` is true.
-    static func check(url: String, allowsLoopback: Bool = true) throws(InvalidJWTIssuer) {
+    static func check(url: String, allowsLoopback: Bool = true) throws(SetupError) {
         let text = url.lowercased()
         let isLoopback = ["http://127.0.0.1", "http://localhost", "http://[::1]"].contains { prefix in
             text.hasPrefix(prefix)
                 && text.dropFirst(prefix.count).prefix { $0 != "/" }.allSatisfy { $0 == ":" || $0.isNumber }
         }
         guard text.hasPrefix("https://") || isLoopback && allowsLoopback else {
-            throw InvalidJWTIssuer("the key set URL \"\(url)\" must use https, unless its host is localhost")
+            throw SetupError("the key set URL \"\(url)\" must use https, unless its host is localhost")
         }
     }
 }

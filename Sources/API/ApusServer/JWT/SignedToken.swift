@@ -1,10 +1,5 @@
 import ApusProtocol
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A token in the JWS compact serialization (RFC 7515), before its signature is checked.
 struct SignedToken {

@@ -37,9 +37,9 @@ package struct TrustedIssuers: JWTVerifier {
     package init(
         _ configured: [JWTIssuer], timing: Timing = Timing(), logger: Logger,
         download: @escaping KeySetDownload
-    ) async throws(InvalidJWTIssuer) {
+    ) async throws(SetupError) {
         guard SigningKey.isSupported else {
-            throw InvalidJWTIssuer("this program cannot verify JWTs; build it with the package trait JWT")
+            throw SetupError("this program cannot verify JWTs; build it with the package trait JWT")
         }
         for settings in configured {
             var issuer = Issuer(
@@ -128,43 +128,43 @@ package struct TrustedIssuers: JWTVerifier {
     // MARK: Settings
 
     /// Returns the configured algorithms that are compatible with the issuer's key type.
-    private static func algorithms(of issuer: JWTIssuer) throws(InvalidJWTIssuer) -> [String] {
+    private static func algorithms(of issuer: JWTIssuer) throws(SetupError) -> [String] {
         let isSecret = if case .secret = issuer.keys { true } else { false }
         guard !issuer.algorithms.isEmpty else { return isSecret ? ["HS256"] : ["RS256", "ES256", "EdDSA"] }
         let known = SigningKey.secretAlgorithms + SigningKey.publicAlgorithms
         let names = issuer.algorithms.map(SigningKey.canonical)
         let wanted = names.map { $0.lowercased() }
         for name in names where !known.contains(where: { $0.lowercased() == name.lowercased() }) {
-            throw InvalidJWTIssuer(
+            throw SetupError(
                 "unknown JWT algorithm \"\(name)\"; expected one of: \(known.joined(separator: ", "))")
         }
         let family = isSecret ? SigningKey.secretAlgorithms : SigningKey.publicAlgorithms
         let fitting = family.filter { wanted.contains($0.lowercased()) }
         guard !fitting.isEmpty else {
-            throw InvalidJWTIssuer(
+            throw SetupError(
                 "no JWT algorithm fits the \(isSecret ? "secret" : "keys"); add \(family[0])"
             )
         }
         return fitting
     }
 
-    private static func check(secret: String, for algorithms: [String]) throws(InvalidJWTIssuer) {
+    private static func check(secret: String, for algorithms: [String]) throws(SetupError) {
         guard !secret.contains("-----BEGIN") else {
-            throw InvalidJWTIssuer("the JWT secret is a PEM key; use --jwt-public-key-file for a public key")
+            throw SetupError("the JWT secret is a PEM key; use --jwt-public-key-file for a public key")
         }
         // RFC 7518 section 3.2 requires a secret that is at least as long as the hash.
         let bytesMin = (algorithms.compactMap { Int($0.dropFirst(2)) }.max() ?? 256) / 8
         guard secret.utf8.count >= bytesMin else {
-            throw InvalidJWTIssuer(
+            throw SetupError(
                 "the JWT secret must have at least \(bytesMin) bytes; use `openssl rand -hex 32`"
             )
         }
     }
 
-    private static func check(url: String, of issuer: JWTIssuer) throws(InvalidJWTIssuer) {
+    private static func check(url: String, of issuer: JWTIssuer) throws(SetupError) {
         try RemoteKeySet.check(url: url)
         guard issuer.issuer != nil, issuer.audience != nil else {
-            throw InvalidJWTIssuer(
+            throw SetupError(
                 "a key set needs --jwt-issuer and --jwt-audience, because a provider also signs tokens for "
                     + "other applications")
         }
@@ -172,10 +172,10 @@ package struct TrustedIssuers: JWTVerifier {
 
     private static func keys(
         _ source: SigningKey.Source, _ algorithms: [String]
-    ) throws(InvalidJWTIssuer) -> [SigningKey] {
+    ) throws(SetupError) -> [SigningKey] {
         let keys = algorithms.compactMap { SigningKey(source, algorithm: $0) }
         guard !keys.isEmpty else {
-            throw InvalidJWTIssuer(
+            throw SetupError(
                 """
                 the JWT key is not a PEM public key for \(algorithms.joined(separator: ", ")); RSA keys need \
                 at least 2,048 bits, and `openssl pkey -pubout` extracts the public key from a private key

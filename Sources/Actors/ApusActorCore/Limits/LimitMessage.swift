@@ -44,8 +44,7 @@ package enum LimitMessage: Hashable, Sendable {
     private static let version: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 48)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 48)
         switch self {
         case .acquire(let step, let rule, let cost):
             writer.byte(1)

@@ -52,16 +52,14 @@ package struct ActionTurn: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: value.count + 16)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: value.count + 16)
         writer.varint(committedAt)
         writer.blob(value)
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActionTurn {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "action turn", newest: Self.version)
+        var reader = try ByteReader(versioned: bytes, "action turn", newest: Self.version)
         let time = try reader.varint()
         let value = try reader.blob()
         try reader.finish()

@@ -23,8 +23,7 @@ package struct RetainedEvents: Sendable {
         for old in kept.prefix(surplus) { deleted.append(Self.id(name, old.number)) }
         kept.removeFirst(surplus)
         events[name] = kept
-        var writer = ByteWriter(capacity: payload.count + 8)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: payload.count + 8)
         writer.blob(payload)
         return (Self.id(name, number), writer.bytes, deleted)
     }
@@ -40,8 +39,7 @@ package struct RetainedEvents: Sendable {
         let name = try idReader.string()
         let rest = Array(id[idReader.offset...])
         let number = try TurnOperation.itemNumber(rest).validatedCounter("an event's number")
-        var reader = ByteReader(value)
-        try reader.checkVersion(of: "retained event", newest: Self.version)
+        var reader = try ByteReader(versioned: value, "retained event", newest: Self.version)
         let payload = try reader.blob()
         try reader.finish()
         events[name, default: []].append((number, payload))

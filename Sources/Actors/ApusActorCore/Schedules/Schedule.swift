@@ -63,8 +63,7 @@ package struct Schedule: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: input.count + 64)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: input.count + 64)
         writer.string(name)
         writer.string(action)
         writer.blob(input)
@@ -76,8 +75,7 @@ package struct Schedule: Hashable, Sendable {
     }
 
     static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "schedule", newest: Self.version)
+        var reader = try ByteReader(versioned: bytes, "schedule", newest: Self.version)
         let (name, action, input) = (try reader.string(), try reader.string(), try reader.blob())
         let rule = try ScheduleRule.read(&reader)
         let (missed, overlap) = (try reader.byte(), try reader.byte())

@@ -10,8 +10,7 @@ extension StreamEntry {
 
     /// Creates the event that follows `previous`, and returns it with its binary encoding.
     package static func encode(_ kind: Kind, after previous: StreamOffset) -> (StreamEntry, bytes: [UInt8]) {
-        var writer = ByteWriter(capacity: 64)
-        writer.byte(version)
+        var writer = ByteWriter(version: version, capacity: 64)
         switch kind {
         case .started(let attempt, let step, let number):
             writer.byte(1)
@@ -42,8 +41,7 @@ extension StreamEntry {
     }
 
     package static func decode(_ bytes: [UInt8], index: UInt64) throws(WireError) -> StreamEntry {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "a stream event", newest: version)
+        var reader = try ByteReader(versioned: bytes, "a stream event", newest: version)
         let kind = try readKind(from: &reader)
         let offset = StreamOffset(
             index: try index.validatedCounter("an offset"), checksum: try reader.fixed())

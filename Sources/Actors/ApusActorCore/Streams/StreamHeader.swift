@@ -91,8 +91,7 @@ package struct StreamHeader: Hashable, Sendable {
     private static let version: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 96)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 96)
         writer.string(settings.name)
         writer.varint(settings.bytesMax)
         writer.varint(settings.retentionMicros)
@@ -112,8 +111,7 @@ package struct StreamHeader: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> StreamHeader {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "a stream header", newest: version)
+        var reader = try ByteReader(versioned: bytes, "a stream header", newest: version)
         let settings = StreamSettings(
             name: try reader.string(), bytesMax: try reader.int(), retentionMicros: try reader.varint())
         let (number, code) = (try reader.varint().validatedCounter("a stream's number"), try reader.byte())

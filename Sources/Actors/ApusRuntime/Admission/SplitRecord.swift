@@ -16,13 +16,10 @@ package enum SplitRecord {
         /// An encoded `TurnBody`.
         package var body: [UInt8]
 
-        package init(isLast: Bool, body: [UInt8]) { (self.isLast, self.body) = (isLast, body) }
-
         package func encoded() -> [UInt8] { [Self.version, isLast ? 1 : 0] + body }
 
         package static func decode(_ bytes: [UInt8]) throws(WireError) -> Part {
-            var reader = ByteReader(bytes)
-            try reader.checkVersion(of: "staged record part", newest: version)
+            var reader = try ByteReader(versioned: bytes, "staged record part", newest: version)
             let isLast = try reader.bool()
             return Part(isLast: isLast, body: Array(bytes[reader.offset...]))
         }

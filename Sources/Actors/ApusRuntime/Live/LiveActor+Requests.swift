@@ -1,8 +1,6 @@
 import Apus
 import ApusActorCore
-import ApusBase
 import ApusProtocol
-import ApusWorkflowCore
 import Logging
 
 /// Dispatches client requests and messages from other actors to the `ActorPart` that handles them.

@@ -1,7 +1,5 @@
 import Apus
-import ApusActorCore
 import ApusBase
-import ApusWorkflowCore
 import DequeModule
 
 /// Multiplexes the deadlines of the run, parts, waiting senders and hibernation onto one timer.

@@ -1,7 +1,5 @@
 import Apus
-import ApusActorCore
 import ApusBase
-import ApusProtocol
 import DequeModule
 
 /// Runs one turn at a time. A slow turn does not block the shard's other actors, so work for this actor can

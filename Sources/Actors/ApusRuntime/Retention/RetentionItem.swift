@@ -16,15 +16,13 @@ package enum RetentionItem {
 
     /// Encodes a time in microseconds since 1970.
     package static func encode(_ time: UInt64) -> [UInt8] {
-        var writer = ByteWriter(capacity: 11)
-        writer.byte(version)
+        var writer = ByteWriter(version: version, capacity: 11)
         writer.varint(time)
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> UInt64 {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "retention item", newest: version)
+        var reader = try ByteReader(versioned: bytes, "retention item", newest: version)
         let time = try reader.varint()
         try reader.finish()
         return time

@@ -1,7 +1,5 @@
-import Apus
 import ApusActorCore
 import ApusBase
-import ApusProtocol
 import ApusWorkflowCore
 
 /// The facade through which the rest of the actor controls its workflow run. Used only on the shard.

@@ -1,7 +1,6 @@
 import Apus
 import ApusActorCore
 import ApusBase
-import ApusProtocol
 import ApusWorkflowCore
 import Logging
 

@@ -1,8 +1,4 @@
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
+import Foundation
 
 /// Blocks one thread until another thread wakes it. An `unpark` that precedes `park` is not lost.
 ///

@@ -1,12 +1,7 @@
 import ApusBase
 import CApusTraps
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// The settings and callbacks that the watchdog uses for one shard.
 struct WatchdogHooks: Sendable {

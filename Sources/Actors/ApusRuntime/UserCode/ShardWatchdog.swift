@@ -1,13 +1,7 @@
-import ApusBase
 import ApusStorage
 import CApusTraps
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// The process-wide watchdog. Its thread polls every `ShardExecutor`, and moves a shard to a new thread when
 /// user code blocks or traps. See `UserCode` for the whole mechanism.

@@ -1,11 +1,6 @@
 import CApusTraps
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// A function on the stack of a thread that has trapped.
 struct SourceFrame: Hashable, Sendable {

@@ -1,11 +1,6 @@
 import CApusTraps
+import Foundation
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
 
 /// A trap that has stopped a thread permanently.
 struct Trap: Sendable {

@@ -73,8 +73,7 @@ package struct BlobRecord: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(1)
+        var writer = ByteWriter(version: 1)
         writer.string(id)
         writer.optional(name) { $0.string($1) }
         writer.string(contentType)
@@ -86,8 +85,7 @@ package struct BlobRecord: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> BlobRecord {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "blob record", newest: 1)
+        var reader = try ByteReader(versioned: bytes, "blob record", newest: 1)
         var record = BlobRecord(
             id: try reader.string(), name: try reader.bool() ? try reader.string() : nil,
             contentType: try reader.string())

@@ -1,4 +1,10 @@
 extension ByteReader {
+    /// Reads the content of a value whose first byte is the version of its encoding, from 1 to `newest`.
+    package init(versioned bytes: [UInt8], _ what: String, newest: UInt8) throws(WireError) {
+        self.init(bytes)
+        try checkVersion(of: what, newest: newest)
+    }
+
     /// Reads and returns the version byte of a record. Throws unless it is from 1 to `newest`.
     @inlinable @discardableResult
     package mutating func checkVersion(of what: String, newest: UInt8) throws(WireError) -> UInt8 {

@@ -7,6 +7,12 @@ package struct ByteWriter: Sendable {
     /// Creates an empty writer that reserves `capacity` bytes.
     package init(capacity: Int = 0) { storage.reserveCapacity(capacity) }
 
+    /// Begins a value whose first byte is the version of its encoding.
+    package init(version: UInt8, capacity: Int = 0) {
+        self.init(capacity: capacity)
+        byte(version)
+    }
+
     /// The bytes written so far.
     @inlinable package var bytes: [UInt8] { storage }
     @inlinable package var count: Int { storage.count }

@@ -1,8 +1,4 @@
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A JSON value as a tree, for schemas and for commands that read documents.
 package indirect enum JSONValue: Hashable, Sendable, Codable {

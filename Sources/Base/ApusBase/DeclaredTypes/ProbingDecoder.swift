@@ -1,8 +1,4 @@
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Records the decoding calls that one type makes while `TypeProbe` probes it.
 final class ShapeRecorder {
@@ -164,8 +160,6 @@ private struct ProbingFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
         guard let index = recorder.caseIndex, let keys = EnumCases.all(of: Key.self) else { return [] }
         return Array(keys.dropFirst(index).prefix(1))
     }
-
-    init(decoder: ProbingDecoder) { self.decoder = decoder }
 
     func contains(_ key: Key) -> Bool {
         recorder.record(key.stringValue, .unknown, isOptional: true)

@@ -1,8 +1,4 @@
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Formats and parses SQLite's UTC date strings, such as `2026-03-01 09:30:00.250`, which sort
 /// chronologically.

@@ -1,8 +1,4 @@
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A type that maps directly to a SQLite value, without being encoded as JSON.
 protocol SQLScalar {

@@ -1,8 +1,4 @@
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 extension SQLValue {
     // Both coders can be shared, because they hold only configuration. Dates use the same format in JSON as

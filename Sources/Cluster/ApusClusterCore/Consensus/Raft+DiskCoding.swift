@@ -57,8 +57,7 @@ extension Raft.Snapshot {
 }
 
 private func encodeWithChecksum(_ version: UInt8, _ write: (inout ByteWriter) -> Void) -> [UInt8] {
-    var writer = ByteWriter()
-    writer.byte(version)
+    var writer = ByteWriter(version: version)
     write(&writer)
     writer.fixed(CRC32C.checksum(writer.bytes))
     return writer.bytes

@@ -40,13 +40,6 @@ extension Raft {
         package var commit: Index
         /// The leader's latest `Leadership.round`. The response echoes it.
         package var round: UInt64
-
-        package init(previous: Position, entries: [Entry], commit: Index, round: UInt64) {
-            self.previous = previous
-            self.entries = entries
-            self.commit = commit
-            self.round = round
-        }
     }
 
     package struct AppendResponse: Hashable, Sendable {
@@ -58,11 +51,6 @@ extension Raft {
         }
         package var result: Result
         package var round: UInt64
-
-        package init(result: Result, round: UInt64) {
-            self.result = result
-            self.round = round
-        }
     }
 
     /// A chunk of a snapshot, for a follower whose next entry has been compacted.
@@ -74,18 +62,6 @@ extension Raft {
         /// The chunk's data, which is empty if the leader is only requesting the follower's progress.
         package var bytes: [UInt8]
         package var round: UInt64
-
-        package init(
-            position: Position, configuration: Configuration, stateBytes: Int, offset: Int, bytes: [UInt8],
-            round: UInt64
-        ) {
-            self.position = position
-            self.configuration = configuration
-            self.stateBytes = stateBytes
-            self.offset = offset
-            self.bytes = bytes
-            self.round = round
-        }
     }
 
     /// Reports the progress of a snapshot transfer. A complete snapshot is acknowledged with an
@@ -94,11 +70,5 @@ extension Raft {
         package var position: Position
         package var receivedBytes: Int
         package var round: UInt64
-
-        package init(position: Position, receivedBytes: Int, round: UInt64) {
-            self.position = position
-            self.receivedBytes = receivedBytes
-            self.round = round
-        }
     }
 }

@@ -12,11 +12,9 @@ extension Raft.Message {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 64)
         writer.byte(kind.rawValue)
-        from.encode(into: &writer)
-        to.encode(into: &writer)
+        writer.fields(from, to)
         writer.varint(term)
         switch body {
         case .preVote(let last): writer.position(last)
@@ -38,8 +36,7 @@ extension Raft.Message {
 
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "raft message", newest: version)
+        var reader = try ByteReader(versioned: bytes, "raft message", newest: version)
         let kind: Kind = try reader.tag("raft message")
         let from = try Raft.Member(from: &reader)
         let to = try Raft.Member(from: &reader)

@@ -1,14 +1,9 @@
 extension Raft {
     /// The current term and vote, which must survive a restart.
     package struct HardState: Hashable, Sendable {
-        package var term: Term
+        package var term: Term = 0
         /// The candidate for which this replica voted in `term`.
         package var vote: Member?
-
-        package init(term: Term = 0, vote: Member? = nil) {
-            self.term = term
-            self.vote = vote
-        }
     }
 
     /// The state machine's state at a log position. It replaces all entries up to that position.
@@ -18,12 +13,6 @@ extension Raft {
         /// The configuration at `position`.
         package var configuration: Configuration
         package var state: [UInt8]
-
-        package init(position: Position, configuration: Configuration, state: [UInt8]) {
-            self.position = position
-            self.configuration = configuration
-            self.state = state
-        }
 
         /// The initial snapshot, without state or members.
         package static let empty = Snapshot(position: .zero, configuration: .empty, state: [])

@@ -19,11 +19,6 @@ extension Raft {
         package var term: Term
         package var index: Index
 
-        package init(term: Term, index: Index) {
-            self.term = term
-            self.index = index
-        }
-
         /// The largest valid term or index. The limit prevents overflow.
         static let numberMax: UInt64 = 1 << 62
 
@@ -46,11 +41,6 @@ extension Raft {
 
         package var position: Position
         package var payload: Payload
-
-        package init(position: Position, payload: Payload) {
-            self.position = position
-            self.payload = payload
-        }
 
         package var term: Term { position.term }
         package var index: Index { position.index }

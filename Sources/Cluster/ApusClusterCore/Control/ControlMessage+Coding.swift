@@ -6,8 +6,7 @@ extension ControlRequest {
     package static let formatVersion: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64)
-        writer.byte(Self.formatVersion)
+        var writer = ByteWriter(version: Self.formatVersion, capacity: 64)
         writer.varint(id)
         switch body {
         case .commands(let commands):
@@ -16,20 +15,15 @@ extension ControlRequest {
         case .map(let version):
             writer.byte(2)
             writer.varint(version.rawValue)
-        case .voters(let change):
-            writer.byte(3)
-            change.encode(into: &writer)
-        case .heartbeat(let heartbeat):
-            writer.byte(4)
-            heartbeat.encode(into: &writer)
+        case .voters(let change): writer.tagged(3, change)
+        case .heartbeat(let heartbeat): writer.tagged(4, heartbeat)
         }
         return writer.bytes
     }
 
     /// Decodes exactly one request. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ControlRequest {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "control request", newest: formatVersion)
+        var reader = try ByteReader(versioned: bytes, "control request", newest: formatVersion)
         let id = try reader.varint()
         let body: Body
         switch try reader.byte() {
@@ -50,8 +44,7 @@ extension ControlReply {
     static let updatesMax = 1 << 16
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64)
-        writer.byte(Self.formatVersion)
+        var writer = ByteWriter(version: Self.formatVersion, capacity: 64)
         writer.varint(id)
         switch body {
         case .outcomes(let outcomes, let version):
@@ -75,8 +68,7 @@ extension ControlReply {
 
     /// Decodes exactly one reply. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ControlReply {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "control reply", newest: formatVersion)
+        var reader = try ByteReader(versioned: bytes, "control reply", newest: formatVersion)
         let id = try reader.varint()
         let body: Body
         switch try reader.byte() {

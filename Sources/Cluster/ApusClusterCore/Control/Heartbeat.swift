@@ -12,11 +12,6 @@ package struct Heartbeat: Hashable, Sendable {
     package struct UnreachableNode: Hashable, Sendable {
         package var node: NodeID
         package var incarnation: Incarnation
-
-        package init(node: NodeID, incarnation: Incarnation) {
-            self.node = node
-            self.incarnation = incarnation
-        }
     }
 
     /// A process from which the sender, a voter, has not received a heartbeat recently.
@@ -25,12 +20,6 @@ package struct Heartbeat: Hashable, Sendable {
         package var incarnation: Incarnation
         /// The number of ticks since the voter last received a heartbeat from this incarnation.
         package var ticks: UInt64
-
-        package init(node: NodeID, incarnation: Incarnation, ticks: UInt64) {
-            self.node = node
-            self.incarnation = incarnation
-            self.ticks = ticks
-        }
     }
 
     /// A process's self-reported condition (see `HealthMeter`).
@@ -93,13 +82,11 @@ extension Heartbeat: WireValue {
         writer.byte((condition.isLeaving ? 1 : 0) | (condition.isDelayingHandover ? 2 : 0))
         writer.varint(unreachableNodes.count)
         for complaint in unreachableNodes {
-            complaint.node.encode(into: &writer)
-            complaint.incarnation.encode(into: &writer)
+            writer.fields(complaint.node, complaint.incarnation)
         }
         writer.varint(overdueNodes.count)
         for silence in overdueNodes {
-            silence.node.encode(into: &writer)
-            silence.incarnation.encode(into: &writer)
+            writer.fields(silence.node, silence.incarnation)
             writer.varint(silence.ticks)
         }
     }

@@ -1,7 +1,7 @@
 import ApusBase
 
 /// A member's state according to gossip. It is only a hint: the control plane decides whether a node is down.
-package enum MemberState: UInt8, CaseIterable, Hashable, Comparable, Sendable, CustomStringConvertible {
+package enum MemberState: UInt8, CaseIterable, Hashable, Comparable, Sendable {
     case alive = 1
     /// The member failed a probe, and can still refute the suspicion.
     case suspect = 2
@@ -12,15 +12,6 @@ package enum MemberState: UInt8, CaseIterable, Hashable, Comparable, Sendable, C
     case left = 4
 
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
-
-    package var description: String {
-        switch self {
-        case .alive: "alive"
-        case .suspect: "suspect"
-        case .unreachable: "unreachable"
-        case .left: "left"
-        }
-    }
 }
 
 /// The status of one incarnation of a member, ordered by precedence.

@@ -11,8 +11,7 @@ extension SwimMessage {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 32 + updates.count * 16)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 32 + updates.count * 16)
         writer.byte(kind.rawValue)
         writer.varint(sender.node.rawValue)
         writer.varint(UInt64(sender.incarnation.rawValue))
@@ -32,8 +31,7 @@ extension SwimMessage {
 
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> SwimMessage {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "gossip message", newest: version)
+        var reader = try ByteReader(versioned: bytes, "gossip message", newest: version)
         let kind: Kind = try reader.tag("gossip message")
         let sender = Presence(
             node: try NodeID(from: &reader), incarnation: try Incarnation(from: &reader),

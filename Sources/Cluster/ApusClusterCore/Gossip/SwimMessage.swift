@@ -4,15 +4,8 @@ import ApusBase
 package struct Presence: Hashable, Sendable {
     package var node: NodeID
     package var incarnation: Incarnation
-    package var swimIncarnation: UInt64
+    package var swimIncarnation: UInt64 = 0
     package var meta: NodeMeta
-
-    package init(node: NodeID, incarnation: Incarnation, swimIncarnation: UInt64 = 0, meta: NodeMeta) {
-        self.node = node
-        self.incarnation = incarnation
-        self.swimIncarnation = swimIncarnation
-        self.meta = meta
-    }
 
     var gossipUpdate: GossipUpdate {
         GossipUpdate(
@@ -33,13 +26,6 @@ package struct GossipUpdate: Hashable, Sendable {
     package var incarnation: Incarnation
     package var swimIncarnation: UInt64
     package var content: Content
-
-    package init(node: NodeID, incarnation: Incarnation, swimIncarnation: UInt64, content: Content) {
-        self.node = node
-        self.incarnation = incarnation
-        self.swimIncarnation = swimIncarnation
-        self.content = content
-    }
 
     package var status: MemberStatus {
         switch content {

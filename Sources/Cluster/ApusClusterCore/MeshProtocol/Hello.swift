@@ -5,11 +5,6 @@ package struct ProtocolVersions: Hashable, Sendable {
     package var oldest: UInt32
     package var newest: UInt32
 
-    package init(oldest: UInt32, newest: UInt32) {
-        self.oldest = oldest
-        self.newest = newest
-    }
-
     /// The protocol of releases 0.1 and 0.2.
     package static let first = ProtocolVersions(oldest: 1, newest: 1)
     /// The versions that this release supports. Version 2 adds format status frames and large frames.

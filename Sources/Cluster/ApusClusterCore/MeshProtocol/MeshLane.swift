@@ -1,6 +1,6 @@
 /// A traffic class. Each pair of nodes has one connection per lane, so that snapshots cannot delay
 /// replication, and replication cannot delay heartbeats.
-package enum MeshLane: UInt8, CaseIterable, Hashable, Comparable, Sendable, CustomStringConvertible {
+package enum MeshLane: UInt8, CaseIterable, Hashable, Comparable, Sendable {
     /// Carries small, latency-sensitive messages: gossip, Raft and heartbeats.
     case control = 0
     /// Carries replication traffic and forwarded requests.
@@ -9,12 +9,4 @@ package enum MeshLane: UInt8, CaseIterable, Hashable, Comparable, Sendable, Cust
     case bulk = 2
 
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
-
-    package var description: String {
-        switch self {
-        case .control: "control"
-        case .data: "data"
-        case .bulk: "bulk"
-        }
-    }
 }

@@ -32,8 +32,7 @@ extension AuditEntry: WireValue {
 
     package func encode(into writer: inout ByteWriter) {
         writer.varint(index)
-        time.encode(into: &writer)
-        event.encode(into: &writer)
+        writer.fields(time, event)
     }
 }
 
@@ -60,35 +59,16 @@ extension AuditEntry.Event: WireValue {
     package func encode(into writer: inout ByteWriter) {
         switch self {
         case .initialized: writer.byte(1)
-        case .registered(let instance):
-            writer.byte(2)
-            instance.encode(into: &writer)
-        case .diskReplaced(let instance, let former):
-            writer.byte(3)
-            instance.encode(into: &writer)
-            former.encode(into: &writer)
-        case .down(let instance, let evidence):
-            writer.byte(4)
-            instance.encode(into: &writer)
-            evidence.encode(into: &writer)
-        case .draining(let node, let isDraining):
-            writer.byte(5)
-            node.encode(into: &writer)
-            writer.bool(isDraining)
-        case .left(let instance):
-            writer.byte(6)
-            instance.encode(into: &writer)
+        case .registered(let instance): writer.tagged(2, instance)
+        case .diskReplaced(let instance, let former): writer.tagged(3, instance, former)
+        case .down(let instance, let evidence): writer.tagged(4, instance, evidence)
+        case .draining(let node, let isDraining): writer.tagged(5, node, isDraining)
+        case .left(let instance): writer.tagged(6, instance)
         case .dataLossAccepted(let partition, let instance, let generation):
-            writer.byte(7)
-            partition.encode(into: &writer)
-            instance.encode(into: &writer)
+            writer.tagged(7, partition, instance)
             writer.varint(UInt64(generation))
-        case .settings(let settings):
-            writer.byte(8)
-            settings.encode(into: &writer)
-        case .voters(let change):
-            writer.byte(9)
-            change.encode(into: &writer)
+        case .settings(let settings): writer.tagged(8, settings)
+        case .voters(let change): writer.tagged(9, change)
         }
     }
 }

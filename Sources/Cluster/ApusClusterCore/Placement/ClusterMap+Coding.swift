@@ -20,11 +20,7 @@ extension ClusterMap: WireValue {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        version.encode(into: &writer)
-        constants.encode(into: &writer)
-        settings.encode(into: &writer)
-        settingsRevision.encode(into: &writer)
-        voters.encode(into: &writer)
+        writer.fields(version, constants, settings, settingsRevision, voters)
         writer.values(nodes)
         writer.values(partitions)
         if constants.formats.supportsAccessTokens { access.encode(into: &writer) }

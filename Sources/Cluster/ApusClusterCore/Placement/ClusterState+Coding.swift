@@ -16,8 +16,7 @@ extension ClusterState {
 
     /// Decodes a snapshot, and rejects it if it violates the state's invariants.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClusterState {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "cluster state", newest: formatVersion)
+        var reader = try ByteReader(versioned: bytes, "cluster state", newest: formatVersion)
         var state = ClusterState()
         state.appliedIndex = try reader.varint()
         state.lastNodeID = try reader.varint()

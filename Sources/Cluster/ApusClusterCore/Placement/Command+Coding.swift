@@ -6,16 +6,14 @@ extension ClusterEntry {
 
     /// Encodes the entry for the Raft log. All future releases must be able to decode it.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64 * commands.count)
-        writer.byte(Self.formatVersion)
+        var writer = ByteWriter(version: Self.formatVersion, capacity: 64 * commands.count)
         time.encode(into: &writer)
         writer.values(commands)
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClusterEntry {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "cluster entry", newest: formatVersion)
+        var reader = try ByteReader(versioned: bytes, "cluster entry", newest: formatVersion)
         let entry = ClusterEntry(
             time: try Timestamp(from: &reader), commands: try reader.values("commands", limit: commandsMax))
         try reader.finish()
@@ -98,17 +96,14 @@ extension Command: WireValue {
         case .register(let registration): write(.register, registration)
         case .confirm(let instance): write(.confirm, instance)
         case .nodeDown(let node, let incarnation, let evidence): write(.nodeDown, node, incarnation, evidence)
-        case .drain(let node, let incarnation, let wanted):
-            write(.drain, node, incarnation)
-            writer.bool(wanted)
+        case .drain(let node, let incarnation, let wanted): write(.drain, node, incarnation, wanted)
         case .leave(let node, let incarnation): write(.leave, node, incarnation)
         case .changeInSync(let partition, let epoch, let revision, let change):
             write(.changeInSync, partition, epoch, revision, change)
         case .promote(let partition, let revision, let instance):
             write(.promote, partition, revision, instance)
         case .forcePromote(let partition, let revision, let instance, let acceptsDataLoss):
-            write(.forcePromote, partition, revision, instance)
-            writer.bool(acceptsDataLoss)
+            write(.forcePromote, partition, revision, instance, acceptsDataLoss)
         case .addLearner(let partition, let revision, let replica):
             write(.addLearner, partition, revision, replica)
         case .removeReplica(let partition, let revision, let replica):
@@ -134,9 +129,7 @@ extension Command: WireValue {
             write(.placePartitions)
             writer.values(assignments)
             version.encode(into: &writer)
-        case .markSlow(let node, let isSlow):
-            write(.markSlow, node)
-            writer.bool(isSlow)
+        case .markSlow(let node, let isSlow): write(.markSlow, node, isSlow)
         }
     }
 }
@@ -158,10 +151,7 @@ extension Registration: WireValue {
     package func encode(into writer: inout ByteWriter) {
         cluster.encode(into: &writer)
         writer.optionalValue(node)
-        store.encode(into: &writer)
-        lastIncarnation.encode(into: &writer)
-        profile.encode(into: &writer)
-        formats.encode(into: &writer)
+        writer.fields(store, lastIncarnation, profile, formats)
     }
 }
 
@@ -176,12 +166,8 @@ extension InSyncChange: WireValue {
 
     package func encode(into writer: inout ByteWriter) {
         switch self {
-        case .drop(let replica):
-            writer.byte(1)
-            replica.encode(into: &writer)
-        case .add(let instance):
-            writer.byte(2)
-            instance.encode(into: &writer)
+        case .drop(let replica): writer.tagged(1, replica)
+        case .add(let instance): writer.tagged(2, instance)
         }
     }
 }
@@ -218,7 +204,6 @@ extension VoterChange: WireValue {
             case .promote(let replica): (2, replica)
             case .remove(let replica): (3, replica)
             }
-        writer.byte(tag)
-        replica.encode(into: &writer)
+        writer.tagged(tag, replica)
     }
 }

@@ -35,8 +35,7 @@ package struct FormatStatus: Hashable, Sendable {
 
     /// Encodes the status as the payload of a format status frame.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 32)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 32)
         writer.string(release)
         for version in [supportedVersion, automaticVersion, markedVersion, requestedVersion] {
             version.encode(into: &writer)
@@ -47,8 +46,7 @@ package struct FormatStatus: Hashable, Sendable {
 
     /// Decodes the payload of a format status frame.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> FormatStatus {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "format status", newest: version)
+        var reader = try ByteReader(versioned: bytes, "format status", newest: version)
         var status = FormatStatus(
             release: try reader.string(), supported: try FormatVersion(from: &reader),
             automatic: try FormatVersion(from: &reader), marked: try FormatVersion(from: &reader),

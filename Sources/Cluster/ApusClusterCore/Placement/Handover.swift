@@ -16,13 +16,6 @@ package struct Handover: Hashable, Sendable {
     package var revision: Revision
     package var successor: NodeIncarnation
 
-    package init(partition: PartitionID, epoch: Epoch, revision: Revision, successor: NodeIncarnation) {
-        self.partition = partition
-        self.epoch = epoch
-        self.revision = revision
-        self.successor = successor
-    }
-
     package var command: Command { .promote(partition, revision, to: successor) }
 }
 
@@ -37,23 +30,18 @@ extension Handover: WireValue {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        partition.encode(into: &writer)
-        epoch.encode(into: &writer)
-        revision.encode(into: &writer)
-        successor.encode(into: &writer)
+        writer.fields(partition, epoch, revision, successor)
     }
 
     package static func encode(_ handovers: [Handover]) -> [UInt8] {
-        var writer = ByteWriter(capacity: 16 + 40 * handovers.count)
-        writer.byte(formatVersion)
+        var writer = ByteWriter(version: formatVersion, capacity: 16 + 40 * handovers.count)
         writer.values(handovers)
         return writer.bytes
     }
 
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> [Handover] {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "handover", newest: formatVersion)
+        var reader = try ByteReader(versioned: bytes, "handover", newest: formatVersion)
         let handovers: [Handover] = try reader.values("handovers", limit: countMax)
         try reader.finish()
         return handovers

@@ -41,24 +41,18 @@ extension MapUpdate {
     static let formatVersion: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(Self.formatVersion)
+        var writer = ByteWriter(version: Self.formatVersion)
         switch self {
         case .delta(let delta):
-            writer.byte(1)
-            delta.from.encode(into: &writer)
-            delta.to.encode(into: &writer)
+            writer.tagged(1, delta.from, delta.to)
             writer.values(delta.changes)
-        case .snapshot(let map):
-            writer.byte(2)
-            map.encode(into: &writer)
+        case .snapshot(let map): writer.tagged(2, map)
         }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> MapUpdate {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "map update", newest: formatVersion)
+        var reader = try ByteReader(versioned: bytes, "map update", newest: formatVersion)
         let update: MapUpdate
         switch try reader.byte() {
         case 1:
@@ -94,32 +88,16 @@ extension MapChange: WireValue {
 
     package func encode(into writer: inout ByteWriter) {
         switch self {
-        case .settings(let settings, let revision):
-            writer.byte(1)
-            settings.encode(into: &writer)
-            revision.encode(into: &writer)
-        case .voters(let voters):
-            writer.byte(2)
-            voters.encode(into: &writer)
-        case .node(let node):
-            writer.byte(3)
-            node.encode(into: &writer)
-        case .left(let node):
-            writer.byte(4)
-            node.encode(into: &writer)
-        case .partition(let id, let partition):
-            writer.byte(5)
-            id.encode(into: &writer)
-            partition.encode(into: &writer)
-        case .access(let grant):
-            writer.byte(6)
-            grant.encode(into: &writer)
+        case .settings(let settings, let revision): writer.tagged(1, settings, revision)
+        case .voters(let voters): writer.tagged(2, voters)
+        case .node(let node): writer.tagged(3, node)
+        case .left(let node): writer.tagged(4, node)
+        case .partition(let id, let partition): writer.tagged(5, id, partition)
+        case .access(let grant): writer.tagged(6, grant)
         case .accessRevoked(let digest):
             writer.byte(7)
             writer.blob(digest)
-        case .formatVersion(let version):
-            writer.byte(8)
-            version.encode(into: &writer)
+        case .formatVersion(let version): writer.tagged(8, version)
         case .bootstrap(let stage):
             writer.byte(9)
             writer.optionalValue(stage)

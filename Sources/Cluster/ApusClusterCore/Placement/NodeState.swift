@@ -82,8 +82,7 @@ extension NodeState.StoreRecord: WireValue {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        store.encode(into: &writer)
-        persistedIncarnation.encode(into: &writer)
+        writer.fields(store, persistedIncarnation)
     }
 }
 
@@ -118,13 +117,8 @@ extension NodeState: WireValue {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        id.encode(into: &writer)
-        profile.encode(into: &writer)
-        disk.encode(into: &writer)
+        writer.fields(id, profile, disk)
         writer.values(formerDisks)
-        incarnation.encode(into: &writer)
-        liveness.encode(into: &writer)
-        writer.bool(isDraining)
-        changedAt.encode(into: &writer)
+        writer.fields(incarnation, liveness, isDraining, changedAt)
     }
 }

@@ -13,12 +13,8 @@ extension Outcome: WireValue {
     package func encode(into writer: inout ByteWriter) {
         switch self {
         case .accepted: writer.byte(1)
-        case .registered(let instance):
-            writer.byte(2)
-            instance.encode(into: &writer)
-        case .refused(let refusal):
-            writer.byte(3)
-            refusal.encode(into: &writer)
+        case .registered(let instance): writer.tagged(2, instance)
+        case .refused(let refusal): writer.tagged(3, refusal)
         }
     }
 }

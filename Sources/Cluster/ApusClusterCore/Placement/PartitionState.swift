@@ -46,8 +46,7 @@ extension PartitionState: WireValue {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        epoch.encode(into: &writer)
-        revision.encode(into: &writer)
+        writer.fields(epoch, revision)
         writer.optionalValue(owner)
         writer.values(inSync)
         writer.values(learners)

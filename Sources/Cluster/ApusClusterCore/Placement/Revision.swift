@@ -24,8 +24,7 @@ extension ReplicaID: WireValue {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        node.encode(into: &writer)
-        store.encode(into: &writer)
+        writer.fields(node, store)
     }
 }
 
@@ -37,9 +36,7 @@ extension NodeIncarnation: WireValue {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        node.encode(into: &writer)
-        incarnation.encode(into: &writer)
-        store.encode(into: &writer)
+        writer.fields(node, incarnation, store)
     }
 }
 

@@ -46,6 +46,11 @@ extension WireValue where Self: Identifier128 {
     }
 }
 
+extension Bool: WireValue {
+    package init(from reader: inout ByteReader) throws(WireError) { self = try reader.bool() }
+    package func encode(into writer: inout ByteWriter) { writer.bool(self) }
+}
+
 extension NodeID: WireValue {}
 extension Incarnation: WireValue {}
 extension PartitionID: WireValue {}
@@ -55,6 +60,17 @@ extension ClusterID: WireValue {}
 extension StoreID: WireValue {}
 
 extension ByteWriter {
+    /// Writes the fields of a structure, in order.
+    package mutating func fields<each Field: WireValue>(_ fields: repeat each Field) {
+        for field in repeat each fields { field.encode(into: &self) }
+    }
+
+    /// Writes the tag of an enumeration's case, followed by its associated values.
+    mutating func tagged<each Field: WireValue>(_ tag: UInt8, _ values: repeat each Field) {
+        byte(tag)
+        fields(repeat each values)
+    }
+
     package mutating func values(_ values: [some WireValue]) {
         varint(values.count)
         for value in values { value.encode(into: &self) }

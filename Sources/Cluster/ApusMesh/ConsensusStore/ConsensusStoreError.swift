@@ -20,6 +20,8 @@ package enum ConsensusStoreError: Error, Hashable, Sendable, CustomStringConvert
     case contradiction(at: Raft.Index)
     /// A system call failed.
     case io(operation: String, path: String, reason: String)
+    /// The store's directory cannot be created at its path.
+    case configuration(String)
 
     package var description: String {
         switch self {
@@ -42,6 +44,7 @@ package enum ConsensusStoreError: Error, Hashable, Sendable, CustomStringConvert
             "entry \(index) does not follow the stored log; this is a bug in Apus, please report it"
         case .io(let operation, let path, let reason):
             "\(operation) failed for \(path): \(reason); check the disk and the system log, then restart"
+        case .configuration(let reason): "\(reason); correct the configuration"
         }
     }
 

@@ -30,8 +30,7 @@ package struct Seal: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: Self.byteCount)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: Self.byteCount)
         writer.raw(repeatElement(0, count: 7))
         for number in [
             replica.node.rawValue, replica.store.high, replica.store.low, sequence, entryCount, entriesHash,

@@ -214,9 +214,7 @@ package final class ClusterAdministrator: ClusterAdministration {
 
     private func join(_ request: ClusterRequest.Join) async throws(ActorError) {
         do throws(MembershipError) {
-            let token = try mappingCertificateError { () throws(CertificateError) in
-                try JoinToken(text: request.token)
-            }
+            let token = try mappingCertificateError(JoinToken(text: request.token))
             let authorities: [Certificate] = directory.membership?.credentials.authorities ?? []
             let isRepeated: Bool = authorities.contains { $0.fingerprint == token.authorityDigest }
             if !isRepeated { _ = try await join(request.seed, with: token) }

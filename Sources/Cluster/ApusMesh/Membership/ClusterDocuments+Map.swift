@@ -55,7 +55,7 @@ extension NodesDocument {
                 let (id, profile, view) = (node.id, node.profile, views[node.id])
                 return Node {
                     ($0.node, $0.state, $0.draining) = (
-                        id.rawValue, Self.stateName(node.liveness), node.isDraining
+                        id.rawValue, "\(node.liveness)", node.isDraining
                     )
                     ($0.zone, $0.weight, $0.store) = (profile.zone, profile.weight, "\(node.store)")
                     ($0.meshAddress, $0.clientAddress) = (profile.meshAddress, profile.clientAddress)
@@ -71,14 +71,6 @@ extension NodesDocument {
                     $0.gossipSince = view.map { ClusterAdministrator.iso8601($0.changedAt) }
                 }
             })
-    }
-
-    private static func stateName(_ liveness: NodeState.Liveness) -> String {
-        switch liveness {
-        case .joining: "joining"
-        case .up: "up"
-        case .down: "down"
-        }
     }
 
     private static func consensusRole(of node: NodeID, in voters: VoterList) -> String? {

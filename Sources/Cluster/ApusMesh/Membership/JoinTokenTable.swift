@@ -14,13 +14,6 @@ package struct JoinTokenTable: Hashable, Sendable {
         /// The store IDs of the nodes admitted with this token. These nodes can repeat their join without
         /// consuming another use.
         package var stores: [StoreID] = []
-
-        package init(id: [UInt8], memberKey: [UInt8], expiresAt: Timestamp, usesMax: Int) {
-            self.id = id
-            self.memberKey = memberKey
-            self.expiresAt = expiresAt
-            self.usesMax = usesMax
-        }
     }
 
     /// The reason why a token cannot be used or added.

@@ -8,15 +8,10 @@ import Synchronization
 package struct BootstrapOptions: Hashable, Sendable {
     package static let defaultPartitions = 256
 
-    package var partitionCount: Int
-    package var settings: ClusterSettings
+    package var partitionCount: Int = defaultPartitions
+    package var settings: ClusterSettings = ClusterSettings()
     /// The number of nodes, including this one, that must join before the cluster serves requests.
     package var nodeCount: Int = 1
-
-    package init(partitions: Int = defaultPartitions, settings: ClusterSettings = ClusterSettings()) {
-        self.partitionCount = partitions
-        self.settings = settings
-    }
 }
 
 extension MemberDirectory {
@@ -36,9 +31,7 @@ extension MemberDirectory {
             }
             var generator = SystemRandomNumberGenerator()
             let seed: (UInt64, UInt64) = (generator.next(), generator.next())
-            let restored = try mappingStoreError { () throws(StoreError) in
-                try StagedBackup(directory: path).origin()
-            }
+            let restored = try mappingStoreError(StagedBackup(directory: path).origin())
             guard let ring = restored?.ring ?? HashRing(partitionCount: founding.partitionCount, seed: seed)
             else {
                 throw .invalid(
@@ -62,13 +55,10 @@ extension MemberDirectory {
             let record = MembershipRecord(
                 origin: .founded, constants: constants, node: first.node, store: store)
             try createStores(record, consensus: first.state)
-            let (authority, credentials) = try mappingCertificateError { () throws(CertificateError) in
-                let authority = try ClusterAuthority(cluster: constants.cluster, at: now)
-                try authority.save(in: files.clusterPath)
-                let credentials = try authority.credentials(for: first.node, at: now)
-                try credentials.save(in: files.clusterPath)
-                return (authority, credentials)
-            }
+            let authority = try mappingCertificateError(ClusterAuthority(cluster: constants.cluster, at: now))
+            try mappingCertificateError(authority.save(in: files.clusterPath))
+            let credentials = try mappingCertificateError(authority.credentials(for: first.node, at: now))
+            try mappingCertificateError(credentials.save(in: files.clusterPath))
             let membership = Membership(
                 record: record, peers: [Peer(node: first.node, address: address)], credentials: credentials)
             try commitMembership(membership, authority)
@@ -100,9 +90,7 @@ extension MemberDirectory {
 
     /// Returns the access tokens of the backup that is being restored into this directory.
     private func restoredGrants() throws(MembershipError) -> [AccessGrant] {
-        let bytes = try mappingStoreError { () throws(StoreError) in
-            try StagedBackup(directory: path).accessTokens()
-        }
+        let bytes = try mappingStoreError(StagedBackup(directory: path).accessTokens())
         guard let bytes else { return [] }
         do { return try AccessTable.decode(bytes).grants } catch {
             throw .invalid("cannot read the restored access tokens in \(path): \(error)")
@@ -160,9 +148,7 @@ extension MemberDirectory {
             _ = try ConsensusStore.open(
                 directory: consensusDirectory, replica: replica, creating: consensus)
         } catch { throw .consensus(error) }
-        try mappingStoreError { () throws(StoreError) in
-            try PartitionStore.format(directory: path, as: record.storeIdentity, holding: lock)
-        }
+        try mappingStoreError(PartitionStore.format(directory: path, as: record.storeIdentity, holding: lock))
     }
 
     /// Writes the membership file, which makes the node a member.

@@ -33,9 +33,7 @@ extension MemberDirectory {
         with token: JoinToken, at seed: String, profile: NodeProfile, over caller: some SeedCaller
     ) async throws(MembershipError) -> Membership {
         _ = try Self.validatedMeshAddress(profile)
-        let restored = try mappingStoreError { () throws(StoreError) in
-            try StagedBackup(directory: path).origin()
-        }
+        let restored = try mappingStoreError(StagedBackup(directory: path).origin())
         guard restored == nil else {
             throw .invalid(
                 """
@@ -47,10 +45,9 @@ extension MemberDirectory {
         defer { endAttempt() }
         let store = try MemberFiles(path).beginDraft()
         let details = JoinDetails(store: store, profile: profile, formats: .newestSupported)
-        let (key, request) = try mappingCertificateError { () throws(CertificateError) in
-            let key = try PrivateKey()
-            return (key, try JoinRequest(with: token, key: key, details: details.encoded()))
-        }
+        let key = try mappingCertificateError(PrivateKey())
+        let request = try mappingCertificateError(
+            JoinRequest(with: token, key: key, details: details.encoded()))
         let answer = try await Self.sendJoinRequest(seed, request, over: caller)
         let (credentials, admission) = try Self.authenticateResponse(
             answer, to: request, key: key, token: token)
@@ -64,9 +61,7 @@ extension MemberDirectory {
             peers: admission.peers, credentials: credentials)
         // Start with an empty Raft state. The controller adds this node as a voter if one is needed.
         try createStores(membership.record, consensus: Raft.PersistentState())
-        try mappingCertificateError { () throws(CertificateError) in
-            try credentials.save(in: MemberFiles(path).clusterPath)
-        }
+        try mappingCertificateError(credentials.save(in: MemberFiles(path).clusterPath))
         try commitMembership(membership, nil)
         return membership
     }
@@ -102,9 +97,8 @@ extension MemberDirectory {
     private static func authenticateResponse(
         _ answer: JoinResponse, to request: JoinRequest, key: PrivateKey, token: JoinToken
     ) throws(MembershipError) -> (NodeCredentials, AdmissionDetails) {
-        let credentials = try mappingCertificateError { () throws(CertificateError) in
-            try answer.credentials(for: key, request: request, token: token)
-        }
+        let credentials = try mappingCertificateError(
+            answer.credentials(for: key, request: request, token: token))
         let admission: AdmissionDetails
         do throws(WireError) { admission = try AdmissionDetails.decode(answer.details) } catch {
             throw .refused("cannot decode the member's response: \(error)")

@@ -35,11 +35,9 @@ package final class MemberDirectory: Sendable {
     ///
     /// - Throws: `.inUse` if the directory has data but no membership, such as the data of a single node.
     package static func open(_ path: String) throws(MembershipError) -> MemberDirectory {
-        let lock = try mappingStoreError { () throws(StoreError) in
-            try StoreFile.createDirectory(path)
-            try StoreFile.createDirectory(path + "/cluster")
-            return try DirectoryLock(directory: path)
-        }
+        try mappingStoreError(StoreFile.createDirectory(path))
+        try mappingStoreError(StoreFile.createDirectory(path + "/cluster"))
+        let lock = try mappingStoreError(DirectoryLock(directory: path))
         let files = MemberFiles(path)
         guard let membership = try files.membership() else {
             try files.checkUnused()
@@ -83,9 +81,8 @@ package final class MemberDirectory: Sendable {
     /// the map. Blocks on disk I/O.
     package func saveMap(_ map: ClusterMap) throws(MembershipError) {
         guard let node = membership?.record.node, !map.voters.includes(node) else { return }
-        try mappingStoreError { () throws(StoreError) in
-            try StoreFile.replace(MemberFiles(path).mapPath, with: MapUpdate.snapshot(map).encoded())
-        }
+        try mappingStoreError(
+            StoreFile.replace(MemberFiles(path).mapPath, with: MapUpdate.snapshot(map).encoded()))
     }
 
     // MARK: Join tokens

@@ -25,11 +25,6 @@ package struct Membership: Sendable {
 package struct Peer: Hashable, Sendable {
     package var node: NodeID
     package var address: MeshAddress
-
-    package init(node: NodeID, address: MeshAddress) {
-        self.node = node
-        self.address = address
-    }
 }
 
 /// The immutable identity of a member.
@@ -45,13 +40,6 @@ package struct MembershipRecord: Hashable, Sendable {
     package var constants: ClusterConstants
     package var node: NodeID
     package var store: StoreID
-
-    package init(origin: Origin, constants: ClusterConstants, node: NodeID, store: StoreID) {
-        self.origin = origin
-        self.constants = constants
-        self.node = node
-        self.store = store
-    }
 
     var storeIdentity: StoreIdentity {
         StoreIdentity(

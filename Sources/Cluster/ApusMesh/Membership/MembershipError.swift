@@ -95,13 +95,15 @@ package enum MembershipError: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// Runs `body`, and converts a `CertificateError` to a `MembershipError`.
+/// Evaluates `body`, and converts a `CertificateError` to a `MembershipError`.
 func mappingCertificateError<Value>(
-    _ body: () throws(CertificateError) -> Value
+    _ body: @autoclosure () throws(CertificateError) -> Value
 ) throws(MembershipError) -> Value {
     do { return try body() } catch { throw .certificate(error) }
 }
 
-func mappingStoreError<Value>(_ body: () throws(StoreError) -> Value) throws(MembershipError) -> Value {
+func mappingStoreError<Value>(
+    _ body: @autoclosure () throws(StoreError) -> Value
+) throws(MembershipError) -> Value {
     do { return try body() } catch { throw .store(error) }
 }

@@ -82,13 +82,12 @@ final class AccessGate: Sendable {
     @discardableResult
     func admit(
         _ credentials: ClientAuth, for scope: AccessScopes, at actor: ActorAddress? = nil,
-        kind: String? = nil,
         operation: AccessRequest.Operation? = nil, verdict: KindDecision = .notEvaluated
     ) throws(ActorError) -> Caller {
         let caller = try authenticate(credentials)
         // Apply the caller's rate limit before authorizing, so that rejected requests count toward it.
         try countRequest(caller, credentials)
-        guard caller.may(scope, at: actor, kind: kind) else {
+        guard caller.may(scope, at: actor) else {
             throw policy.operatorDigest == nil ? .remoteOperator : .outOfScope(scope, caller)
         }
         if scope == .call, actor != nil, !caller.mayCall(operation) { throw .operationExcluded(operation) }

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 
 /// The authentication, authorization and rate limit settings of a gateway.
@@ -31,22 +32,18 @@ package struct AccessPolicy: Sendable {
     package init() {}
 
     /// Enables authentication and sets the operator token, which has all scopes.
-    /// - Throws: `WeakToken` if the token is too short or is not valid in an HTTP header.
-    package mutating func require(operatorToken: String) throws(WeakToken) {
+    /// - Throws: `SetupError` if the token is too short or is not valid in an HTTP header.
+    package mutating func require(operatorToken: String) throws(SetupError) {
         guard operatorToken.utf8.count >= AccessToken.charactersMin,
             operatorToken.utf8.allSatisfy({ 0x21...0x7E ~= $0 })
-        else { throw WeakToken() }
+        else {
+            throw SetupError(
+                """
+                the operator token must be at least \(AccessToken.charactersMin) characters long, without \
+                spaces; generate one with `openssl rand -hex 32`
+                """)
+        }
         operatorDigest = AccessToken.digest(of: operatorToken)
-    }
-}
-
-/// The error for an operator token that is too short or contains invalid characters.
-package struct WeakToken: Error, CustomStringConvertible {
-    package var description: String {
-        """
-        the operator token must be at least \(AccessToken.charactersMin) characters long, without spaces; \
-        generate one with `openssl rand -hex 32`
-        """
     }
 }
 

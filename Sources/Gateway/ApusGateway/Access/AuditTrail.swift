@@ -1,13 +1,8 @@
 import ApusBase
 import ApusProtocol
+import Foundation
 import Logging
 import Synchronization
-
-#if canImport(Glibc)
-import Glibc
-#else
-import Darwin
-#endif
 
 /// The audit log. It records each operator command and each human approval or denial as one line of JSON.
 ///

@@ -1,4 +1,3 @@
-import ApusBase
 import ApusProtocol
 
 /// Applies a management command to the actors that a filter selects.

@@ -61,7 +61,7 @@ extension ActorRequest {
         RequestToken
 
     /// Submits the request and waits for its reply.
-    func reply(from submit: Submit) async throws(ActorError) -> ActorReply {
+    package func reply(from submit: Submit) async throws(ActorError) -> ActorReply {
         let result = await withUnsafeContinuation { continuation in
             _ = submit(self) { continuation.resume(returning: $0) }
         }

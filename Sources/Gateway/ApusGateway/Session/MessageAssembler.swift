@@ -8,14 +8,6 @@ package struct MessageAssembler: Sendable {
         package var isMasked: Bool
         package var hasReservedBits: Bool
         package var byteCount: Int
-
-        package init(opcode: UInt8, isFinal: Bool, isMasked: Bool, hasReservedBits: Bool, byteCount: Int) {
-            self.opcode = opcode
-            self.isFinal = isFinal
-            self.isMasked = isMasked
-            self.hasReservedBits = hasReservedBits
-            self.byteCount = byteCount
-        }
     }
 
     package enum Decision: Hashable, Sendable {

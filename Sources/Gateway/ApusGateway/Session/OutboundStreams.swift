@@ -27,8 +27,6 @@ package struct OutboundStreams: Sendable {
     private var readyIDs: ArraySlice<UInt64> = []
     package private(set) var openCount = 0
 
-    package init() {}
-
     /// The request IDs of the open streams.
     package var openIDs: [UInt64] { streams.filter(\.value.isOpen).keys.sorted() }
 

@@ -39,8 +39,6 @@ package struct SubscriptionTable: Sendable {
     /// The subscriptions that resume when the client has read the pending output.
     private var pausedIDs: Set<UInt64> = []
 
-    package init() {}
-
     package var count: Int { subscriptions.count }
     package func contains(_ id: UInt64) -> Bool { subscriptions[id] != nil }
     /// The tokens of the subscriptions that are not paused.

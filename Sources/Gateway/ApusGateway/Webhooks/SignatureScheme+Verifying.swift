@@ -2,12 +2,7 @@ import ApusBase
 import ApusCrypto
 import ApusProtocol
 import CApusOpenSSL
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 extension SignatureScheme {
     /// The unverified signature data of a request.

@@ -60,8 +60,7 @@ package struct AccessTable: Hashable, Sendable {
 extension AccessTable {
     /// Returns the contents of the token file: a version, the grants and a checksum.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(Self.formatVersion)
+        var writer = ByteWriter(version: Self.formatVersion)
         encode(into: &writer)
         writer.fixed(CRC32C.checksum(writer.bytes))
         return writer.bytes

@@ -1,5 +1,3 @@
-import ApusBase
-
 extension JSONOutput {
     /// Writes the same JSON as the synthesized `Encodable` conformance, which is too slow to run for every
     /// actor creation.

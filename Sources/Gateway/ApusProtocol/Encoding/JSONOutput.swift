@@ -1,10 +1,5 @@
 import ApusBase
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// A fast JSON encoder that writes directly into one buffer. It has two styles.
 ///

@@ -1,13 +1,8 @@
+import Foundation
 import Synchronization
 
 #if os(Linux)
 @_spi(Reflection) import Swift
-#endif
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
 #endif
 
 /// The byte ranges that make up a value in memory, for cheap change detection. A type has a layout only if it

@@ -124,8 +124,7 @@ package struct SearchResult: Hashable, Sendable {
     // MARK: Encoding for other nodes
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 256)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 256)
         for number in [count, unindexedCount, searchedPartitions, partitionCount] { writer.varint(number) }
         writer.optional(nextPosition) { $0.position($1) }
         writer.varint(hits.count)

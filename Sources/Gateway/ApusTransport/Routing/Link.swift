@@ -1,5 +1,4 @@
 import ApusBase
-import ApusProtocol
 
 /// Identifies one connection attempt and the resulting connection. IDs are never reused.
 package struct ClientLinkID: Hashable, Comparable, Sendable {

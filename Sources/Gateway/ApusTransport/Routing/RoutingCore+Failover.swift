@@ -1,4 +1,3 @@
-import ApusBase
 import ApusProtocol
 
 /// Detects failovers by polling the routing map. A ping timeout takes twice `probeInterval`, and cannot

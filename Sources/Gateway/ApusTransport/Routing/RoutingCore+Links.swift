@@ -1,4 +1,3 @@
-import ApusBase
 import ApusProtocol
 
 extension RoutingCore {

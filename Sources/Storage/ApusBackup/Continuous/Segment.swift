@@ -25,8 +25,7 @@ package struct Segment: Sendable {
 
     package func encoded() -> [UInt8] {
         let size = batches.reduce(0) { $1.reduce($0) { $0 + $1.bytes.count } }
-        var writer = ByteWriter(capacity: size + 32 * (logEnds.count + 1))
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: size + 32 * (logEnds.count + 1))
         writer.varint(completeAt)
         writer.varint(logEnds.count)
         for (partition, end) in logEnds.sorted(by: { $0.key < $1.key }) {
@@ -43,8 +42,7 @@ package struct Segment: Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Segment {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "backup segment", newest: version)
+        var reader = try ByteReader(versioned: bytes, "backup segment", newest: version)
         var segment = Segment(completeAt: try reader.varint())
         for _ in 0..<(try reader.count("partitions", limit: bytes.count)) {
             let partition = Int(clamping: try reader.varint())

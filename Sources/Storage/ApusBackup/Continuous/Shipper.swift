@@ -1,5 +1,4 @@
 import ApusBase
-import ApusProtocol
 import ApusReplicationCore
 import ApusStorage
 import Foundation

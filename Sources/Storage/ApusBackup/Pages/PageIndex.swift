@@ -50,8 +50,7 @@ package struct PageIndex: Hashable, Sendable {
     var pages: [Page] = []
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 20 * pages.count)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 20 * pages.count)
         writer.varint(packSizes.count)
         for size in packSizes { writer.varint(size) }
         writer.varint(pages.count)
@@ -65,8 +64,7 @@ package struct PageIndex: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> PageIndex {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "page index", newest: version)
+        var reader = try ByteReader(versioned: bytes, "page index", newest: version)
         var index = PageIndex()
         for _ in 0..<(try reader.count("packs", limit: bytes.count)) {
             let size = try reader.varint()

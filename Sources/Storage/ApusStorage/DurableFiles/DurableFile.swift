@@ -23,14 +23,13 @@ package enum DurableFile<Failure: FileFailure> {
             return
         }
         if errno == ENOENT || errno == ENOTDIR {
-            let reason =
-                "the directory \(URL(filePath: path).deletingLastPathComponent().path) does not exist"
-            throw .io(operation: "creating the directory", path: path, reason: reason)
+            let parent: String = URL(filePath: path).deletingLastPathComponent().path
+            throw .configuration("cannot create \(path): the directory \(parent) does not exist")
         }
         guard errno == EEXIST else { throw errnoError("creating the directory", path) }
         var status = stat()
         guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-            throw .io(operation: "creating the directory", path: path, reason: "a file with that name exists")
+            throw .configuration("cannot create the directory \(path): a file with that name exists")
         }
     }
 

@@ -4,6 +4,8 @@ package protocol FileFailure: Error {
     static func readOnly(path: String) -> Self
     /// The disk is full, or the quota is exceeded.
     static func full(path: String) -> Self
+    /// A directory cannot be created at its configured path.
+    static func configuration(_ reason: String) -> Self
     /// Any other system call failure.
     static func io(operation: String, path: String, reason: String) -> Self
 }

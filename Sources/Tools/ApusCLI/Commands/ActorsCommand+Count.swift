@@ -3,7 +3,7 @@ import ArgumentParser
 import NIOHTTP1
 
 extension ActorsCommand {
-    struct Count: AsyncParsableCommand {
+    struct Count: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Count the actors that match a filter, optionally in groups.",
             discussion: "To see what is broken, run: apus actors count --failing --group kind,step,errorType")
@@ -33,16 +33,14 @@ extension ActorsCommand {
             }
         }
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let search = try search
-            try await common.perform { node in
-                let bytes = try await node.get(search.path)
-                let counts: CountsDocument = try node.decode(from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                if counts.count == 0 { try await node.checkKinds(of: search.filter) }
-                Console.print(counts.lines(search.groupings ?? [], now: .now, .automatic))
-                ActorText.warn(unindexed: counts.unindexed)
-            }
+            let bytes = try await node.get(search.path)
+            let counts: CountsDocument = try node.decode(from: bytes)
+            if common.json { return Console.print(json: bytes) }
+            if counts.count == 0 { try await node.checkKinds(of: search.filter) }
+            Console.print(counts.lines(search.groupings ?? [], now: .now, .automatic))
+            ActorText.warn(unindexed: counts.unindexed)
         }
     }
 }

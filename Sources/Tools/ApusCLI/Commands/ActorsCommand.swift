@@ -1,4 +1,3 @@
-import ApusBase
 import ApusProtocol
 import ArgumentParser
 
@@ -13,7 +12,7 @@ struct ActorsCommand: AsyncParsableCommand {
             ImportDatabase.self,
         ])
 
-    struct List: AsyncParsableCommand {
+    struct List: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "List the actors that match a filter.",
             discussion: """
@@ -55,37 +54,33 @@ struct ActorsCommand: AsyncParsableCommand {
             }
         }
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let search = try search
-            try await common.perform { node in
-                let bytes = try await node.get(search.path)
-                let list = try node.decode(ListDocument.self, from: bytes)
-                let page = try node.decode(RunsDocument<RunDocument>.self, from: bytes)
-                do throws(ActorError) { try page.checkApplied(search) } catch {
-                    throw OperatorFailure.refused(error)
-                }
-                if common.json { return Console.print(json: bytes) }
-                if list.actors.isEmpty { try await node.checkKinds(of: search.filter) }
-                Console.print(ActorText.list(list, search.filter, now: .now, .automatic))
-                ActorText.warn(unindexed: page.unindexed)
+            let bytes = try await node.get(search.path)
+            let list = try node.decode(ListDocument.self, from: bytes)
+            let page = try node.decode(RunsDocument<RunDocument>.self, from: bytes)
+            do throws(ActorError) { try page.checkApplied(search) } catch {
+                throw OperatorFailure.refused(error)
             }
+            if common.json { return Console.print(json: bytes) }
+            if list.actors.isEmpty { try await node.checkKinds(of: search.filter) }
+            Console.print(ActorText.list(list, search.filter, now: .now, .automatic))
+            ActorText.warn(unindexed: page.unindexed)
         }
     }
 
-    struct Show: AsyncParsableCommand {
+    struct Show: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Show an actor's state, queues and run status without waking it.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let address = try target.address
-            try await common.perform { node in
-                let bytes = try await node.fetchActor(address)
-                try common.printResponse(bytes, from: node) {
-                    ActorText.detailLines($0, now: .now, .automatic)
-                }
+            let bytes = try await node.fetchActor(address)
+            try common.printResponse(bytes, from: node) {
+                ActorText.detailLines($0, now: .now, .automatic)
             }
         }
     }

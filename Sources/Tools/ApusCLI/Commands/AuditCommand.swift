@@ -1,7 +1,7 @@
 import ApusProtocol
 import ArgumentParser
 
-struct AuditCommand: AsyncParsableCommand {
+struct AuditCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "audit", abstract: "Show recent operator commands and approvals.",
         discussion:
@@ -19,29 +19,27 @@ struct AuditCommand: AsyncParsableCommand {
         guard 1...1000 ~= last else { throw ValidationError("--last must be between 1 and 1000") }
     }
 
-    func run() async throws {
-        try await common.perform { node in
-            var entries: [AuditDocument] = []
-            for member in allNodes ? try await node.members() : [node] {
-                entries += try node.decode(AuditPage.self, from: await member.get("/audit?limit=\(last)"))
-                    .entries
-            }
-            let page = AuditPage(entries: entries.sorted { $0.at < $1.at }.suffix(last))
-            if common.json { return Console.print(json: Payload(encoding: page).bytes) }
-            var table = TextTable([
-                ("TIME", .left), ("CALLER", .left), ("FROM", .left), ("COMMAND", .left), ("ACTOR", .left),
-                ("RESULT", .left),
-            ])
-            for entry in page.entries {
-                table.add(
-                    [
-                        "\(Phrases.duration(.now - entry.at)) ago", entry.by.isEmpty ? "-" : entry.by,
-                        entry.from,
-                        entry.command, entry.actor ?? "-", entry.result,
-                    ].map(Phrases.oneLine))
-            }
-            Console.print(table.isEmpty ? ["the audit log is empty"] : table.lines(.automatic))
+    func run(on node: NodeConnection) async throws {
+        var entries: [AuditDocument] = []
+        for member in allNodes ? try await node.members() : [node] {
+            entries += try node.decode(AuditPage.self, from: await member.get("/audit?limit=\(last)"))
+                .entries
         }
+        let page = AuditPage(entries: entries.sorted { $0.at < $1.at }.suffix(last))
+        if common.json { return Console.print(json: Payload(encoding: page).bytes) }
+        var table = TextTable([
+            ("TIME", .left), ("CALLER", .left), ("FROM", .left), ("COMMAND", .left), ("ACTOR", .left),
+            ("RESULT", .left),
+        ])
+        for entry in page.entries {
+            table.add(
+                [
+                    "\(Phrases.duration(.now - entry.at)) ago", entry.by.isEmpty ? "-" : entry.by,
+                    entry.from,
+                    entry.command, entry.actor ?? "-", entry.result,
+                ].map(Phrases.oneLine))
+        }
+        Console.print(table.isEmpty ? ["the audit log is empty"] : table.lines(.automatic))
     }
 }
 

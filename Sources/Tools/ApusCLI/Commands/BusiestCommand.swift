@@ -1,7 +1,7 @@
 import ApusProtocol
 import ArgumentParser
 
-struct BusiestCommand: AsyncParsableCommand {
+struct BusiestCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "busiest", abstract: "Show the actors and partitions with the highest load.",
         discussion: """
@@ -20,16 +20,14 @@ struct BusiestCommand: AsyncParsableCommand {
         }
     }
 
-    func run() async throws {
-        try await common.perform { node in
-            var documents: [LoadDocument] = []
-            for member in try await node.members() {
-                documents.append(try member.decode(from: await member.get("/busiest?limit=\(limit)")))
-            }
-            let load = LoadDocument(merging: documents, limit: limit)
-            if common.json { return Console.print(json: Payload(encoding: load).bytes) }
-            Console.print(Self.text(of: load, .automatic))
+    func run(on node: NodeConnection) async throws {
+        var documents: [LoadDocument] = []
+        for member in try await node.members() {
+            documents.append(try member.decode(from: await member.get("/busiest?limit=\(limit)")))
         }
+        let load = LoadDocument(merging: documents, limit: limit)
+        if common.json { return Console.print(json: Payload(encoding: load).bytes) }
+        Console.print(Self.text(of: load, .automatic))
     }
 
     private static func text(of load: LoadDocument, _ style: Style) -> [String] {

@@ -3,7 +3,7 @@ import ArgumentParser
 import Foundation
 
 extension ClusterCommand {
-    struct Drain: AsyncParsableCommand {
+    struct Drain: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Move all partitions off a node so that you can remove it.",
             discussion: """
@@ -30,12 +30,10 @@ extension ClusterCommand {
         @Option(help: ArgumentHelp("Stop waiting after this many seconds.", valueName: "seconds"))
         var timeout: UInt32 = 3_600
 
-        func run() async throws {
-            try await common.perform { connection in
-                let request = ClusterRequest.Drain(node: node, undo: undo ? true : nil)
-                try await common.post("/cluster/drain", request, connection)
-                if !undo, !noWait { try await waitUntilDrained(connection) }
-            }
+        func run(on connection: NodeConnection) async throws {
+            let request = ClusterRequest.Drain(node: node, undo: undo ? true : nil)
+            try await common.post("/cluster/drain", request, connection)
+            if !undo, !noWait { try await waitUntilDrained(connection) }
         }
 
         private func waitUntilDrained(_ connection: NodeConnection) async throws(OperatorFailure) {
@@ -73,7 +71,7 @@ extension ClusterCommand {
         }
     }
 
-    struct Leave: AsyncParsableCommand {
+    struct Leave: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Remove a drained or lost node from the cluster.",
             discussion: """
@@ -91,19 +89,17 @@ extension ClusterCommand {
         @Option(help: ArgumentHelp("Stop waiting after this many seconds.", valueName: "seconds"))
         var timeout: UInt32 = 3_600
 
-        func run() async throws {
-            try await common.perform { connection in
-                let deadline = ContinuousClock.now + .seconds(timeout)
-                for attempt in 0... {
-                    do {
-                        return try await common.post(
-                            "/cluster/leave", ClusterRequest.Leave(node: node), connection)
-                    } catch {
-                        guard .now < deadline, try await isBeingReplaced(connection) else { throw error }
-                    }
-                    if attempt == 0 { Console.printError("waiting for other nodes to replace node \(node)") }
-                    try await Task.sleep(for: .milliseconds(500))
+        func run(on connection: NodeConnection) async throws {
+            let deadline = ContinuousClock.now + .seconds(timeout)
+            for attempt in 0... {
+                do {
+                    return try await common.post(
+                        "/cluster/leave", ClusterRequest.Leave(node: node), connection)
+                } catch {
+                    guard .now < deadline, try await isBeingReplaced(connection) else { throw error }
                 }
+                if attempt == 0 { Console.printError("waiting for other nodes to replace node \(node)") }
+                try await Task.sleep(for: .milliseconds(500))
             }
         }
 

@@ -4,7 +4,7 @@ import ArgumentParser
 import Foundation
 
 extension ClusterCommand {
-    struct Init: AsyncParsableCommand {
+    struct Init: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Bootstrap a cluster. Run this once, on one node with an empty data directory.",
             discussion: """
@@ -53,34 +53,31 @@ extension ClusterCommand {
             guard wait >= 0 else { throw ValidationError("--wait must not be negative") }
         }
 
-        func run() async throws {
-            try await common.perform { node in
-                let own = try await Self.fetchCluster(node, within: wait)
-                if own.member, once {
-                    Console.printError("apus: the node is already a cluster member; nothing was changed")
-                    return try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
-                }
-                var seeds: [(NodeLocation, ClusterDocument)] = []
-                for location in seed
-                where location != common.node && !seeds.contains(where: { $0.0 == location }) {
-                    // The seed needs no explicit token, because `GET /cluster` reports membership without
-                    // authentication.
-                    let other = NodeConnection(location, caFile: node.caFile)
-                    seeds.append((location, try await Self.fetchCluster(other, within: wait)))
-                }
-                if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds)
-                {
-                    throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))
-                }
-                _ = try await node.post(
-                    "/cluster/init",
-                    ClusterRequest.Initialize {
-                        $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)
-                        ($0.partitions, $0.voters) = (partitions, voters)
-                        ($0.replicationFactor, $0.inSyncMin) = (replicationFactor, inSyncMin)
-                    })
-                try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
+        func run(on node: NodeConnection) async throws {
+            let own = try await Self.fetchCluster(node, within: wait)
+            if own.member, once {
+                Console.printError("apus: the node is already a cluster member; nothing was changed")
+                return try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
             }
+            var seeds: [(NodeLocation, ClusterDocument)] = []
+            for location in seed
+            where location != common.node && !seeds.contains(where: { $0.0 == location }) {
+                // The seed needs no explicit token, because `GET /cluster` reports membership without
+                // authentication.
+                let other = NodeConnection(location, caFile: node.caFile)
+                seeds.append((location, try await Self.fetchCluster(other, within: wait)))
+            }
+            if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds) {
+                throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))
+            }
+            _ = try await node.post(
+                "/cluster/init",
+                ClusterRequest.Initialize {
+                    $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)
+                    ($0.partitions, $0.voters) = (partitions, voters)
+                    ($0.replicationFactor, $0.inSyncMin) = (replicationFactor, inSyncMin)
+                })
+            try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
         }
 
         /// Fetches a node's cluster description, retrying while the node is unreachable.
@@ -100,7 +97,7 @@ extension ClusterCommand {
         }
     }
 
-    struct Join: AsyncParsableCommand {
+    struct Join: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Add a node to an existing cluster.",
             discussion: """
@@ -120,13 +117,11 @@ extension ClusterCommand {
                 valueName: "file"), completion: .file())
         var tokenFile: String
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let token = try token()
-            try await common.perform { node in
-                let bytes = try await node.post(
-                    "/cluster/join", ClusterRequest.Join(seed: seed.address.description, token: token))
-                try common.printResponse(bytes, from: node) { ClusterText.summaryLines($0, .automatic) }
-            }
+            let bytes = try await node.post(
+                "/cluster/join", ClusterRequest.Join(seed: seed.address.description, token: token))
+            try common.printResponse(bytes, from: node) { ClusterText.summaryLines($0, .automatic) }
         }
 
         private func token() throws -> String {

@@ -3,7 +3,7 @@ import ArgumentParser
 import NIOHTTP1
 
 extension ClusterCommand {
-    struct OKToStop: AsyncParsableCommand {
+    struct OKToStop: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "ok-to-stop", abstract: "Check that the cluster stays available without this node.",
             discussion: """
@@ -13,23 +13,21 @@ extension ClusterCommand {
 
         @OptionGroup var common: CommonOptions
 
-        func run() async throws {
-            try await common.perform { connection in
-                let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
-                guard cluster.member else { return }
-                let all: NodesDocument = try connection.decode(from: await connection.get("/cluster/nodes"))
-                var others: Set<UInt64> = []
-                for node in all.nodes where node.state == "up" && node.node != cluster.node {
-                    if await !isStopping(node, connection) { others.insert(node.node) }
-                }
-                let partitions: PartitionsDocument = try connection.decode(
-                    from: await connection.get("/cluster/partitions"))
-                guard let reason = ClusterText.reasonNotToStop(cluster, partitions, others: others) else {
-                    return
-                }
-                Console.printError("apus: this node cannot stop yet: \(reason)")
-                throw ExitCode(75)
+        func run(on connection: NodeConnection) async throws {
+            let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
+            guard cluster.member else { return }
+            let all: NodesDocument = try connection.decode(from: await connection.get("/cluster/nodes"))
+            var others: Set<UInt64> = []
+            for node in all.nodes where node.state == "up" && node.node != cluster.node {
+                if await !isStopping(node, connection) { others.insert(node.node) }
             }
+            let partitions: PartitionsDocument = try connection.decode(
+                from: await connection.get("/cluster/partitions"))
+            guard let reason = ClusterText.reasonNotToStop(cluster, partitions, others: others) else {
+                return
+            }
+            Console.printError("apus: this node cannot stop yet: \(reason)")
+            throw ExitCode(75)
         }
 
         /// The partition map lists a stopping node as up, but its health check returns an error. A failed

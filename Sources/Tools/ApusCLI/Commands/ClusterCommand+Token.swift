@@ -9,7 +9,7 @@ extension ClusterCommand {
             subcommands: [Create.self, List.self, Revoke.self], defaultSubcommand: Create.self)
     }
 
-    struct Create: AsyncParsableCommand {
+    struct Create: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Create a join token on a voter.",
             discussion: """
@@ -33,20 +33,18 @@ extension ClusterCommand {
             guard 1...720 ~= hours else { throw ValidationError("--hours must be between 1 and 720") }
         }
 
-        func run() async throws {
-            try await common.perform { node in
-                let request = ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (hours * 3600, uses) }
-                let bytes = try await node.post("/cluster/tokens", request)
-                let made = try node.decode(TokensDocument.Token.self, from: bytes)
-                guard let token = made.token else { return }
-                if let file {
-                    try write(token, to: file)
-                    Console.printError("apus: wrote a token to \(file), valid until \(made.expiresAt)")
-                } else if common.json {
-                    Console.print(json: bytes)
-                } else {
-                    Console.print(token)
-                }
+        func run(on node: NodeConnection) async throws {
+            let request = ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (hours * 3600, uses) }
+            let bytes = try await node.post("/cluster/tokens", request)
+            let made = try node.decode(TokensDocument.Token.self, from: bytes)
+            guard let token = made.token else { return }
+            if let file {
+                try write(token, to: file)
+                Console.printError("apus: wrote a token to \(file), valid until \(made.expiresAt)")
+            } else if common.json {
+                Console.print(json: bytes)
+            } else {
+                Console.print(token)
             }
         }
 

@@ -1,7 +1,7 @@
 import ArgumentParser
 
 extension ClusterCommand {
-    struct Upgrade: AsyncParsableCommand {
+    struct Upgrade: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Raise the cluster's format version.",
             discussion: """
@@ -14,10 +14,8 @@ extension ClusterCommand {
 
         @OptionGroup var common: CommonOptions
 
-        func run() async throws {
-            try await common.perform { connection in
-                try await common.post("/cluster/upgrade", [String: String](), connection)
-            }
+        func run(on connection: NodeConnection) async throws {
+            try await common.post("/cluster/upgrade", [String: String](), connection)
         }
     }
 }

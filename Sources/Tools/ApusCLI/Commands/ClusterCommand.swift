@@ -81,7 +81,7 @@ struct ClusterCommand: AsyncParsableCommand {
         }
     }
 
-    struct Promote: AsyncParsableCommand {
+    struct Promote: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Fail over from a lost node, or change a partition's owner.",
             discussion: """
@@ -126,17 +126,15 @@ struct ClusterCommand: AsyncParsableCommand {
             }
         }
 
-        func run() async throws {
-            try await common.perform { connection in
-                if let down {
-                    let request = ClusterRequest.Down(node: down, onlyVoter: onlyVoter ? true : nil)
-                    return try await common.post("/cluster/down", request, connection)
-                }
-                guard let partition, let node else { return }
-                let request = ClusterRequest.Promote(
-                    partition: partition, node: node, acceptDataLoss: acceptDataLoss ? true : nil)
-                try await common.post("/cluster/promote", request, connection)
+        func run(on connection: NodeConnection) async throws {
+            if let down {
+                let request = ClusterRequest.Down(node: down, onlyVoter: onlyVoter ? true : nil)
+                return try await common.post("/cluster/down", request, connection)
             }
+            guard let partition, let node else { return }
+            let request = ClusterRequest.Promote(
+                partition: partition, node: node, acceptDataLoss: acceptDataLoss ? true : nil)
+            try await common.post("/cluster/promote", request, connection)
         }
     }
 
@@ -168,7 +166,7 @@ struct ClusterCommand: AsyncParsableCommand {
         }
     }
 
-    struct Move: AsyncParsableCommand {
+    struct Move: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Assign a partition's replicas to specific nodes.",
             discussion: """
@@ -191,11 +189,9 @@ struct ClusterCommand: AsyncParsableCommand {
             }
         }
 
-        func run() async throws {
-            try await common.perform { connection in
-                let request = ClusterRequest.Move(partition: partition, nodes: nodes)
-                try await common.post("/cluster/move", request, connection)
-            }
+        func run(on connection: NodeConnection) async throws {
+            let request = ClusterRequest.Move(partition: partition, nodes: nodes)
+            try await common.post("/cluster/move", request, connection)
         }
     }
 }

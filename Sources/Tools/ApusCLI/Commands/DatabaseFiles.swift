@@ -3,7 +3,7 @@ import ArgumentParser
 import Foundation
 
 extension ActorsCommand {
-    struct ExportDatabase: AsyncParsableCommand {
+    struct ExportDatabase: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "export", abstract: "Export an actor's database to an SQLite file.",
             usage: "apus actors export <kind> <key> ... <file>",
@@ -15,18 +15,16 @@ extension ActorsCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: DatabaseFileArguments
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let (address, path) = (try target.address, target.path)
-            try await common.perform { node in
-                let file = try ExportFile(path: path)
-                let size = try await node.exportDatabase(of: address, write: file.write)
-                try file.finish()
-                Console.print("\(path): \(Phrases.bytes(UInt64(size)))")
-            }
+            let file = try ExportFile(path: path)
+            let size = try await node.exportDatabase(of: address, write: file.write)
+            try file.finish()
+            Console.print("\(path): \(Phrases.bytes(UInt64(size)))")
         }
     }
 
-    struct ImportDatabase: AsyncParsableCommand {
+    struct ImportDatabase: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "import", abstract: "Replace an actor's database with an SQLite file or SQL dump.",
             usage: "apus actors import <kind> <key> ... <file>",
@@ -38,13 +36,11 @@ extension ActorsCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: DatabaseFileArguments
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let (address, path) = (try target.address, target.path)
-            try await common.perform { node in
-                let source = try ImportSource(path: path)
-                try await node.replaceDatabase(of: address, with: source)
-                Console.print("imported \(path) into \(address), \(Phrases.bytes(UInt64(source.size)))")
-            }
+            let source = try ImportSource(path: path)
+            try await node.replaceDatabase(of: address, with: source)
+            Console.print("imported \(path) into \(address), \(Phrases.bytes(UInt64(source.size)))")
         }
     }
 }

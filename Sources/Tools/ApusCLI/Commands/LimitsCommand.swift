@@ -78,7 +78,7 @@ struct LimitsCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            try await target.send(.POST, Payload(encoding: rule.document).bytes, common)
+            try await target.send(.POST, common, body: Payload(encoding: rule.document).bytes)
         }
     }
 
@@ -102,11 +102,7 @@ struct LimitsCommand: AsyncParsableCommand {
             }
         }
 
-        func send(_ method: HTTPMethod, _ common: CommonOptions) async throws {
-            try await send(method, [], common)
-        }
-
-        func send(_ method: HTTPMethod, _ body: [UInt8], _ common: CommonOptions) async throws {
+        func send(_ method: HTTPMethod, _ common: CommonOptions, body: [UInt8] = []) async throws {
             try await common.perform { node in
                 let bytes = try await node.sendWithRetries(
                     method, "/limits/\(ActorKey.percentEncoded(key))", body)

@@ -105,10 +105,7 @@ struct CommonOptions: ParsableArguments {
     /// Runs `work` with a connection, and converts an `OperatorFailure` into a message and an exit code.
     func perform(_ work: (NodeConnection) async throws -> Void) async throws {
         let connection = try connection
-        do { try await work(connection) } catch let failure as OperatorFailure {
-            Console.printError("apus: \(failure)")
-            throw ExitCode(failure.exitCode)
-        }
+        try await OperatorCommand.performAsync { try await work(connection) }
     }
 
     /// Fetches the document at `path`, and prints it as JSON or as the lines that `text` returns.

@@ -8,7 +8,7 @@ struct QueuesCommand: AsyncParsableCommand {
         commandName: "queues", abstract: "List, cancel and redeliver queued messages.",
         subcommands: [Show.self, Cancel.self, Redeliver.self])
 
-    struct Show: AsyncParsableCommand {
+    struct Show: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Show an actor's queues, or the messages in one queue.")
 
@@ -18,18 +18,16 @@ struct QueuesCommand: AsyncParsableCommand {
         @Option(help: "List the messages in this queue.")
         var queue: String?
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let address = try target.address
-            try await common.perform { node in
-                if let queue { return try await showMessages(in: queue, of: address, node) }
-                let (document, bytes) = try await node.read(ListQueues(), of: address)
-                if common.json { return Console.print(json: bytes) }
-                var table = TextTable([
-                    ("QUEUE", .left), ("MESSAGES", .right), ("CAPACITY", .right), ("DEAD LETTERS TO", .left),
-                ])
-                for queue in document.queues { table.add(queue.cells) }
-                Console.print(table.isEmpty ? ["\(address) has no queues"] : table.lines(.automatic))
-            }
+            if let queue { return try await showMessages(in: queue, of: address, node) }
+            let (document, bytes) = try await node.read(ListQueues(), of: address)
+            if common.json { return Console.print(json: bytes) }
+            var table = TextTable([
+                ("QUEUE", .left), ("MESSAGES", .right), ("CAPACITY", .right), ("DEAD LETTERS TO", .left),
+            ])
+            for queue in document.queues { table.add(queue.cells) }
+            Console.print(table.isEmpty ? ["\(address) has no queues"] : table.lines(.automatic))
         }
 
         private func showMessages(

@@ -5,7 +5,7 @@ import ArgumentParser
 import Foundation
 
 extension RunsCommand {
-    struct Await: AsyncParsableCommand {
+    struct Await: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Wait for runs to end and print their results.",
             discussion: """
@@ -34,20 +34,18 @@ extension RunsCommand {
             }
         }
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let deadline = ContinuousClock.now + .seconds(timeout?.seconds ?? Double(UInt32.max))
-            try await common.perform { node in
-                var node = node
-                node.deadline = deadline
-                do {
-                    guard let address = try actors.singleAddress else { return try await awaitAll(node) }
-                    try await awaitOne(address, node)
-                } catch let failure as OperatorFailure where failure.isTransient && .now >= deadline {
-                    if case .unreachable(_, .timedOut) = failure {
-                        throw OperatorFailure.ended("timed out")
-                    }
-                    throw OperatorFailure.ended("timed out: \(failure)")
+            var node = node
+            node.deadline = deadline
+            do {
+                guard let address = try actors.singleAddress else { return try await awaitAll(node) }
+                try await awaitOne(address, node)
+            } catch let failure as OperatorFailure where failure.isTransient && .now >= deadline {
+                if case .unreachable(_, .timedOut) = failure {
+                    throw OperatorFailure.ended("timed out")
                 }
+                throw OperatorFailure.ended("timed out: \(failure)")
             }
         }
 

@@ -2,7 +2,7 @@ import ApusProtocol
 import ArgumentParser
 
 extension RunsCommand {
-    struct Stuck: AsyncParsableCommand {
+    struct Stuck: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "List runs that need attention, with the reason for each.",
             discussion: """
@@ -16,21 +16,19 @@ extension RunsCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup(title: "Filter") var selection: FilterOptions
 
-        func run() async throws {
-            try await common.perform { node in
-                var runs = StuckRuns(now: .now)
-                try await node.forEachActor(selection.filter, defaultStatuses: OpenRuns.unfinishedStatuses) {
-                    runs.add($0, $1)
-                }
-                if try selection.filter != ActorFilter() { try await followAwaits(of: &runs, node) }
-                if common.json {
-                    for stuck in runs.stuckRuns() {
-                        Console.print(json: try await node.fetchActor(stuck.actor))
-                    }
-                    return
-                }
-                for line in runs.lines(.automatic) { Console.print(line) }
+        func run(on node: NodeConnection) async throws {
+            var runs = StuckRuns(now: .now)
+            try await node.forEachActor(selection.filter, defaultStatuses: OpenRuns.unfinishedStatuses) {
+                runs.add($0, $1)
             }
+            if try selection.filter != ActorFilter() { try await followAwaits(of: &runs, node) }
+            if common.json {
+                for stuck in runs.stuckRuns() {
+                    Console.print(json: try await node.fetchActor(stuck.actor))
+                }
+                return
+            }
+            for line in runs.lines(.automatic) { Console.print(line) }
         }
 
         /// Adds the runs that `runs` await, directly or indirectly, to the await graph. A deadlock can

@@ -5,7 +5,7 @@ import Foundation
 
 /// The commands that check, before a deployment, whether a new program can replay the unfinished runs.
 extension RunsCommand {
-    struct Save: AsyncParsableCommand {
+    struct Save: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Save unfinished runs to a file, one per line.",
             discussion: """
@@ -19,11 +19,9 @@ extension RunsCommand {
         @Argument(help: "The file to write.", completion: .file())
         var file: String
 
-        func run() async throws {
-            try await common.perform { node in
-                let count = try await runs.save(to: file, node)
-                Console.print(count == 1 ? "saved 1 run to \(file)" : "saved \(count) runs to \(file)")
-            }
+        func run(on node: NodeConnection) async throws {
+            let count = try await runs.save(to: file, node)
+            Console.print(count == 1 ? "saved 1 run to \(file)" : "saved \(count) runs to \(file)")
         }
     }
 

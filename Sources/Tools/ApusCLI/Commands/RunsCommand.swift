@@ -11,7 +11,7 @@ struct RunsCommand: AsyncParsableCommand {
             Rewind.self, Restart.self, Stuck.self, Save.self, Verify.self,
         ])
 
-    struct Show: AsyncParsableCommand {
+    struct Show: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Show a run's status and history.",
             discussion: "TOOK is the time from the first attempt to the result, retries included.")
@@ -19,13 +19,11 @@ struct RunsCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let address = try target.address
-            try await common.perform { node in
-                let snapshot = try await RunSnapshot(node, address)
-                if common.json { return Console.print(json: snapshot.json) }
-                Console.print(snapshot.text.lines(now: .now, .automatic))
-            }
+            let snapshot = try await RunSnapshot(node, address)
+            if common.json { return Console.print(json: snapshot.json) }
+            Console.print(snapshot.text.lines(now: .now, .automatic))
         }
     }
 }

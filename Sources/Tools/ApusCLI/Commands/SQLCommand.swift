@@ -4,7 +4,7 @@ import ArgumentParser
 import Foundation
 
 /// `apus sql`, which runs SQL on one actor's database.
-struct SQLCommand: AsyncParsableCommand {
+struct SQLCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "sql", abstract: "Run SQL on an actor's database.",
         usage: "apus sql [--write] [--json | --csv] <kind> <key> ... <sql>",
@@ -68,28 +68,26 @@ struct SQLCommand: AsyncParsableCommand {
         }
     }
 
-    func run() async throws {
+    func run(on node: NodeConnection) async throws {
         let address = try address
-        try await common.perform { node in
-            guard let statement = try statement else {
-                let bytes = try await node.perform(.database(DatabaseRequest(.describe)), on: address)
-                return try common.printResponse(bytes, from: node) { DatabaseText.describe($0) }
-            }
-            let bytes: [UInt8]
-            do throws(OperatorFailure) {
-                bytes = try await node.query(statement, on: address, write: write)
-            } catch {
-                guard case .refused(let refusal) = error, refusal.is(.tooLarge),
-                    let limit = refusal.metadata["limit"].flatMap({ Int($0) }),
-                    statement.utf8.count > limit / 2
-                else { throw error }
-                throw OperatorFailure.ended(
-                    "\(refusal.message); split the script, or load a dump with `apus actors import`")
-            }
-            if common.json { return Console.print(json: bytes) }
-            let result = DatabaseText.restoringReals(in: try node.decode(from: bytes), from: bytes)
-            if csv { return print(DatabaseText.csv(result), terminator: "") }
-            Console.print(DatabaseText.table(result, .automatic))
+        guard let statement = try statement else {
+            let bytes = try await node.perform(.database(DatabaseRequest(.describe)), on: address)
+            return try common.printResponse(bytes, from: node) { DatabaseText.describe($0) }
         }
+        let bytes: [UInt8]
+        do throws(OperatorFailure) {
+            bytes = try await node.query(statement, on: address, write: write)
+        } catch {
+            guard case .refused(let refusal) = error, refusal.is(.tooLarge),
+                let limit = refusal.metadata["limit"].flatMap({ Int($0) }),
+                statement.utf8.count > limit / 2
+            else { throw error }
+            throw OperatorFailure.ended(
+                "\(refusal.message); split the script, or load a dump with `apus actors import`")
+        }
+        if common.json { return Console.print(json: bytes) }
+        let result = DatabaseText.restoringReals(in: try node.decode(from: bytes), from: bytes)
+        if csv { return print(DatabaseText.csv(result), terminator: "") }
+        Console.print(DatabaseText.table(result, .automatic))
     }
 }

@@ -6,7 +6,7 @@ struct SchedulesCommand: AsyncParsableCommand {
         commandName: "schedules", abstract: "List and cancel scheduled actions.",
         subcommands: [List.self, Show.self, Cancel.self], defaultSubcommand: List.self)
 
-    struct List: AsyncParsableCommand {
+    struct List: NodeCommand {
         static let configuration = CommandConfiguration(abstract: "List the schedules of all actors.")
 
         @OptionGroup var common: CommonOptions
@@ -14,57 +14,53 @@ struct SchedulesCommand: AsyncParsableCommand {
         @Option(help: "Include only actors of this kind.")
         var kind: String?
 
-        func run() async throws {
-            try await common.perform { node in
-                var table = TextTable([
-                    ("ACTOR", .left), ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left),
-                    ("NEXT", .left),
-                ])
-                var search = ActorSearch(ActorFilter(fields: ["schedules"]), limit: 500)
-                if let kind { search.filter.kinds = [kind] }
-                repeat {
-                    let bytes = try await node.get(search.path)
-                    let page: RunsDocument<RunDocument> = try node.decode(from: bytes)
-                    if common.json { Console.print(json: bytes) }
-                    for actor in page.actors {
-                        for schedule in actor.schedules ?? [] {
-                            table.add([ActorText.name(kind: actor.kind, actor.key)] + schedule.cells)
-                        }
+        func run(on node: NodeConnection) async throws {
+            var table = TextTable([
+                ("ACTOR", .left), ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left),
+                ("NEXT", .left),
+            ])
+            var search = ActorSearch(ActorFilter(fields: ["schedules"]), limit: 500)
+            if let kind { search.filter.kinds = [kind] }
+            repeat {
+                let bytes = try await node.get(search.path)
+                let page: RunsDocument<RunDocument> = try node.decode(from: bytes)
+                if common.json { Console.print(json: bytes) }
+                for actor in page.actors {
+                    for schedule in actor.schedules ?? [] {
+                        table.add([ActorText.name(kind: actor.kind, actor.key)] + schedule.cells)
                     }
-                    search.cursor = try page.nextCursor
-                } while search.cursor != nil
-                guard !common.json else { return }
-                Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))
-            }
+                }
+                search.cursor = try page.nextCursor
+            } while search.cursor != nil
+            guard !common.json else { return }
+            Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))
         }
     }
 
-    struct Show: AsyncParsableCommand {
+    struct Show: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Show an actor's schedules and the results of the last 100 firings.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let address = try target.address
-            try await common.perform { node in
-                let actor: ActorDocument = try node.decode(from: await node.fetchActor(address))
-                let (document, bytes) = try await node.read(ListFirings(), of: address)
-                if common.json { return Console.print(json: bytes) }
-                var table = TextTable([
-                    ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left), ("NEXT", .left),
-                ])
-                for schedule in actor.schedules ?? [] { table.add(schedule.cells) }
-                Console.print(table.isEmpty ? ["\(address) has no schedules"] : table.lines(.automatic))
-                guard !document.firings.isEmpty else { return }
-                var firings = TextTable([
-                    ("WAS DUE", .left), ("SCHEDULE", .left), ("STATUS", .left), ("TOOK", .right),
-                    ("RESULT", .left),
-                ])
-                for firing in document.firings { firings.add(firing.cells) }
-                Console.print([""] + firings.lines(.automatic))
-            }
+            let actor: ActorDocument = try node.decode(from: await node.fetchActor(address))
+            let (document, bytes) = try await node.read(ListFirings(), of: address)
+            if common.json { return Console.print(json: bytes) }
+            var table = TextTable([
+                ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left), ("NEXT", .left),
+            ])
+            for schedule in actor.schedules ?? [] { table.add(schedule.cells) }
+            Console.print(table.isEmpty ? ["\(address) has no schedules"] : table.lines(.automatic))
+            guard !document.firings.isEmpty else { return }
+            var firings = TextTable([
+                ("WAS DUE", .left), ("SCHEDULE", .left), ("STATUS", .left), ("TOOK", .right),
+                ("RESULT", .left),
+            ])
+            for firing in document.firings { firings.add(firing.cells) }
+            Console.print([""] + firings.lines(.automatic))
         }
     }
 

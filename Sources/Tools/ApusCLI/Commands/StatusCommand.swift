@@ -1,23 +1,21 @@
 import ApusProtocol
 import ArgumentParser
 
-struct StatusCommand: AsyncParsableCommand {
+struct StatusCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show a node's status and activity counters.")
 
     @OptionGroup var common: CommonOptions
 
-    func run() async throws {
-        try await common.perform { node in
-            let bytes = try await node.get("/status")
-            if let reason = try? node.decode([String: String].self, from: bytes)["waiting"] {
-                throw OperatorFailure.ended(reason)
-            }
-            let status = try node.decode(StatusDocument.self, from: bytes)
-            if common.json { return Console.print(json: bytes) }
-            Console.print(ActorText.status(status, at: node.location, now: .now, .automatic))
-            let cluster = try? node.decode(ClusterDocument.self, from: await node.get("/cluster"))
-            if cluster?.isOutdated == true { Console.print(ClusterText.unknownState) }
+    func run(on node: NodeConnection) async throws {
+        let bytes = try await node.get("/status")
+        if let reason = try? node.decode([String: String].self, from: bytes)["waiting"] {
+            throw OperatorFailure.ended(reason)
         }
+        let status = try node.decode(StatusDocument.self, from: bytes)
+        if common.json { return Console.print(json: bytes) }
+        Console.print(ActorText.status(status, at: node.location, now: .now, .automatic))
+        let cluster = try? node.decode(ClusterDocument.self, from: await node.get("/cluster"))
+        if cluster?.isOutdated == true { Console.print(ClusterText.unknownState) }
     }
 }

@@ -9,7 +9,7 @@ struct TokensCommand: AsyncParsableCommand {
         discussion: "Nodes require tokens if they were started with --operator-token-file.",
         subcommands: [Create.self, List.self, Revoke.self], defaultSubcommand: List.self)
 
-    struct Create: AsyncParsableCommand {
+    struct Create: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Create an access token and print it. The token is shown only once.",
             discussion: """
@@ -62,44 +62,40 @@ struct TokensCommand: AsyncParsableCommand {
                 valueName: "requests"))
         var rate: Int?
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let scopes = may.flatMap { $0.split(separator: ",").map(String.init) }
             let wanted = Payload.object([
                 "may": scopes, "name": name, "kinds": kind, "keys": key, "tasks": task.nonEmpty,
                 "expiresInSeconds": expires.map { Int($0.seconds) }, "requestsPerSecond": rate,
             ])
-            try await common.perform { node in
-                let bytes = try await node.send(.POST, "/access", wanted.bytes)
-                if common.json { return Console.print(json: bytes) }
-                let made: TokenDocument = try node.decode(from: bytes)
-                // Print only the token to standard output, so that scripts can capture it.
-                Console.print(made.token ?? "")
-                Console.printError("token \(made.id): \(made.permissionSummary)")
-            }
+            let bytes = try await node.send(.POST, "/access", wanted.bytes)
+            if common.json { return Console.print(json: bytes) }
+            let made: TokenDocument = try node.decode(from: bytes)
+            // Print only the token to standard output, so that scripts can capture it.
+            Console.print(made.token ?? "")
+            Console.printError("token \(made.id): \(made.permissionSummary)")
         }
     }
 
-    struct List: AsyncParsableCommand {
+    struct List: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "List access tokens, without their secrets.")
 
         @OptionGroup var common: CommonOptions
 
-        func run() async throws {
-            try await common.perform { node in
-                let bytes = try await node.get("/access")
-                if common.json { return Console.print(json: bytes) }
-                let page: TokenDocument.Page = try node.decode(from: bytes)
-                var table = TextTable([
-                    ("ID", .left), ("NAME", .left), ("SCOPES", .left), ("KINDS", .left), ("KEYS", .left),
-                    ("EXPIRES", .left),
-                ])
-                for token in page.tokens { table.add(token.cells) }
-                Console.print(
-                    table.isEmpty ? ["no tokens other than the operator token"] : table.lines(.automatic))
-                for entry in page.revocations ?? [] {
-                    Console.print("revoked JWTs: \(entry.name) (entry \(entry.id))")
-                }
+        func run(on node: NodeConnection) async throws {
+            let bytes = try await node.get("/access")
+            if common.json { return Console.print(json: bytes) }
+            let page: TokenDocument.Page = try node.decode(from: bytes)
+            var table = TextTable([
+                ("ID", .left), ("NAME", .left), ("SCOPES", .left), ("KINDS", .left), ("KEYS", .left),
+                ("EXPIRES", .left),
+            ])
+            for token in page.tokens { table.add(token.cells) }
+            Console.print(
+                table.isEmpty ? ["no tokens other than the operator token"] : table.lines(.automatic))
+            for entry in page.revocations ?? [] {
+                Console.print("revoked JWTs: \(entry.name) (entry \(entry.id))")
             }
         }
     }

@@ -68,7 +68,7 @@ package struct NodeConnection: Sendable {
         return try await send(.POST, path, body)
     }
 
-    static let responseTimeout = Duration.seconds(30)
+    package static let responseTimeout = Duration.seconds(30)
 
     /// Sends a request and retries it after transient failures. If the node has never been reached, it fails
     /// immediately instead. Pass an idempotency key as `key` unless the request is already idempotent.
@@ -96,13 +96,8 @@ package struct NodeConnection: Sendable {
     }
 
     package func send(
-        _ method: HTTPMethod, _ path: String, _ body: [UInt8] = []
-    ) async throws(OperatorFailure) -> [UInt8] {
-        try await send(method, path, body, key: nil, within: Self.responseTimeout)
-    }
-
-    func send(
-        _ method: HTTPMethod, _ path: String, _ body: [UInt8], key: String?, within time: Duration
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
+        within time: Duration = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
         let reply: HTTPReply
         let headers = key.map { [("Idempotency-Key", $0)] } ?? []

@@ -11,18 +11,13 @@ package struct Style: Sendable {
     /// The terminal width, or `nil` for no limit.
     package var columns: Int?
 
-    package init(isColoured: Bool, columns: Int? = nil) {
-        self.usesColor = isColoured
-        self.columns = columns
-    }
-
-    package static let plain = Style(isColoured: false)
+    package static let plain = Style(usesColor: false)
 
     /// The style for standard output. It uses color only on a terminal, and only if `NO_COLOR` is not set
     /// (https://no-color.org).
     package static var automatic: Style {
         Style(
-            isColoured: isTerminal && (environment("NO_COLOR") ?? "").isEmpty
+            usesColor: isTerminal && (environment("NO_COLOR") ?? "").isEmpty
                 && environment("TERM") != "dumb",
             columns: isTerminal ? width : nil)
     }

@@ -1,11 +1,12 @@
 import Apus
 import ApusBase
 import ApusProtocol
-import ApusRuntime
 import ApusStorage
 import Synchronization
 import Testing
 import WorkflowTrials
+
+@testable import ApusRuntime
 
 /// Checks that no record exceeds the journal's size limit. `MemoryStore` traps on an oversized record.
 @Suite(.serialized) struct RecordSizeTests {

@@ -1,6 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 @Suite("Encoding of Raft messages and records")
 struct RaftCodingTests {

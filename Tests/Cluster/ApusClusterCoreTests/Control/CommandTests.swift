@@ -1,6 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 @Suite("Commands and the map") struct CommandTests {
     static let peer = InMemoryVoterGroup.peer(0)

@@ -1,6 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 @Suite("Node registration") struct ControlClientTests {
     static let peer = InMemoryVoterGroup.peer(0)

@@ -1,6 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 /// An owner hands over a partition on request, and resumes serving it if the handover fails.
 @Suite("Handovers") struct HandoverTests {

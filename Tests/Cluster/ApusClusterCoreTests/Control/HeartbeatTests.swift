@@ -1,6 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 /// Tests the liveness evidence that voters collect from heartbeats.
 @Suite("Heartbeats") struct HeartbeatTests {

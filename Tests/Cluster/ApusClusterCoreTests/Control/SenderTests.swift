@@ -1,6 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
+
+@testable import ApusClusterCore
 
 @Suite("Authorization of control plane requests")
 struct SenderTests {

@@ -11,7 +11,7 @@ import Testing
     func bootstrapCreatesSoleVoter() throws {
         let scratch = TempDirectory()
         let path = scratch.subpath("n1")
-        var founding = BootstrapOptions(partitions: 8)
+        var founding = BootstrapOptions(partitionCount: 8)
         founding.settings.replicationFactor = 3
         let made: Membership
         do {
@@ -49,11 +49,11 @@ import Testing
         let scratch = TempDirectory()
         let path = scratch.subpath("n1")
         let first = try MemberDirectory.open(path)
-            .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            .bootstrap(BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
         let directory = try MemberDirectory.open(path)
         expectError("already") {
             _ = try directory.bootstrap(
-                BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+                BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
         }
         #expect(directory.membership?.record == first.record)
     }
@@ -99,13 +99,14 @@ import Testing
     func invalidOptionsAreRejected() throws {
         let scratch = TempDirectory()
         let directory = try MemberDirectory.open(scratch.subpath("n1"))
-        var settings = BootstrapOptions(partitions: 4)
+        var settings = BootstrapOptions(partitionCount: 4)
         settings.settings.voterTarget = 2
         let cases: [(BootstrapOptions, NodeProfile, String)] = [
-            (BootstrapOptions(partitions: 3), Sample.profile, "power of two"),
+            (BootstrapOptions(partitionCount: 3), Sample.profile, "power of two"),
             (settings, Sample.profile, "voters must be 1, 3 or 5"),
             (
-                BootstrapOptions(partitions: 4), NodeProfile(meshAddress: "nowhere", clientAddress: "x:1"),
+                BootstrapOptions(partitionCount: 4),
+                NodeProfile(meshAddress: "nowhere", clientAddress: "x:1"),
                 "--advertise"
             ),
         ]
@@ -113,14 +114,15 @@ import Testing
             expectError(sentence) { _ = try directory.bootstrap(founding, profile: profile, at: Sample.now) }
         }
         #expect(!FileManager.default.fileExists(atPath: scratch.subpath("n1/cluster/draft")))
-        _ = try directory.bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+        _ = try directory.bootstrap(
+            BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
     }
 
     @Test("R12: a member directory with missing files is rejected and never reformatted")
     func incompleteDirectoryIsRejected() throws {
         let scratch = TempDirectory()
         _ = try MemberDirectory.open(scratch.subpath("n1"))
-            .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            .bootstrap(BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
         func without(_ name: String) throws -> MemberDirectory {
             let path = scratch.copy("n1", to: "copy")
             try FileManager.default.removeItem(atPath: path + "/" + name)
@@ -187,7 +189,7 @@ import Testing
     func bootstrapCanBeRetriedAfterCrash(_ lost: Int) throws {
         let scratch = TempDirectory()
         let first = try MemberDirectory.open(scratch.subpath("n1"))
-            .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            .bootstrap(BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
         // Simulate a crash during bootstrap: remove the last `lost` of these files, which are listed in
         // creation order, and restore the draft file.
         let parts = [
@@ -203,7 +205,7 @@ import Testing
         let directory = try MemberDirectory.open(path)
         #expect(directory.membership == nil)
         let second = try directory.bootstrap(
-            BootstrapOptions(partitions: 8), profile: Sample.profile, at: Sample.now)
+            BootstrapOptions(partitionCount: 8), profile: Sample.profile, at: Sample.now)
         #expect(second.cluster != first.cluster && second.constants.ring.partitionCount == 8)
         let (_, state) = try ConsensusStore.open(
             directory: directory.consensusDirectory, replica: second.replica)
@@ -221,7 +223,7 @@ import Testing
         do {
             let directory = try MemberDirectory.open(path)
             _ = try directory.bootstrap(
-                BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+                BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
             let store = try PartitionStore.open(
                 try #require(directory.storeConfiguration), holding: directory.lock)
             try store.recordIncarnation(Incarnation(rawValue: 2))
@@ -239,7 +241,7 @@ import Testing
         do {
             let directory = try MemberDirectory.open(path)
             let membership = try directory.bootstrap(
-                BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+                BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
             let control = FakeControlPlane(try BootstrappedCluster.state(of: membership, in: directory))
             var moved = Sample.profile
             moved.meshAddress = "n1.example:9000"

@@ -1,7 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
 
+@testable import ApusClusterCore
 @testable import ApusMesh
 
 @Suite("Rejected mesh connections", .timeLimit(.minutes(2)))

@@ -425,7 +425,7 @@ struct AccessMatrixTests {
     func aWeakOperatorTokenIsRejected() {
         for token in ["", "short", "with two words in it"] {
             var policy = AccessPolicy()
-            #expect(throws: WeakToken.self) { try policy.require(operatorToken: token) }
+            #expect(throws: SetupError.self) { try policy.require(operatorToken: token) }
         }
     }
 

@@ -1,7 +1,8 @@
 import ApusBase
-import ApusGateway
 import ApusProtocol
 import Testing
+
+@testable import ApusGateway
 
 /// Wraps `#expect`, because the macro's argument cannot contain a call to a mutating method.
 private func expect(_ value: Bool, _ comment: Comment? = nil, at location: SourceLocation = #_sourceLocation)

@@ -25,8 +25,7 @@ package struct InboxCore: Sendable {
     /// Loads a stored item.
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
         let (flow, source) = try MessageFlow.readID(id)
-        var reader = ByteReader(value)
-        try reader.checkVersion(of: "inbox watermark", newest: Self.version)
+        var reader = try ByteReader(versioned: value, "inbox watermark", newest: Self.version)
         let number = try reader.varint().validatedCounter("a message's number")
         try reader.finish()
         lastApplied[Stream(source: source, flow: flow)] = number
@@ -58,8 +57,7 @@ package struct InboxCore: Sendable {
         _ number: UInt64, from source: PartitionID, _ flow: MessageFlow
     ) -> TurnOperation {
         lastApplied[Stream(source: source, flow: flow)] = number
-        var writer = ByteWriter(capacity: 12)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 12)
         writer.varint(number)
         return .ofPartition(.put(.inbox, id: MessageFlow.id(flow, source), writer.bytes))
     }

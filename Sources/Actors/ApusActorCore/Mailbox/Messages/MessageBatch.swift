@@ -48,8 +48,7 @@ package struct MessageBatch: Hashable, Sendable {
     package var lastNumber: UInt64 { firstNumber + UInt64(messages.count) - 1 }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: messages.reduce(64) { $0 + $1.byteCount })
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: messages.reduce(64) { $0 + $1.byteCount })
         writer.fixed(source.rawValue)
         writer.fixed(destination.rawValue)
         writer.byte(flow.rawValue)
@@ -61,8 +60,7 @@ package struct MessageBatch: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> MessageBatch {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "batch of messages", newest: Self.version)
+        var reader = try ByteReader(versioned: bytes, "batch of messages", newest: Self.version)
         let source = PartitionID(rawValue: try reader.fixed())
         let destination = PartitionID(rawValue: try reader.fixed())
         let flow = try MessageFlow.read(&reader)
@@ -105,8 +103,7 @@ package enum BatchResult: Hashable, Sendable {
     case unavailable
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 12)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 12)
         switch self {
         case .received(let number, let isHeld):
             writer.byte(1)
@@ -118,8 +115,7 @@ package enum BatchResult: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> BatchResult {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "result of a batch", newest: Self.version)
+        var reader = try ByteReader(versioned: bytes, "result of a batch", newest: Self.version)
         let result: BatchResult
         switch try reader.byte() {
         case 1:

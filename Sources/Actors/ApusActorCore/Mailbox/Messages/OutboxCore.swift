@@ -82,8 +82,7 @@ package struct OutboxCore: Sendable {
         let (stream, number) = try Self.readID(id)
         var state = streams.removeValue(forKey: stream) ?? State()
         if number == 0 {
-            var reader = ByteReader(value)
-            try reader.checkVersion(of: "outbox watermark", newest: Self.version)
+            var reader = try ByteReader(versioned: value, "outbox watermark", newest: Self.version)
             state.lastAcknowledged = try reader.varint().validatedCounter("a message's number")
             try reader.finish()
             guard state.entries.isEmpty else { throw .invalid("a stream's watermark follows its messages") }

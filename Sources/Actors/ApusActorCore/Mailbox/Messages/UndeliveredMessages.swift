@@ -33,8 +33,7 @@ package struct UndeliveredMessage: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: body.count + error.count + 128)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: body.count + error.count + 128)
         writer.varint(failedAt)
         writer.address(target)
         writer.string(queue)
@@ -44,8 +43,7 @@ package struct UndeliveredMessage: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> UndeliveredMessage {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "undelivered message", newest: Self.version)
+        var reader = try ByteReader(versioned: bytes, "undelivered message", newest: Self.version)
         let time = try reader.varint()
         let target = try reader.address()
         let queue = try reader.string()

@@ -29,8 +29,7 @@ package struct AttributeRecord: Hashable, Sendable {
     package func contains(_ name: String) -> Bool { attributes.contains { $0.name == name } }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 96)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 96)
         writer.fixed(signature)
         writer.varint(attributes.count)
         for attribute in attributes {
@@ -43,8 +42,7 @@ package struct AttributeRecord: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> AttributeRecord {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "search attributes", newest: version)
+        var reader = try ByteReader(versioned: bytes, "search attributes", newest: version)
         var record = AttributeRecord(signature: try reader.fixed(), attributes: [])
         for _ in 0..<(try reader.count("search attributes", limit: AttributeSchema.countMax)) {
             var attribute = Attribute(name: try reader.string(), isList: try reader.bool(), values: [])

@@ -247,7 +247,7 @@ package struct TurnBody: Sendable {
         )? {
             guard reader.peek() == Tag.put.rawValue else { return nil }
             _ = try reader.byte()
-            let space = try decodeSpace(&reader)
+            let space: ItemSpace = try reader.tag("item space")
             let (id, value) = (try reader.blobRange(), try reader.blobRange())
             return (space, reader.bytes[id], reader.bytes[value])
         }
@@ -265,22 +265,18 @@ package struct TurnBody: Sendable {
             let address = try reader.address()
             return .create(address, time: try reader.varint())
         case .set:
-            let raw = try reader.byte()
-            guard let field = ActorField(rawValue: raw) else {
-                throw .unknown(what: "actor field", value: UInt64(raw))
-            }
-            return .set(field, try reader.blob())
+            return .set(try reader.tag("actor field"), try reader.blob())
         case .wake:
             return .wake(at: try reader.optional { reader throws(WireError) in try reader.varint() })
         case .put:
-            let space = try decodeSpace(&reader)
+            let space: ItemSpace = try reader.tag("item space")
             let id = try reader.blob()
             return .put(space, id: id, try reader.blob())
         case .delete:
-            let space = try decodeSpace(&reader)
+            let space: ItemSpace = try reader.tag("item space")
             return .delete(space, id: try reader.blob())
         case .deleteRange:
-            let space = try decodeSpace(&reader)
+            let space: ItemSpace = try reader.tag("item space")
             let from = try reader.blob()
             return .deleteRange(space, from: from, through: try reader.blob())
         case .destroy:
@@ -297,13 +293,5 @@ package struct TurnBody: Sendable {
         case nil:
             throw .unknown(what: "turn operation", value: UInt64(tag))
         }
-    }
-
-    private static func decodeSpace(_ reader: inout ByteReader) throws(WireError) -> ItemSpace {
-        let raw = try reader.byte()
-        guard let space = ItemSpace(rawValue: raw) else {
-            throw .unknown(what: "item space", value: UInt64(raw))
-        }
-        return space
     }
 }

@@ -15,8 +15,7 @@ package struct ValueEdit: Hashable, Sendable {
 
     /// Computes the edit from `old` to `new`. Returns nil if it would be larger than half of `new`.
     package init?(from old: [UInt8], to new: [UInt8]) {
-        var writer = ByteWriter(capacity: 64)
-        writer.byte(1)
+        var writer = ByteWriter(version: 1, capacity: 64)
         writer.fixed(XXH64.hash(new))
         writer.varint(new.count)
         let isShort = old.withUnsafeBytes { old in
@@ -42,8 +41,7 @@ package struct ValueEdit: Hashable, Sendable {
     /// Returns the new value.
     /// - Throws: A `WireError` if the edit is corrupt or was created for a different old value.
     package func applied(to old: [UInt8]) throws(WireError) -> [UInt8] {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "value edit", newest: 1)
+        var reader = try ByteReader(versioned: bytes, "value edit", newest: 1)
         let hash = try reader.fixed(UInt64.self)
         let count = try reader.count("a value", limit: Self.valueBytesMax)
         var new: [UInt8] = []

@@ -9,24 +9,14 @@ package struct JoinDetails: Hashable, Sendable {
     package var profile: NodeProfile
     package var formats: FormatVersions
 
-    package init(store: StoreID, profile: NodeProfile, formats: FormatVersions) {
-        self.store = store
-        self.profile = profile
-        self.formats = formats
-    }
-
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(Self.version)
-        store.encode(into: &writer)
-        profile.encode(into: &writer)
-        formats.encode(into: &writer)
+        var writer = ByteWriter(version: Self.version)
+        writer.fields(store, profile, formats)
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> JoinDetails {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "the details of a join request", newest: version)
+        var reader = try ByteReader(versioned: bytes, "the details of a join request", newest: version)
         let details = JoinDetails(
             store: try StoreID(from: &reader), profile: try NodeProfile(from: &reader),
             formats: try FormatVersions(from: &reader))
@@ -42,14 +32,8 @@ package struct AdmissionDetails: Hashable, Sendable {
     package var constants: ClusterConstants
     package var peers: [Peer]
 
-    package init(constants: ClusterConstants, peers: [Peer]) {
-        self.constants = constants
-        self.peers = peers
-    }
-
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version)
         constants.encode(into: &writer)
         writer.varint(peers.count)
         for peer in peers {
@@ -60,8 +44,7 @@ package struct AdmissionDetails: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> AdmissionDetails {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "the details of a join response", newest: version)
+        var reader = try ByteReader(versioned: bytes, "the details of a join response", newest: version)
         let constants = try ClusterConstants(from: &reader)
         var peers: [Peer] = []
         for _ in 0..<(try reader.count("peers", limit: PeersFile.peersMax)) {

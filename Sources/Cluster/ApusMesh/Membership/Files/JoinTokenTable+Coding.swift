@@ -6,8 +6,7 @@ extension JoinTokenTable {
     static let version: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version)
         writer.varint(entries.count)
         for entry in entries {
             writer.blob(entry.id)

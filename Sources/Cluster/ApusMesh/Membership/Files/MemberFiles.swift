@@ -32,9 +32,7 @@ struct MemberFiles {
                 path: memberPath, found: UInt64(record.constants.formats.journal),
                 newest: UInt64(FormatVersions.newestSupported.journal))
         }
-        let credentials = try mappingCertificateError { () throws(CertificateError) in
-            try NodeCredentials(directory: clusterPath)
-        }
+        let credentials = try mappingCertificateError(NodeCredentials(directory: clusterPath))
         guard credentials.identity.cluster == record.constants.cluster,
             credentials.identity.node == record.node
         else {
@@ -75,9 +73,8 @@ struct MemberFiles {
     ///
     /// - Throws: `.invalid` if the authority belongs to another cluster.
     func authority(of membership: Membership) throws(MembershipError) -> ClusterAuthority {
-        let authority = try mappingCertificateError { () throws(CertificateError) in
-            try ClusterAuthority(cluster: membership.cluster, directory: clusterPath)
-        }
+        let authority = try mappingCertificateError(
+            ClusterAuthority(cluster: membership.cluster, directory: clusterPath))
         // Check the signature instead of equality, because the authority's certificate may have been renewed
         // since the copy was saved.
         guard membership.credentials.authorities.contains(where: authority.certificate.isSigned) else {
@@ -94,9 +91,7 @@ struct MemberFiles {
 
     /// Throws if the directory contains data that a bootstrap or join must not overwrite.
     func checkUnused() throws(MembershipError) {
-        let identity = try mappingStoreError { () throws(StoreError) in
-            try PartitionStore.storedIdentity(in: dataPath)
-        }
+        let identity = try mappingStoreError(PartitionStore.storedIdentity(in: dataPath))
         if let identity {
             // Allow an existing identity file only if an interrupted bootstrap or join left it. In that case
             // the incarnation is 0 and the draft file exists.
@@ -115,10 +110,9 @@ struct MemberFiles {
         }
         // Reject a directory that contains actor records, because an interrupted bootstrap or join creates
         // none. Skip this check if a backup is staged, because its records can be restored again.
-        let holdsRecords = try mappingStoreError { () throws(StoreError) in
-            guard try StagedBackup(directory: dataPath).origin() == nil else { return false }
-            return try PartitionStore.containsRecords(in: dataPath)
-        }
+        let holdsRecords = try mappingStoreError(
+            StagedBackup(directory: dataPath).origin() == nil
+                ? PartitionStore.containsRecords(in: dataPath) : false)
         guard !holdsRecords else {
             throw .inUse(directory: dataPath, what: "actor data, but no membership or identity file")
         }
@@ -140,7 +134,7 @@ struct MemberFiles {
         for name in ["node.pem", "cluster.pem", "authority.key", "authority.pem", "peers", "tokens"] {
             try removeIfPresent(clusterPath + "/" + name)
         }
-        try mappingStoreError { () throws(StoreError) in try StoreFile.syncDirectory(dataPath) }
+        try mappingStoreError(StoreFile.syncDirectory(dataPath))
         return store
     }
 
@@ -165,18 +159,14 @@ struct MemberFiles {
     private func write(
         _ bytes: [UInt8], _ path: String, _ access: CredentialFile.Access
     ) throws(MembershipError) {
-        try mappingCertificateError { () throws(CertificateError) in
-            try CredentialFile.replace(path, with: bytes, access)
-        }
+        try mappingCertificateError(CredentialFile.replace(path, with: bytes, access))
     }
 
     private func read<Value>(
         _ path: String, _ access: CredentialFile.Access = .open,
         _ decode: ([UInt8]) throws(WireError) -> Value
     ) throws(MembershipError) -> Value {
-        let bytes = try mappingCertificateError { () throws(CertificateError) in
-            try CredentialFile.read(path, access)
-        }
+        let bytes = try mappingCertificateError(CredentialFile.read(path, access))
         do throws(WireError) { return try decode(bytes) } catch {
             throw MembershipError(error, path: path)
         }

@@ -1,11 +1,6 @@
 import ApusBase
 import CApusOpenSSL
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
+import Foundation
 
 /// An X.509 certificate that has not been signed yet.
 final class CertificateDraft {

@@ -40,8 +40,7 @@ package struct JoinRequest: Hashable, Sendable {
     }
 
     package var encoded: [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(1)
+        var writer = ByteWriter(version: 1)
         writer.blob(tokenID)
         writer.blob(nonce)
         writer.blob(request.der)
@@ -51,8 +50,7 @@ package struct JoinRequest: Hashable, Sendable {
     }
 
     package init(decoding bytes: [UInt8]) throws(WireError) {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "a join request", newest: 1)
+        var reader = try ByteReader(versioned: bytes, "a join request", newest: 1)
         tokenID = try reader.blob()
         nonce = try reader.blob()
         request = CertificateRequest(der: try reader.blob())
@@ -109,8 +107,7 @@ package struct JoinResponse: Hashable, Sendable {
     }
 
     package var encoded: [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(1)
+        var writer = ByteWriter(version: 1)
         writer.blob(certificate)
         writer.blob(authority)
         writer.blob(details)
@@ -119,8 +116,7 @@ package struct JoinResponse: Hashable, Sendable {
     }
 
     package init(decoding bytes: [UInt8]) throws(WireError) {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "a join response", newest: 1)
+        var reader = try ByteReader(versioned: bytes, "a join response", newest: 1)
         certificate = try reader.blob()
         authority = try reader.blob()
         details = try reader.blob()

@@ -30,8 +30,7 @@ package struct StagingMarker: Hashable, Sendable {
     /// Encodes the marker in version 1: the commit flag and both page counts, padded with zeros to the size
     /// of a page.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(1)
+        var writer = ByteWriter(version: 1)
         writer.bool(isCommitted)
         writer.varint(UInt64(oldPageCount))
         writer.varint(UInt64(newPageCount))
@@ -39,8 +38,7 @@ package struct StagingMarker: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> StagingMarker {
-        var reader = ByteReader(bytes)
-        try reader.checkVersion(of: "staged database change", newest: 1)
+        var reader = try ByteReader(versioned: bytes, "staged database change", newest: 1)
         return StagingMarker(
             isCommitted: try reader.bool(),
             pagesBefore: UInt32(try reader.count("a database", limit: pagesMax)),

@@ -85,8 +85,7 @@ package struct ActorImage: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version)
         writer.bool(isLast)
         writer.optional(head) { writer, head in
             writer.varint(head.id.rawValue)

@@ -32,11 +32,6 @@ package struct ControlEntry: Hashable, Sendable {
     package var partition: PartitionID
     package var kind: Kind
 
-    package init(partition: PartitionID, kind: Kind) {
-        self.partition = partition
-        self.kind = kind
-    }
-
     var byteCount: Int {
         guard case .reset(let reset) = kind else { return 24 }
         return 40 + 16 * reset.epochs.count
