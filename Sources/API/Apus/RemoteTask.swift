@@ -79,17 +79,19 @@ extension Workflow {
     ///   - task: The task, with an optional priority and fairness key.
     ///   - input: At most 512 KiB of JSON. The worker can read the blobs that it contains.
     ///   - retry: The retry policy. The default retries indefinitely.
-    ///   - retryIf: Receives the type name of the handler's error. Return `false` to fail the step at once.
     ///   - timeout: The longest time for which an attempt may report no progress, or `nil` for no limit.
     ///   - commit: A turn that commits together with the result, exactly once.
     ///   - rollback: Reverses the step if the run fails later. It runs in the node.
+    ///   - retryIf: Receives the type name of the handler's error. Return `false` to fail the step at once.
+    ///     It comes last, so that a trailing closure is `commit`.
     /// - Throws: ``StepFailure`` when no retries remain.
     @discardableResult
     public mutating func step<Input, Output>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        retry: RetryPolicy = .default, retryIf: (@Sendable (String) -> Bool)? = nil, timeout: Duration? = nil,
+        retry: RetryPolicy = .default, timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
-        rollback: (@Sendable (Output) async throws -> Void)? = nil
+        rollback: (@Sendable (Output) async throws -> Void)? = nil,
+        retryIf: (@Sendable (String) -> Bool)? = nil
     ) async throws -> Output {
         try await step(name, formerly, RemoteJob(task, input, nil), retry, retryIf, timeout, commit, rollback)
     }
@@ -98,10 +100,10 @@ extension Workflow {
     @discardableResult
     public mutating func step<Input, Output, Value>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        progress: DurableStream<Value>, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (String) -> Bool)? = nil, timeout: Duration? = nil,
+        progress: DurableStream<Value>, retry: RetryPolicy = .default, timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
-        rollback: (@Sendable (Output) async throws -> Void)? = nil
+        rollback: (@Sendable (Output) async throws -> Void)? = nil,
+        retryIf: (@Sendable (String) -> Bool)? = nil
     ) async throws -> Output {
         let normalize: @Sendable ([UInt8]) throws -> [UInt8] = {
             try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))

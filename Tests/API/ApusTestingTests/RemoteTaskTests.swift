@@ -10,8 +10,8 @@ private struct Doubler: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
         try await workflow.step(
-            "double", on: double, input: 21, retryIf: { $0 == "RetryAfter" },
-            commit: { turn, _ in turn.state.commits += 1 })
+            "double", on: double, input: 21, commit: { turn, _ in turn.state.commits += 1 },
+            retryIf: { $0 == "RetryAfter" })
     }
 }
 

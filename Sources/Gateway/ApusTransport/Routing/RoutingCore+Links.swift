@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 
 extension RoutingCore {

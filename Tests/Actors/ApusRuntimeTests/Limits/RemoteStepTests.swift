@@ -23,8 +23,8 @@ struct RemoteStepTests {
                 let key = workflow.key.parts[0]
                 try await workflow.step(
                     "step-\(index)", on: Self.render.priority(key == "urgent" ? 1 : 0), input: key,
-                    progress: DurableStream<Int>("progress"), retry: retry, retryIf: { $0 != "Fatal" },
-                    timeout: timeout, commit: { $0.state.notes.append("\($1)") })
+                    progress: DurableStream<Int>("progress"), retry: retry, timeout: timeout,
+                    commit: { $0.state.notes.append("\($1)") }, retryIf: { $0 != "Fatal" })
             }
         } _: { node in
             node.configure { $0.idleOverride = .seconds(1) }
