@@ -197,7 +197,8 @@ import Testing
             // actions.
             let unknown = String(repeating: "GET /nothing HTTP/1.1\r\n\r\n", count: 20)
             try await http.send(action + unknown + action + tail)
-            try await http.closeOutput()
+            // After a malformed request, the gateway may already have closed the connection.
+            try? await http.closeOutput()
             let expected: [Int] = [200] + [Int](repeating: 404, count: 20) + [200]
             for status in expected { #expect(try await http.takeResponse().status == status) }
             #expect(await http.takeAll().prefix(12) == (tail.isEmpty ? "" : "HTTP/1.1 400"))

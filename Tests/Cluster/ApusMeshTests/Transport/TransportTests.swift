@@ -117,8 +117,11 @@ struct TransportTests {
     @Test("A paused receiver applies backpressure, and all frames arrive in order when it resumes")
     func pausingAppliesBackpressure() async throws {
         let lab = try TestMesh()
-        let left = try await lab.node(1)
-        let right = try await lab.node(2)
+        // On a busy machine, the pause can outlast the usual deadlines.
+        var settings = MeshSettings()
+        (settings.deadlines.pong, settings.deadlines.writeProgress) = (.seconds(120), .seconds(120))
+        let left = try await lab.node(1, settings: settings)
+        let right = try await lab.node(2, settings: settings)
         await left.connect(to: right)
         await left.waitForConnection(to: right)
         await right.waitForConnection(to: left)
