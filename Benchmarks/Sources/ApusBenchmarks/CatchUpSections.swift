@@ -5,9 +5,10 @@ import Foundation
 extension Sections {
     @Sendable static func catchUp() async throws -> [BenchResult] {
         let bytes = (Bench.setting("BENCH_CATCHUP_MB") ?? 128) << 20
+        let rebuild: [BenchResult] = try rebuildSmallPartitions()
         let log = try catchUp(bytes, losesDisk: false)
         let snapshots = try catchUp(bytes, losesDisk: true)
-        return try log + snapshots + rebuildSmallPartitions()
+        return log + snapshots + rebuild
     }
 
     /// How long the planner waits for a node to return (`downGraceTicks`) before it replicates to a new one.
@@ -39,7 +40,8 @@ extension Sections {
             try BenchCluster.wait("a whole cluster") { try isWhole(owner) }
             seconds.append((.now - began).inSeconds)
             megabytes.append(Double(try owner.metrics().since(before).meshBytes) / 1_000_000)
-            cluster.end()
+            // Keep the files until the end, because recent deletions slow down file creation on ext4.
+            for member in cluster.running { member.kill() }
         }
         return [
             BenchResult("rebuild of an empty node with 256 small partitions", seconds.median, "s"),

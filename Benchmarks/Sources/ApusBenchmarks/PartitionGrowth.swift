@@ -25,6 +25,12 @@ enum PartitionGrowth {
         // Create the files and the actors first. That cost occurs once, and depends on the file system.
         for cluster in clusters { try cluster.waitUntilApplied() }
         for _ in 0..<2 { _ = try await cost(on: clusters, bursts: 1, every: .zero) }
+        // A new node also scans each partition once, in the background. Wait until that has ended.
+        for _ in 0..<30 {
+            let began: Double = try clusters[1].usage().processorSeconds
+            try await Task.sleep(for: .seconds(1))
+            if try clusters[1].usage().processorSeconds - began < 0.025 { break }
+        }
         let bursts: Int = max(1, Bench.setting("BENCH_BURSTS") ?? pacedBursts)
         let before: NodeCounters = try clusters[0].metrics()
         let paced: [Double] = try await cost(on: clusters, bursts: bursts, every: burstInterval)
