@@ -27,7 +27,7 @@ extension Placement {
     /// Moves one replica to `node` from the most loaded node for which the move improves the balance. Returns
     /// whether a replica was moved. For `widening`, see `moveReplica`.
     private mutating func pullReplica(to node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
-        let donors = load.indices.filter { $0 != node && improvesBalance(from: $0, to: node) }
+        let donors = load.indices.filter { $0 != node && isWorthMoving(from: $0, to: node) }
             .sorted { (relativeLoad($1), $0) < (relativeLoad($0), $1) }
         for donor in donors where moveReplica(from: donor, to: node, widening: widening, &held) {
             return true
@@ -39,13 +39,21 @@ extension Placement {
     /// was moved. For `widening`, see `moveReplica`.
     private mutating func shedReplica(from node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
         let takers = load.indices.filter {
-            acceptsReplicas[$0] && $0 != node && improvesBalance(from: node, to: $0)
+            acceptsReplicas[$0] && $0 != node && isWorthMoving(from: node, to: $0)
         }
         .sorted { (relativeLoad($0), $0) < (relativeLoad($1), $1) }
         for taker in takers where moveReplica(from: node, to: taker, widening: widening, &held) {
             return true
         }
         return false
+    }
+
+    /// Allows a move that takes either node past its fair share only while no partition is moving. Otherwise
+    /// a later plan may find a direct move, which saves a copy (D84). Limiting scatter needs such moves.
+    private func isWorthMoving(from: Int, to: Int) -> Bool {
+        let isDirect: Bool = relativeLoad(from) > 1 && relativeLoad(to) < 1
+        return improvesBalance(from: from, to: to)
+            && (isDirect || limitsScatter || isSettled.indices.allSatisfy { isSettled[$0] || isOffline[$0] })
     }
 
     /// Returns the partitions assigned to each node, limited to those that may be rebalanced (`isSettled`).
@@ -97,11 +105,7 @@ extension Placement {
             while Double(ownedCounts[node] + 1) <= ownerShares[node] {
                 let donors = load.indices.filter { Double(ownedCounts[$0]) > ownerShares[$0] }
                     .sorted { (relativeOwnerLoad($1), $0) < (relativeOwnerLoad($0), $1) }
-                var hasSwapped = false
-                for donor in donors where !hasSwapped {
-                    hasSwapped = swapAlongChain(from: donor, until: { $0 == node })
-                }
-                guard hasSwapped else { break }
+                guard donors.contains(where: { swapAlongChain(from: $0) { $0 == node } }) else { break }
             }
         }
     }

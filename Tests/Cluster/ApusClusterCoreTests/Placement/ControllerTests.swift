@@ -420,7 +420,8 @@ struct ControllerTests {
         var copies = 0
         for case .propose(let commands) in decisions { for case .addLearner in commands { copies += 1 } }
         let onNewNodes = cluster.plane.map.partitions.flatMap(\.inSync).count { $0.node.rawValue > 3 }
-        #expect(copies == onNewNodes && onNewNodes >= 36)
+        #expect(copies == onNewNodes)
+        #expect(onNewNodes >= 36)
     }
 
     @Test("D84: a flapping node does not prevent rebalancing")
