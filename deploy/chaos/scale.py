@@ -29,9 +29,9 @@ FOLDER = Path(os.environ["CHAOS_DIR"])
 SMALL = [1, 2, 3]
 LARGE = list(range(1, 13))
 ADDED = LARGE[len(SMALL) :]
-CALLS_PER_SECOND = 100
-COUNTERS_PER_PHASE = 1000
-COUNTERS_AT_START = 5000
+CALLS_PER_SECOND = int(os.environ.get("CHAOS_RATE", "100"))
+COUNTERS_PER_PHASE = int(os.environ.get("CHAOS_ACTORS", "1000"))
+COUNTERS_AT_START = 5 * COUNTERS_PER_PHASE
 # The planner leaves a node alone while its load is within this fraction of its fair share.
 TOLERANCE = 0.15
 TIMEOUT_SECONDS = int(os.environ.get("CHAOS_RECOVERY_S", "180"))
@@ -268,6 +268,8 @@ class Scenario:
         say(title)
         before, created = self.watcher.poll(), self.watcher.created
         options = f"--seconds 86400 --rate {CALLS_PER_SECOND} --actors {COUNTERS_PER_PHASE}".split()
+        # Many concurrent calls keep the load running while some partitions are unavailable.
+        options += ["--in-flight", str(min(CALLS_PER_SECOND, 1000))]
         with self.load(*options) as load, self.watcher.following():
             time.sleep(1)
             start = time.monotonic()
@@ -415,7 +417,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="scale", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="the seed of the load")
     parser.add_argument("--report", type=Path, help="also write the report to this file")
-    parser.add_argument("--settle-seconds", type=float, default=3, help="the wait before measuring idle nodes")
+    parser.add_argument(
+        "--settle-seconds", type=float, default=3, help="the wait before measuring idle nodes"
+    )
     parser.add_argument("--only-grow", action="store_true", help="stop after measuring twelve idle nodes")
     options = parser.parse_args()
     # Unwind on SIGTERM too, so that the load ends with this program.
