@@ -158,9 +158,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
             return NoOutput()
         }
     }
-}
 
-extension ActionContext {
     /// Calls an action or a query of another actor. Creates that actor if necessary.
     ///
     /// The call is not recorded and repeats if this action restarts. For exactly-once delivery, use

@@ -26,9 +26,7 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
         self.index = index
         driver = record.driver
     }
-}
 
-extension Message {
     /// Replies to the sender, and returns when the reply is committed.
     /// - Throws: ``MessageAlreadyCompleted`` if the message already has a reply.
     public func complete(_ reply: Reply) async throws {

@@ -32,7 +32,7 @@ extension ActorHost {
     }
 
     private func countMetrics() async -> [NodeMetric] {
-        var total = HostCounters()
+        var total = CounterTotals()
         var (live, timers, stalled, unreadable) = ([String: Int](), 0, 0, 0)
         var connections = 0
         for shard in shards {
@@ -45,7 +45,7 @@ extension ActorHost {
                 let connections = shard.partitions.values.reduce(0) { $0 + $1.connections.connectionCount }
                 return (shard.counters, kinds, shard.partitions.timerCount, stalled, unreadable, connections)
             }
-            total.add(own.0)
+            total.shards.append(own.0)
             live.merge(own.1, uniquingKeysWith: +)
             timers += own.2
             stalled += own.3
@@ -85,7 +85,7 @@ extension ActorHost {
         return metrics + Self.counterMetrics(of: total)
     }
 
-    private static func counterMetrics(of total: HostCounters) -> [NodeMetric] {
+    private static func counterMetrics(of total: CounterTotals) -> [NodeMetric] {
         let counters: [(String, String, UInt64)] = [
             ("apus_records_total", "Log records written for turns, steps and waits.", total.records),
             ("apus_requests_total", "Requests to actors, from clients and other nodes.", total.requests),

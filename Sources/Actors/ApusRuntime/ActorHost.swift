@@ -222,7 +222,7 @@ package final class ActorHost: ActorService {
     }
 
     package func status() async -> Payload {
-        var total = HostCounters()
+        var total = CounterTotals()
         var live = 0
         var timers = 0
         var served = 0
@@ -234,7 +234,7 @@ package final class ActorHost: ActorService {
                 )
             }
             served += own
-            total.add(counters)
+            total.shards.append(counters)
             live += count
             timers += due
         }
@@ -332,31 +332,15 @@ extension ShardExecutor {
     }
 }
 
-extension HostCounters {
-    mutating func add(_ other: HostCounters) {
-        records += other.records
-        requests += other.requests
-        wakes += other.wakes
-        creations += other.creations
-        expirations += other.expirations
-        hibernations += other.hibernations
-        firings += other.firings
-        steps += other.steps
-        stepFailures += other.stepFailures
-        answersCompleted += other.answersCompleted
-        answersFailed += other.answersFailed
-        approvalsRequested += other.approvalsRequested
-        deadLetters += other.deadLetters
-        repliesRepeated += other.repliesRepeated
-        runsEnded += other.runsEnded
-        runsFailed += other.runsFailed
-        runsCancelled += other.runsCancelled
-        quarantines += other.quarantines
-        messagesSent += other.messagesSent
-        messagesReceived += other.messagesReceived
-        messagesUndelivered += other.messagesUndelivered
-        answersDropped += other.answersDropped
-        stepDurations.merge(other.stepDurations, uniquingKeysWith: +)
-        commitDurations = commitDurations + other.commitDurations
+/// The sums of the counters of all shards.
+@dynamicMemberLookup struct CounterTotals {
+    var shards: [HostCounters] = []
+
+    subscript(dynamicMember counter: KeyPath<HostCounters, UInt64>) -> UInt64 {
+        shards.reduce(0) { $0 + $1[keyPath: counter] }
     }
+    var stepDurations: [String: LatencyHistogram] {
+        shards.reduce([:]) { $0.merging($1.stepDurations, uniquingKeysWith: +) }
+    }
+    var commitDurations: LatencyHistogram { shards.reduce(LatencyHistogram()) { $0 + $1.commitDurations } }
 }

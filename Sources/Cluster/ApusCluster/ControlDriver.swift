@@ -132,11 +132,7 @@ package actor ControlDriver {
 
     func start() {
         connect(setup.peers)
-        timer = transport.assumeIsolated { transport in
-            transport.schedule(after: Self.tickInterval, every: Self.tickInterval) { [weak self] _ in
-                self?.assumeIsolated { $0.handleTick() }
-            }
-        }
+        timer = transport.tick(self, every: Self.tickInterval) { $0.handleTick() }
     }
 
     /// Stops processing messages and waits for pending disk writes.
@@ -386,5 +382,16 @@ private final class LoopCallback: @unchecked Sendable {
     func call(_ body: @escaping @Sendable (isolated ControlDriver) -> Void) {
         guard let driver else { return }
         driver.loop.post { driver.assumeIsolated { body($0) } }
+    }
+}
+
+extension MeshTransport {
+    /// Calls `body` at every interval while `driver` exists. The caller and `driver` must run on the loop.
+    nonisolated func tick<Driver: Actor>(
+        _ driver: Driver, every interval: Duration, _ body: @escaping @Sendable (isolated Driver) -> Void
+    ) -> MeshTimer? {
+        assumeIsolated {
+            $0.schedule(after: interval, every: interval) { [weak driver] _ in driver?.assumeIsolated(body) }
+        }
     }
 }

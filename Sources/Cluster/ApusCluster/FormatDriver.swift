@@ -37,11 +37,7 @@ package actor FormatDriver {
     }
 
     func start() {
-        timer = transport.assumeIsolated { transport in
-            transport.schedule(after: Self.tickInterval, every: Self.tickInterval) { [weak self] _ in
-                self?.assumeIsolated { $0.handleTick() }
-            }
-        }
+        timer = transport.tick(self, every: Self.tickInterval) { $0.handleTick() }
     }
 
     func stop() {

@@ -56,11 +56,7 @@ package actor GossipDriver {
     func didRegister(_ instance: NodeIncarnation, _ map: ClusterMap) {
         guard !hasEnded, swim == nil else { return }
         swim = Swim(instance.node, instance.incarnation, settings: settings, seed: seed, now: EventLoop.now)
-        timer = transport.assumeIsolated { transport in
-            transport.schedule(after: settings.tickInterval, every: settings.tickInterval) { [weak self] _ in
-                self?.assumeIsolated { $0.handleTick() }
-            }
-        }
+        timer = transport.tick(self, every: settings.tickInterval) { $0.handleTick() }
         applyMap(map)
     }
 

@@ -98,11 +98,7 @@ actor ReplicaLoop {
     func start() {
         environment.replicas = self
         listenToSnapshots()
-        timer = transport.assumeIsolated { transport in
-            transport.schedule(after: Self.tickInterval, every: Self.tickInterval) { [weak self] _ in
-                self?.assumeIsolated { $0.handleTick() }
-            }
-        }
+        timer = transport.tick(self, every: Self.tickInterval) { $0.handleTick() }
     }
 
     /// Stops the replicas, so that they send and acknowledge nothing more.
@@ -131,16 +127,6 @@ actor ReplicaLoop {
         recoveredLogs = []
         applyMap(map)
         for (bytes, sender) in earlyFrames.take() { receive(bytes, from: sender) }
-    }
-
-    /// Returns the last position of the partition's log that is synced on this node.
-    func durablePosition(_ partition: PartitionID) -> LogPosition {
-        replication?.replicas[partition]?.durablePosition ?? .zero
-    }
-
-    /// Returns the last position that this node knows to be committed.
-    func commitPosition(_ partition: PartitionID) -> LogPosition {
-        replication?.replicas[partition]?.commitPosition ?? .zero
     }
 
     /// The replicas' time. It omits pauses of this process, so that a paused owner drops no follower (D56).

@@ -85,9 +85,7 @@ package struct LogTail: Hashable, Sendable {
         }
         return last
     }
-}
 
-extension LogTail {
     /// Returns the epoch in which the record at `position` was written. `position` may precede `base`.
     func epoch(at position: LogPosition) -> Epoch {
         epochs.last { $0.firstPosition <= position }?.epoch ?? Epoch(rawValue: 0)

@@ -26,9 +26,7 @@ public struct ActorError: Error, Hashable, Sendable, Codable {
         self.message = message
         self.metadata = metadata
     }
-}
 
-extension ActorError {
     /// The actor does not exist.
     public static func notFound(_ address: ActorAddress) -> ActorError {
         // Add a hint for two common mistakes: a trailing slash, and key parts joined into one string.

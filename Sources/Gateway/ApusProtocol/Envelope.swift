@@ -143,9 +143,7 @@ struct Envelope {
         default: .error
         }
     }
-}
 
-extension Envelope {
     func integer(_ field: Field, _ bytes: borrowing Span<UInt8>) throws(FrameError) -> UInt64 {
         guard let value = self[field]?.integer(in: bytes) else { throw .field(field.rawValue) }
         return value

@@ -61,9 +61,7 @@ package struct RoutingMap: Hashable, Sendable {
         self.nodes = nodes
         self.entries = entries
     }
-}
 
-extension RoutingMap {
     /// Encodes the map as JSON.
     package func encoded() -> Payload {
         let seed = [ring.seed.0, ring.seed.1].map { $0.hexadecimal(digits: 16) }

@@ -433,3 +433,15 @@ struct ReplicationTests {
         }
     }
 }
+
+extension ReplicaLoop {
+    /// Returns the last position of the partition's log that is synced on this node.
+    fileprivate func durablePosition(_ partition: PartitionID) -> LogPosition {
+        replication?.replicas[partition]?.durablePosition ?? .zero
+    }
+
+    /// Returns the last position that this node knows to be committed.
+    fileprivate func commitPosition(_ partition: PartitionID) -> LogPosition {
+        replication?.replicas[partition]?.commitPosition ?? .zero
+    }
+}

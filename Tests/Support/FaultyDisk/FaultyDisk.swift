@@ -50,12 +50,16 @@ package final class FaultyDisk {
 
     private static let install: Void = {
         apus_disk_install()
-        FileCalls.current = FileCalls(
-            open: { apus_file_open($0, $1) }, close: { apus_file_close($0) },
-            write: { Int(apus_file_write($0, $1, $2, Int64($3))) },
-            sync: { apus_file_sync($0, $1 ? 1 : 0) }, syncDirectory: { apus_file_sync_directory($0) },
-            makeDirectory: { apus_file_make_directory($0) }, rename: { apus_file_rename($0, $1) },
-            unlink: { apus_file_unlink($0) })
+        var calls = FileCalls.system
+        calls.open = { apus_file_open($0, $1) }
+        calls.close = { apus_file_close($0) }
+        calls.write = { Int(apus_file_write($0, $1, $2, Int64($3))) }
+        calls.sync = { apus_file_sync($0, $1 ? 1 : 0) }
+        calls.syncDirectory = { apus_file_sync_directory($0) }
+        calls.makeDirectory = { apus_file_make_directory($0) }
+        calls.rename = { apus_file_rename($0, $1) }
+        calls.unlink = { apus_file_unlink($0) }
+        FileCalls.current = calls
     }()
 
     /// Simulates a power failure, which randomly keeps or reverts each unsynced 512-byte sector. All files on

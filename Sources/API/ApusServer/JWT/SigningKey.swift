@@ -25,9 +25,7 @@ struct SigningKey: Sendable {
     }
 
     func hasSigned(_ token: SignedToken) -> Bool { isValid(token.signature, token.signedBytes) }
-}
 
-extension SigningKey {
     /// Reads the signature keys of a key set (RFC 7517), and skips those that are unsupported or invalid.
     /// - Parameter skipped: Receives the ID of each signature key that is skipped.
     /// - Returns: nil if the document is not a key set.

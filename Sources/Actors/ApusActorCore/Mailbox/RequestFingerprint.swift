@@ -38,9 +38,7 @@ package struct RequestFingerprint: Hashable, Sendable {
         writer.fixed(requestHash)
         writer.optional(callerHash) { $0.fixed($1) }
     }
-}
 
-extension RequestFingerprint {
     /// An array or object whose closing bracket has not been read yet.
     private struct Container {
         var isObject = false

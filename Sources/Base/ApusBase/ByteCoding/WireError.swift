@@ -38,9 +38,7 @@ package enum WireError: Error, Hashable, Sendable, CustomStringConvertible {
         case .invalid(let reason): reason
         }
     }
-}
 
-extension WireError {
     /// Whether the bytes use a version or a tag that this program does not know. If their checksum is valid,
     /// a newer release wrote them.
     package var isUnknownFormat: Bool {

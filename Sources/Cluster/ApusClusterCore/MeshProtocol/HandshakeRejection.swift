@@ -76,9 +76,7 @@ package struct HandshakeRejection: Error, Hashable, Sendable, CustomStringConver
         }
         return kept
     }
-}
 
-extension HandshakeRejection {
     static func wrongCluster(_ mine: ClusterID, peer: ClusterID) -> HandshakeRejection {
         HandshakeRejection(
             .wrongCluster,

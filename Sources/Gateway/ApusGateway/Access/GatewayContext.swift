@@ -163,9 +163,7 @@ final class GatewayContext: Sendable {
             throw error
         }
     }
-}
 
-extension GatewayContext {
     /// `GET /cluster`. Callers without the `cluster` scope learn only whether the node is a member.
     func describeCluster(to credentials: ClientAuth?) async throws(ActorError) -> Payload {
         let whole = try await cluster.perform(.describe, .null)

@@ -177,9 +177,7 @@ package struct ClientSession: Sendable {
         }
         return inFlight.tokens + subscriptions.tokens
     }
-}
 
-extension ClientSession {
     package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int
     ) -> SubscriptionTable.EventDecision {

@@ -15,21 +15,6 @@ package struct FileCalls: Sendable {
     package var rename: @Sendable (_ path: UnsafePointer<CChar>, _ name: UnsafePointer<CChar>) -> Int32
     package var unlink: @Sendable (_ path: UnsafePointer<CChar>) -> Int32
 
-    package init(
-        open: @escaping @Sendable (UnsafePointer<CChar>, Int32) -> Int32,
-        close: @escaping @Sendable (Int32) -> Int32,
-        write: @escaping @Sendable (Int32, UnsafeRawPointer, Int, Int) -> Int,
-        sync: @escaping @Sendable (Int32, Bool) -> Int32,
-        syncDirectory: @escaping @Sendable (UnsafePointer<CChar>) -> Int32,
-        makeDirectory: @escaping @Sendable (UnsafePointer<CChar>) -> Int32,
-        rename: @escaping @Sendable (UnsafePointer<CChar>, UnsafePointer<CChar>) -> Int32,
-        unlink: @escaping @Sendable (UnsafePointer<CChar>) -> Int32
-    ) {
-        (self.open, self.close, self.write, self.sync) = (open, close, write, sync)
-        self.syncDirectory = syncDirectory
-        (self.makeDirectory, self.rename, self.unlink) = (makeDirectory, rename, unlink)
-    }
-
     /// Wraps the mutex in a class to work around a bug in optimized Swift 6.3 builds, in which a global
     /// `Mutex` that contains closures is statically initialized without its contents.
     private final class CurrentCalls: Sendable {

@@ -47,9 +47,7 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
             "the store is closed; open it again"
         }
     }
-}
 
-extension StoreError {
     /// Whether a failed read may succeed later, for example because another program had locked the file or
     /// the process ran out of file descriptors.
     package var isTransient: Bool {

@@ -74,9 +74,7 @@ extension RunsCommand {
             try await target.sendCommand(.restart(input: input.map { Payload($0) }))
         }
     }
-}
 
-extension RunsCommand {
     static func validateJSON(input: String?) throws {
         guard let input else { return }
         do throws(JSONError) { _ = try JSONSlice.payload(checking: Array(input.utf8).span) } catch {

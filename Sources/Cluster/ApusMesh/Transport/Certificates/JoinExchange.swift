@@ -32,20 +32,13 @@ package struct JoinRequest: Hashable, Sendable {
     ) -> [UInt8] {
         var writer = ByteWriter()
         writer.string("apus join request 1")
-        writer.blob(tokenID)
-        writer.blob(nonce)
-        writer.blob(request.der)
-        writer.blob(details)
+        for part in [tokenID, nonce, request.der, details] { writer.blob(part) }
         return Digest.hmac(writer.bytes, key: key)
     }
 
     package var encoded: [UInt8] {
         var writer = ByteWriter(version: 1)
-        writer.blob(tokenID)
-        writer.blob(nonce)
-        writer.blob(request.der)
-        writer.blob(details)
-        writer.blob(proof)
+        for part in [tokenID, nonce, request.der, details, proof] { writer.blob(part) }
         return writer.bytes
     }
 
@@ -99,19 +92,13 @@ package struct JoinResponse: Hashable, Sendable {
     ) -> [UInt8] {
         var writer = ByteWriter()
         writer.string("apus join answer 1")
-        writer.blob(nonce)
-        writer.blob(certificate)
-        writer.blob(authority)
-        writer.blob(details)
+        for part in [nonce, certificate, authority, details] { writer.blob(part) }
         return Digest.hmac(writer.bytes, key: key)
     }
 
     package var encoded: [UInt8] {
         var writer = ByteWriter(version: 1)
-        writer.blob(certificate)
-        writer.blob(authority)
-        writer.blob(details)
-        writer.blob(proof)
+        for part in [certificate, authority, details, proof] { writer.blob(part) }
         return writer.bytes
     }
 
