@@ -1,7 +1,5 @@
-import ApusActorCore
 import ApusBase
 import ApusProtocol
-import ApusWorkflowCore
 
 /// The type-erased interface to an actor in memory. `LiveActor` calls it to run user code: turns run one at a
 /// time on the actor's shard.

@@ -1,6 +1,4 @@
-import ApusActorCore
 import ApusBase
-import ApusProtocol
 
 /// Finds and validates a registry's kinds by reflection. Each kind is named after its property.
 package enum RegistryReader {

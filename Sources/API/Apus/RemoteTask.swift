@@ -1,5 +1,4 @@
 import ApusActorCore
-import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 

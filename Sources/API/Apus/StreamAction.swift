@@ -56,9 +56,7 @@ public struct ValueWriter<Value: Codable & Sendable>: Sendable {
     public func yield(_ value: Value, position: String? = nil) async throws {
         if let position, !ReplyPart.isValid(position: position) { throw ActorError.invalidPosition }
         let json = try PayloadCoding.encode(value)
-        guard json.count <= RecordedValue.bytesMax else {
-            throw ActorError.tooLarge("a value of the stream", limit: RecordedValue.bytesMax)
-        }
+        try ActorError.checkSize(json.count, "a value of the stream", limit: RecordedValue.bytesMax)
         try await driver.yield(.value(Payload(json), position: position))
     }
 }

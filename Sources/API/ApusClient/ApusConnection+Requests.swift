@@ -2,7 +2,6 @@ import ApusBase
 import ApusProtocol
 import ApusTracing
 import ApusTransport
-import NIOCore
 import Synchronization
 
 extension ApusConnection {

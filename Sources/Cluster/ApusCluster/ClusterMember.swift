@@ -206,7 +206,7 @@ package final class ClusterMember: Sendable {
                 transport, host: host.actors, seed: generator.next(upperBound: 1 << 32), logger: logger)
             let service = ClusterService(
                 host: host.actors, me: identity.node, ring: identity.ring, maps: control.maps,
-                exchange: exchange, limits: ClusterService.Limits(), logger: logger)
+                exchange: exchange)
             host.setRouter(service)
             let gossip = GossipDriver(
                 transport, settings: configuration.gossip, seed: generator.next(), logger: logger)

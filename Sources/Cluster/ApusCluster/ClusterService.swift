@@ -3,7 +3,6 @@ import ApusClusterCore
 import ApusMesh
 import ApusProtocol
 import ApusStorage
-import Logging
 import Synchronization
 
 /// Routes each request to the actor's owner: the local host, or another node in one hop.
@@ -32,7 +31,6 @@ package final class ClusterService: ActorService {
     let loop: EventLoop
     let exchange: PeerExchange
     let limits: Limits
-    private let logger: Logger
     /// The routers, striped by partition to reduce lock contention.
     private let routers: [LockedRouter]
     /// The number of requests that wait for an owner, across all routers.
@@ -41,7 +39,7 @@ package final class ClusterService: ActorService {
 
     init(
         host: any ActorService, me: NodeID, ring: HashRing, maps: MapCache, exchange: PeerExchange,
-        limits: Limits = Limits(), logger: Logger
+        limits: Limits = Limits()
     ) {
         self.host = host
         self.localNode = me
@@ -50,7 +48,6 @@ package final class ClusterService: ActorService {
         self.exchange = exchange
         loop = exchange.loop
         self.limits = limits
-        self.logger = logger
         routers = (0..<Self.stripeCount).map { _ in LockedRouter(me: me, limits) }
     }
 

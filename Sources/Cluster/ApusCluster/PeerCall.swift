@@ -51,8 +51,7 @@ package struct PeerCall: Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 128)
-        writer.byte(requiredVersion)
+        var writer = ByteWriter(version: requiredVersion, capacity: 128)
         writer.varint(id)
         switch body {
         case .request(let request):

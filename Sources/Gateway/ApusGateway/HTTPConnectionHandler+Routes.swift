@@ -66,7 +66,8 @@ extension HTTPConnectionHandler {
         case .success(.events(let actor, let event, let position, let other)):
             ActorCall(exchange, on: self).subscribe(
                 .init(
-                    id: exchange.number, actor: actor, event: event, after: exchange.lastEventID ?? position),
+                    id: exchange.number, actor: actor, event: event,
+                    lastPosition: exchange.lastEventID ?? position),
                 unlessActor: other)
         case .success(.metrics):
             respondInTask(needing: .read) { [gateway] _ in

@@ -1,6 +1,4 @@
-import ApusBase
 import ApusProtocol
-import Logging
 import NIOCore
 import NIOHTTP1
 

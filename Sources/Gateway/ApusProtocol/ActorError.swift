@@ -85,6 +85,12 @@ public struct ActorError: Error, Hashable, Sendable, Codable {
             .tooLarge, "\(what) exceeds the limit of \(limit) bytes",
             metadata: ["limit": String(limit)])
     }
+    /// Throws `tooLarge` if `byteCount` exceeds `limit`.
+    package static func checkSize(
+        _ byteCount: Int, _ what: @autoclosure () -> String, limit: Int
+    ) throws(Self) {
+        if byteCount > limit { throw .tooLarge(what(), limit: limit) }
+    }
     /// The feature needs a newer format version than the cluster has. Nothing was changed.
     package static func upgradePending(_ feature: String, needs version: FormatVersion) -> ActorError {
         ActorError(

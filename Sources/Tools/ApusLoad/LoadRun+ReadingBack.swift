@@ -1,4 +1,3 @@
-import ApusBase
 import ApusCLI
 import ApusClient
 import ApusProtocol

@@ -136,7 +136,7 @@ struct PeerExchangeTests {
         maps.publish(map)
         let service = ClusterService(
             host: caller.host, me: NodeID(rawValue: 2), ring: map.constants.ring, maps: maps,
-            exchange: caller.exchange, logger: ClusterLab.logger)
+            exchange: caller.exchange)
         let actor = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
         let receivedEvents = Mutex<[EventDelivery]>([])
         _ = try service.subscribe(to: "changed", of: actor, after: "1.2") { event in

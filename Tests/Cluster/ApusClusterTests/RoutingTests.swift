@@ -61,8 +61,7 @@ struct RoutingTests {
         var limits = ClusterService.Limits()
         limits.waitingMax = 2
         service = ClusterService(
-            host: host, me: Self.localNode, ring: ring, maps: maps, exchange: exchange, limits: limits,
-            logger: ClusterLab.logger)
+            host: host, me: Self.localNode, ring: ring, maps: maps, exchange: exchange, limits: limits)
     }
 
     /// Publishes a map with one partition. This node owns it if `isOwned` is true; otherwise it has no owner.
@@ -224,7 +223,7 @@ struct RoutingTests {
         limits.timeout = .milliseconds(20)
         let impatient = ClusterService(
             host: host, me: Self.localNode, ring: try #require(maps.map).constants.ring, maps: maps,
-            exchange: service.exchange, limits: limits, logger: ClusterLab.logger)
+            exchange: service.exchange, limits: limits)
         await #expect(throws: ActorError.ownerUnavailable) {
             try await impatient.list(kind: nil, after: nil, limit: 1)
         }

@@ -60,7 +60,7 @@ public final class MCPClient: Sendable {
         var tools: [MCPTool] = []
         var cursor: RawJSON?
         for _ in 0..<Self.pagesMax {
-            let page = try await perform(MCPRequest("tools/list", [("cursor", cursor)]))
+            let page = try await perform(MCPRequest(method: "tools/list", parameters: [("cursor", cursor)]))
             guard let listed = page["tools"]?.elements else { throw MCPError("tools/list returned no list") }
             tools += try listed.map(MCPTool.init(listed:))
             cursor = page["nextCursor"]
@@ -77,8 +77,8 @@ public final class MCPClient: Sendable {
         var state: RawJSON?
         for _ in 0..<Self.roundsMax {
             var request = MCPRequest(
-                "tools/call",
-                [("name", .string(tool.name)), ("arguments", arguments), ("requestState", state)])
+                method: "tools/call",
+                parameters: [("name", .string(tool.name)), ("arguments", arguments), ("requestState", state)])
             request.routingHeaders = tool.routingHeaders(for: arguments)
             let result = try await perform(request)
             switch result["resultType"]?.string ?? "complete" {

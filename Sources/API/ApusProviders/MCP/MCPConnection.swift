@@ -54,7 +54,7 @@ final class MCPConnection: Sendable {
 
     private func probeStateless() async throws -> Bool {
         do {
-            let server = try await send(MCPRequest("server/discover"), in: .stateless).result
+            let server = try await send(MCPRequest(method: "server/discover"), in: .stateless).result
             return server["supportedVersions"]?.elements?.contains(.string(MCPSession.stateless.version))
                 ?? false
         } catch  where error is MCPError || error is HTTPStatusError {
@@ -66,8 +66,8 @@ final class MCPConnection: Sendable {
 
     private func initialize() async throws -> MCPSession {
         let hello = MCPRequest(
-            "initialize",
-            [
+            method: "initialize",
+            parameters: [
                 ("protocolVersion", .string(MCPSession.handshakeVersions[0])), ("capabilities", .object([])),
                 ("clientInfo", MCPSession.clientInfo),
             ])

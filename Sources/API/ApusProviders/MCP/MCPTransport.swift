@@ -23,14 +23,9 @@ struct MCPSession: Equatable {
 /// A JSON-RPC request without its ID.
 struct MCPRequest {
     let method: String
-    let parameters: [(name: String, value: RawJSON?)]
+    var parameters: [(name: String, value: RawJSON?)] = []
     /// Headers that repeat parts of the body for load balancers, as revision 2026-07-28 requires.
     var routingHeaders: [String: String] = [:]
-
-    init(_ method: String, _ parameters: [(name: String, value: RawJSON?)] = []) {
-        self.method = method
-        self.parameters = parameters
-    }
 }
 
 /// Carries JSON-RPC messages to one server.

@@ -135,9 +135,8 @@ package struct ConnectionDraft: Sendable {
     )
         throws(ActorError)
     {
-        guard payload.count <= ConnectionLimits.eventBytesMax else {
-            throw .tooLarge("the event \"\(event)\"", limit: ConnectionLimits.eventBytesMax)
-        }
+        try ActorError.checkSize(
+            payload.count, "the event \"\(event)\"", limit: ConnectionLimits.eventBytesMax)
         guard let recipients = recipients(audience) else { return }
         append(.value(ConnectionValue.event(event, payload), to: recipients))
     }
@@ -153,9 +152,8 @@ package struct ConnectionDraft: Sendable {
 
     /// Closes the connections in `audience` at the actor's request, and records `message` for their clients.
     package mutating func close(_ audience: ConnectionAudience, message: String) throws(ActorError) {
-        guard message.utf8.count <= ConnectionLimits.reasonBytesMax else {
-            throw .tooLarge("the reason for closing a connection", limit: ConnectionLimits.reasonBytesMax)
-        }
+        try ActorError.checkSize(
+            message.utf8.count, "the reason for closing a connection", limit: ConnectionLimits.reasonBytesMax)
         for record in records(in: audience) {
             append(
                 .closed(

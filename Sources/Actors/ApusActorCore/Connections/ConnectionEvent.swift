@@ -56,8 +56,7 @@ package struct ConnectionEvent: Hashable, Sendable {
     /// - `1 | number | 2 | count | differences between ordinals | value`
     /// - `1 | number | 3 | id u64 | connection number | ordinal | reason`
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: byteCount)
-        writer.byte(1)
+        var writer = ByteWriter(version: 1, capacity: byteCount)
         writer.varint(number)
         switch content {
         case .value(let value, .all(let excluded)):

@@ -20,9 +20,8 @@ package struct ConnectionInput: Hashable, Sendable {
         }
         self.number = number
         parameters = members["parameters"] ?? .null
-        guard parameters.bytes.count <= ConnectionLimits.parametersBytesMax else {
-            throw .tooLarge("the value of parameters", limit: ConnectionLimits.parametersBytesMax)
-        }
+        try ActorError.checkSize(
+            parameters.bytes.count, "the value of parameters", limit: ConnectionLimits.parametersBytesMax)
         followsPresence = try OperationArguments(document).flag("presence") ?? true
         name = members["name"]?.string ?? ""
         payload = members["payload"] ?? .null

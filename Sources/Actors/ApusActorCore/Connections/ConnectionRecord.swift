@@ -68,8 +68,7 @@ package struct ConnectionRecord: Hashable, Sendable {
     /// Encodes the record as `1 | id u64 | number | subject? | ordinal | start event | connection time | user
     /// | tags | state | presence? | presence revision | disconnect reason?`.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64 + state.count + (presence?.count ?? 0))
-        writer.byte(1)
+        var writer = ByteWriter(version: 1, capacity: 64 + state.count + (presence?.count ?? 0))
         writer.fixed(id.rawValue)
         writer.varint(key.number)
         writer.optional(key.subject) { $0.string($1) }

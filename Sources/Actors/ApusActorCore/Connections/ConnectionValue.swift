@@ -22,9 +22,8 @@ package enum ConnectionValue {
     )
         throws(ActorError) -> Payload
     {
-        guard payload.count <= ConnectionLimits.signalBytesMax else {
-            throw .tooLarge("the signal \"\(name)\"", limit: ConnectionLimits.signalBytesMax)
-        }
+        try ActorError.checkSize(
+            payload.count, "the signal \"\(name)\"", limit: ConnectionLimits.signalBytesMax)
         let signal: JSONMembers = ["type": "signal", "name": name, "payload": JSONValue.encoded(payload)]
         return .object(signal + ["id": sender?.id.description, "user": sender?.user])
     }

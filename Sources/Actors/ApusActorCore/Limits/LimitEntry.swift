@@ -54,8 +54,7 @@ package struct LimitEntry: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64)
-        writer.byte(demand == nil ? 1 : secret == nil ? 2 : 3)
+        var writer = ByteWriter(version: demand == nil ? 1 : secret == nil ? 2 : 3, capacity: 64)
         writer.bool(isHolder)
         writer.varint(sequence)
         writer.varint(UInt64(id.source.rawValue))

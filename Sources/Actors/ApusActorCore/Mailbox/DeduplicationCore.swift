@@ -337,8 +337,7 @@ package struct DeduplicationCore: Sendable {
     }
 
     private static func encode(_ entry: Entry) -> [UInt8] {
-        var writer = ByteWriter(capacity: 48)
-        writer.byte(entry.fingerprint == nil ? 1 : version)
+        var writer = ByteWriter(version: entry.fingerprint == nil ? 1 : version, capacity: 48)
         writer.varint(entry.recordedAt)
         switch entry.outcome {
         case .reply(let bytes):
@@ -365,8 +364,7 @@ package struct DeduplicationCore: Sendable {
     }
 
     private static func encodeWatermark(_ watermark: UInt64, _ time: UInt64) -> [UInt8] {
-        var writer = ByteWriter(capacity: 16)
-        writer.byte(1)
+        var writer = ByteWriter(version: 1, capacity: 16)
         writer.varint(time)
         writer.varint(watermark)
         return writer.bytes

@@ -146,8 +146,7 @@ package struct Firing: Hashable, Sendable {
     }
 
     func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: input.count + 64)
-        writer.byte(keyIncludesWorkID ? 2 : 1)
+        var writer = ByteWriter(version: keyIncludesWorkID ? 2 : 1, capacity: input.count + 64)
         writer.varint(number)
         writer.string(schedule)
         writer.string(action)

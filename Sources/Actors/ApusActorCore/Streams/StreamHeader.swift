@@ -75,8 +75,7 @@ package struct StreamHeader: Hashable, Sendable {
     package static func id(name: String) -> [UInt8] { firstID + name.utf8 }
 
     package func id(ofEvent index: UInt64) -> [UInt8] {
-        var writer = ByteWriter(capacity: 13)
-        writer.byte(1)
+        var writer = ByteWriter(version: 1, capacity: 13)
         writer.fixed(UInt32(truncatingIfNeeded: number).byteSwapped)
         writer.fixed(index.byteSwapped)
         return writer.bytes

@@ -146,9 +146,8 @@ package struct StreamRegistry: Sendable {
             let state = states[name] ?? streams[name]?.header.state
             if case .append(_, let value) = change {
                 guard state != .finished, state != .endedWithRun else { throw .streamEnded(name) }
-                guard value.count <= Self.valueBytesMax else {
-                    throw .tooLarge("the value for stream \"\(name)\"", limit: Self.valueBytesMax)
-                }
+                try ActorError.checkSize(
+                    value.count, "the value for stream \"\(name)\"", limit: Self.valueBytesMax)
             }
             let isOpen = if case .finish = change { false } else { true }
             states[name] = isOpen ? .open : .finished

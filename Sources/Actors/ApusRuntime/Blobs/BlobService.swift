@@ -1,5 +1,4 @@
 import Apus
-import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage

@@ -1,4 +1,3 @@
-import ApusActorCore
 import ApusBase
 import DequeModule
 

@@ -1,4 +1,3 @@
-import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol

@@ -1,7 +1,6 @@
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
-import Logging
 
 extension LiveActor {
     /// Appends a record that includes the pending operations, and calls `then` when it is committed.

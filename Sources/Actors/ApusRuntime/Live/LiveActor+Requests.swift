@@ -1,7 +1,6 @@
 import Apus
 import ApusActorCore
 import ApusProtocol
-import Logging
 
 /// Dispatches client requests and messages from other actors to the `ActorPart` that handles them.
 extension LiveActor {

@@ -41,9 +41,7 @@ final class ActionPart: ActorPart, ActionOwner {
     ) throws -> (ActorReply, TurnEffects?) {
         let (output, effects) = try host.instance.perform(
             name, input: input, now: host.now, scheduledAt: nil, caller: caller)
-        guard output.count <= outputBytesMax else {
-            throw ActorError.tooLarge("the action's output", limit: outputBytesMax)
-        }
+        try ActorError.checkSize(output.count, "the action's output", limit: outputBytesMax)
         return (.output(Payload(output)), effects)
     }
 

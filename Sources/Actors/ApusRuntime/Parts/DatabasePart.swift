@@ -127,9 +127,7 @@ final class DatabasePart: ActorPart {
             let threshold = stagingThreshold(host)
             let (response, turn) = try performTurn("a database request", host) {
                 let response = try respond(to: use, stagingOver: threshold, host)
-                guard response.json.count <= RecordedValue.bytesMax else {
-                    throw ActorError.tooLarge("the result", limit: RecordedValue.bytesMax)
-                }
+                try ActorError.checkSize(response.json.count, "the result", limit: RecordedValue.bytesMax)
                 return (response, response.isChange ? TurnEffects() : nil)
             }
             let reply = Result<ActorReply, ActorError>.success(.output(Payload(response.json)))

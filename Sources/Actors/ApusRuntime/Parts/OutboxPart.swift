@@ -45,15 +45,11 @@ final class OutboxPart: ActorPart {
 
     private func checkSizes(of posts: [OutgoingPost]) throws(ActorError) {
         guard posts.count <= QueuePart.messagesPerRecordMax else { throw .tooManyMessages }
-        for post in posts { try Self.checkSize(post.body, "the message") }
+        for post in posts {
+            try ActorError.checkSize(post.body.count, "the message", limit: ActorMessage.payloadBytesMax)
+        }
         guard posts.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
             throw .tooMuchMessageData
-        }
-    }
-
-    static func checkSize(_ payload: [UInt8], _ subject: String) throws(ActorError) {
-        guard payload.count <= ActorMessage.payloadBytesMax else {
-            throw .tooLarge(subject, limit: ActorMessage.payloadBytesMax)
         }
     }
 

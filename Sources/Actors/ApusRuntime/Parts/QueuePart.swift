@@ -107,9 +107,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             guard mailbox.count(in: queue) + arriving[queue, default: 0] <= rules.capacity else {
                 throw .queueFull(queue, capacity: rules.capacity)
             }
-            guard message.body.count <= rules.messageBytesMax else {
-                throw .tooLarge("the message", limit: rules.messageBytesMax)
-            }
+            try ActorError.checkSize(message.body.count, "the message", limit: rules.messageBytesMax)
         }
         let reserved = QueuedMessage.lastNumber(at: host.logPosition)
         let used = Int(clamping: max(mailbox.lastNumber, reserved) - reserved)
@@ -160,9 +158,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             throw .queueUnknown(queue, kind: host.address.kind, known: Array(host.kind.queues.keys))
         }
         let rules = declaration.rules
-        guard body.count <= rules.messageBytesMax else {
-            throw .tooLarge("the message", limit: rules.messageBytesMax)
-        }
+        try ActorError.checkSize(body.count, "the message", limit: rules.messageBytesMax)
         if decodes { try host.turns.validate { try declaration.validate(body: body) } }
         try options.validate()
         guard !isAwaited || declaration.isCompletable else {

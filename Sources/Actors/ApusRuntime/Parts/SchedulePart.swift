@@ -52,9 +52,8 @@ final class SchedulePart: ActorPart {
         var names: Set<[UInt8]> = []
         for case .set(let schedule) in effects.schedules {
             try host.admission.require(.storage, for: "setting a schedule")
-            guard schedule.input.count <= Self.inputBytesMax else {
-                throw .tooLarge("the input of a scheduled action", limit: Self.inputBytesMax)
-            }
+            try ActorError.checkSize(
+                schedule.input.count, "the input of a scheduled action", limit: Self.inputBytesMax)
             do { try table.checkCapacity(schedule, besides: names) } catch {
                 throw ActorError(
                     .tooManySchedules, "an actor can have at most \(ScheduleTable.schedulesMax) schedules",

@@ -6,13 +6,9 @@ import ApusWorkflowCore
 /// Performs a management command on an actor in memory, and records the command and its author in the run
 /// record.
 struct ManagementCommand {
-    private let actor: LiveActor
-    private let steering: Steering
-    private let request: ShardRequest
-
-    init(_ steering: Steering, _ request: ShardRequest, for actor: LiveActor) {
-        (self.actor, self.steering, self.request) = (actor, steering, request)
-    }
+    let steering: Steering
+    let request: ShardRequest
+    let actor: LiveActor
 
     /// The stored reason why the actor is parked. It is nil if the actor is not parked, or was loaded without
     /// its user code just for this command.

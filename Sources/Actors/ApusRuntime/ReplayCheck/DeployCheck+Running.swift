@@ -2,7 +2,6 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusStorage
-import ApusWorkflowCore
 import Foundation
 
 extension DeployCheck {

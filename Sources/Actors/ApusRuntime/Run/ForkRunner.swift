@@ -161,10 +161,9 @@ struct ForkRunner {
         let outcome: BranchOutcome
         do {
             let value = try result.get()
-            guard fork.resultBytes + value.bytes.count <= RecordedValue.bytesMax else {
-                throw ActorError.tooLarge(
-                    "the combined result of the branches", limit: RecordedValue.bytesMax)
-            }
+            try ActorError.checkSize(
+                fork.resultBytes + value.bytes.count, "the combined result of the branches",
+                limit: RecordedValue.bytesMax)
             fork.resultBytes += value.bytes.count
             fork.results[index] = value
             outcome = .completed(value: value.bytes)

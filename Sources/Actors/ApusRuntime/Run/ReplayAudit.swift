@@ -1,5 +1,4 @@
 import Apus
-import ApusBase
 import ApusWorkflowCore
 
 /// Finds nondeterministic workflows in tests. When the code reaches a new operation, the run replays, and

@@ -2,7 +2,6 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
-import ApusStorage
 import ApusWorkflowCore
 
 /// Performs a management command on a run, writing its effects in a single record.

@@ -2,7 +2,6 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
-import ApusStorage
 import ApusWorkflowCore
 import Logging
 

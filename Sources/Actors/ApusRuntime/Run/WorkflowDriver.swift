@@ -201,7 +201,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func send(_ name: String, in scope: Node, _ post: OutgoingPost) async throws {
-        try OutboxPart.checkSize(post.body, "the message")
+        try ActorError.checkSize(post.body.count, "the message", limit: ActorMessage.payloadBytesMax)
         try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
         try await run.performUnlessStopped(name, in: scope) {
             try RunCalls(run: self.run).send(name, in: scope, post, $0)
@@ -211,7 +211,7 @@ final class WorkflowDriver: RunDriver {
     @concurrent func call(
         _ name: String, in scope: Node, _ call: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
-        try OutboxPart.checkSize(call.input, "the input")
+        try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
         try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
         return try await RunCalls(run: run).call(name, in: scope, call, within: within)
     }
@@ -219,7 +219,7 @@ final class WorkflowDriver: RunDriver {
     @concurrent func startChild(
         _ name: String, in scope: Node, _ call: OutgoingCall, endsWithParent: Bool
     ) async throws {
-        try OutboxPart.checkSize(call.input, "the input")
+        try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
         try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
         try await ChildRuns(run: run).start(name, in: scope, call, endsWithParent: endsWithParent)
     }

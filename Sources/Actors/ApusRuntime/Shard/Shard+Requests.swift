@@ -1,7 +1,6 @@
 import Apus
 import ApusBase
 import ApusProtocol
-import ApusStorage
 import ApusWorkflowCore
 import Logging
 

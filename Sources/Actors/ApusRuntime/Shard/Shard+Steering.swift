@@ -25,7 +25,7 @@ extension Shard {
             let actor = LiveActor(creating: address, kind: kind, input: nil, shard: self, in: partition)
             try ImageRestore(actor: actor).createEmpty(replacing: tombstone, for: source)
             partition.actors.add(created: actor, replacing: tombstone)
-            return ManagementCommand(steering, request, for: actor).perform()
+            return ManagementCommand(steering: steering, request: request, actor: actor).perform()
         }
         let violation = try steering.condition.violation(by: .stored(stored, partition))
         if violation == nil, try needsCode(steering.command, stored, kind) {
@@ -33,8 +33,10 @@ extension Shard {
         }
         // Load the actor without its user code. It is woken after the command if it has work.
         let hold = steering.parking(at: partition.now(reading))
-        ManagementCommand(steering, request, for: try partition.actors.activate(stored, holding: hold))
-            .perform(unless: violation)
+        ManagementCommand(
+            steering: steering, request: request, actor: try partition.actors.activate(stored, holding: hold)
+        )
+        .perform(unless: violation)
     }
 
     private func performCommand(
@@ -45,7 +47,7 @@ extension Shard {
         if steering.command.abandonsSteps, actor.run.deferCommandIfReplaying() {
             return actor.slot.queue.block(request)
         }
-        ManagementCommand(steering, request, for: actor).perform(unless: violation)
+        ManagementCommand(steering: steering, request: request, actor: actor).perform(unless: violation)
     }
 
     /// Returns whether a command needs the actor's user code. The code is needed to find the steps that a

@@ -59,8 +59,7 @@ package struct ChildCall: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter()
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version)
         parent.write(to: &writer)
         switch request {
         case .start(let input):

@@ -102,8 +102,7 @@ package struct RunRecord: Hashable, Sendable {
         if !links.isEmpty { version = 9 }
         if !diagnosis.isEmpty { version = 10 }
         if linkedChildCount > 0 { version = 11 }
-        var writer = ByteWriter(capacity: 48)
-        writer.byte(version)
+        var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
         writer.string(detail)

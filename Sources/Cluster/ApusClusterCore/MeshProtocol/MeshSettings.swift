@@ -10,11 +10,11 @@ package struct MeshSettings: Hashable, Sendable {
     /// The maximum payload size during the handshake.
     package var handshakeFrameBytesMax = 4096
     package var controlQueue = QueueLimits(
-        bytesMax: 4 << 20, framesMax: 16_384, lowBytes: 256 << 10)
+        bytesMax: 4 << 20, framesMax: 16_384, lowWatermark: 256 << 10)
     package var dataQueue = QueueLimits(
-        bytesMax: 32 << 20, framesMax: 65_536, lowBytes: 1 << 20)
+        bytesMax: 32 << 20, framesMax: 65_536, lowWatermark: 1 << 20)
     package var bulkQueue = QueueLimits(
-        bytesMax: 32 << 20, framesMax: 4096, lowBytes: 1 << 20)
+        bytesMax: 32 << 20, framesMax: 4096, lowWatermark: 1 << 20)
 
     package init() {}
 

@@ -6,12 +6,6 @@ package struct QueueLimits: Hashable, Sendable {
     package var framesMax: Int
     /// The pending size in bytes up to which a frame larger than `Frame.bytesMax` is accepted.
     package var lowWatermark: Int
-
-    package init(bytesMax: Int, framesMax: Int, lowBytes: Int) {
-        self.bytesMax = bytesMax
-        self.framesMax = framesMax
-        self.lowWatermark = lowBytes
-    }
 }
 
 /// One connection's send queue. It also counts the bytes that the socket has not accepted yet.

@@ -5,8 +5,8 @@ extension ClusterState {
 
     /// Encodes the state as a Raft snapshot. `disabledRules` is not included.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 1024 + 96 * (map?.partitions.count ?? 0))
-        writer.byte(Self.formatVersion)
+        var writer = ByteWriter(
+            version: Self.formatVersion, capacity: 1024 + 96 * (map?.partitions.count ?? 0))
         writer.varint(appliedIndex)
         writer.varint(lastNodeID)
         writer.values(auditLog)

@@ -1,7 +1,6 @@
 import ApusBase
 import ApusClusterCore
 import ApusStorage
-import Foundation
 import Synchronization
 
 /// Manages a node's cluster membership, which is stored in `cluster/` in its data directory. It is

@@ -27,8 +27,7 @@ package enum SnapshotMessage: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 64)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 64)
         switch self {
         case .offer(let header):
             writer.byte(1)
@@ -115,8 +114,7 @@ package struct SnapshotReply: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 24)
-        writer.byte(Self.version)
+        var writer = ByteWriter(version: Self.version, capacity: 24)
         switch body {
         case .accepted: writer.byte(1)
         case .received: writer.byte(2)

@@ -1,11 +1,6 @@
 import ApusBase
 import ApusProtocol
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
 import Foundation
-#endif
 
 /// Generates an OpenAPI 3.1 document for the `/v2` routes of a program's actor kinds, and for its tasks.
 package struct OpenAPIText {

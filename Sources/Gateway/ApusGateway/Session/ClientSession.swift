@@ -81,7 +81,7 @@ package struct ClientSession: Sendable {
             guard subscriptions.count < limits.subscriptionsMax else {
                 return .send(.error(id: id, .tooManySubscriptions(limit: limits.subscriptionsMax)))
             }
-            return .subscribe(.init(id: id, actor: address, event: event, after: position))
+            return .subscribe(.init(id: id, actor: address, event: event, lastPosition: position))
         case .unsubscribe(let id): return subscriptions.remove(id).map { .abandon($0) } ?? .nothing
         case .cancel(let id):
             // A reply can race with the cancellation, so both sides ignore unknown IDs.

@@ -12,13 +12,6 @@ package struct SubscriptionTable: Sendable {
         package var lastPosition: String?
         /// The number of times the subscription was paused. Deliveries with an older count are dropped.
         package var pauseCount = 0
-
-        package init(id: UInt64, actor: ActorAddress, event: String, after position: String?) {
-            self.id = id
-            self.actor = actor
-            self.event = event
-            lastPosition = position
-        }
     }
 
     private struct Subscription {

@@ -1,5 +1,4 @@
 import ApusBase
-import ApusCrypto
 import ApusProtocol
 import NIOHTTP1
 

@@ -1,5 +1,4 @@
 import ApusBase
-import Foundation
 
 /// Opens a data directory: locks it, checks its identity, opens the state stores and verifies the journal. An
 /// unreplicated store then replays the unapplied records.

@@ -1,6 +1,5 @@
 import ApusProtocol
 import ArgumentParser
-import NIOHTTP1
 
 extension ActorsCommand {
     struct Count: NodeCommand {

@@ -1,6 +1,5 @@
 import ApusProtocol
 import ArgumentParser
-import Foundation
 
 extension ClusterCommand {
     struct Drain: NodeCommand {

@@ -1,6 +1,5 @@
 import ApusProtocol
 import ArgumentParser
-import Foundation
 
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

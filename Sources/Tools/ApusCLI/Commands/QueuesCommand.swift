@@ -1,7 +1,6 @@
 import ApusBase
 import ApusProtocol
 import ArgumentParser
-import Foundation
 
 struct QueuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -2,7 +2,6 @@ import ApusBase
 import ApusProtocol
 import ApusTransport
 import ArgumentParser
-import Foundation
 
 extension RunsCommand {
     struct Await: NodeCommand {

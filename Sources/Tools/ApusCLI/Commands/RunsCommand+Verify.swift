@@ -1,4 +1,3 @@
-import ApusBase
 import ApusProtocol
 import ArgumentParser
 import Foundation

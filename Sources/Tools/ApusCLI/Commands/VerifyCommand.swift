@@ -1,6 +1,5 @@
 import ApusBackup
 import ApusBase
-import ApusProtocol
 import ApusS3
 import ApusStorage
 import ArgumentParser

@@ -287,7 +287,7 @@ import Testing
     func stalledPeerIsDisconnected() {
         var settings = MeshSettings()
         settings.dataQueue = QueueLimits(
-            bytesMax: 1 << 20, framesMax: 100, lowBytes: 1 << 16)
+            bytesMax: 1 << 20, framesMax: 100, lowWatermark: 1 << 16)
         settings.deadlines.writeProgress = .seconds(3)
         var mesh = connectedPair(settings: settings)
         let link =

@@ -4,7 +4,7 @@ import Testing
 @testable import ApusClusterCore
 
 @Suite("Bounded outgoing queues") struct OutgoingQueueTests {
-    static let limits = QueueLimits(bytesMax: 1000, framesMax: 5, lowBytes: 100)
+    static let limits = QueueLimits(bytesMax: 1000, framesMax: 5, lowWatermark: 100)
 
     private func frame(_ payload: Int) -> Frame {
         Frame(FrameKind(rawValue: 20), (0..<payload).map { UInt8(truncatingIfNeeded: $0) })

@@ -1,7 +1,7 @@
 import ApusBase
-import ApusClusterCore
 import Testing
 
+@testable import ApusClusterCore
 @testable import ApusMesh
 
 @Suite("Nodes on loopback", .timeLimit(.minutes(2)))
@@ -79,7 +79,7 @@ struct TransportTests {
         // The peer also ignores pings, so prevent the idle timeout from firing first.
         settings.deadlines.idle = .seconds(600)
         settings.dataQueue = QueueLimits(
-            bytesMax: 2 << 20, framesMax: 1000, lowBytes: 1 << 19)
+            bytesMax: 2 << 20, framesMax: 1000, lowWatermark: 1 << 19)
         let lab = try TestMesh()
         let node = try await lab.node(1, plain: true, settings: settings)
         let peer = TestMesh.identity(2)

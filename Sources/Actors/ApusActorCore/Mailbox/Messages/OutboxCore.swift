@@ -237,8 +237,7 @@ package struct OutboxCore: Sendable {
         var operations: [TurnOperation] = []
         for stream in untrimmedStreams.sorted() {
             guard let state = streams[stream] else { continue }
-            var line = ByteWriter(capacity: 12)
-            line.byte(Self.version)
+            var line = ByteWriter(version: Self.version, capacity: 12)
             line.varint(state.lastAcknowledged)
             operations.append(
                 .ofPartition(

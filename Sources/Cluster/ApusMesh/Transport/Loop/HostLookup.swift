@@ -1,11 +1,6 @@
 import ApusClusterCore
 import CApusLibUV
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
+import Foundation
 
 /// Resolves a host name on libuv's thread pool.
 final class HostLookup {

@@ -1,11 +1,6 @@
 import ApusClusterCore
 import CApusLibUV
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
+import Foundation
 
 /// An IPv4 or IPv6 socket address.
 package struct SocketAddress {

@@ -1,5 +1,4 @@
 import ApusBase
-import Foundation
 
 /// Export and import of the database as an ordinary SQLite file, one chunk at a time.
 extension ActorDatabase {

@@ -23,8 +23,7 @@ package struct BatchHeader: Hashable, Sendable {
     package var previousHash: UInt64
 
     private var encoded: [UInt8] {
-        var writer = ByteWriter(capacity: Self.byteCount)
-        writer.byte(version)
+        var writer = ByteWriter(version: version, capacity: Self.byteCount)
         writer.byte(0)
         writer.fixed(0 as UInt16)
         writer.fixed(entryCount)

@@ -1,5 +1,3 @@
-import Foundation
-
 /// The journal's SQLite file: one row for each group commit, durable when `append` returns (R6).
 final class JournalDatabase {
     private let connection: Connection

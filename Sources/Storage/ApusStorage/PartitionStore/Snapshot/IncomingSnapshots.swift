@@ -1,5 +1,4 @@
 import ApusBase
-import Foundation
 import Synchronization
 
 /// Manages received snapshots in the `incoming` directory, and installs them atomically:
