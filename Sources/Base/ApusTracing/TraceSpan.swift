@@ -135,7 +135,9 @@ extension TraceSpan? {
             throw error
         }
     }
+}
 
+extension TraceSpan {
     fileprivate func bindInTurn<Value>(_ body: () throws -> Value) throws -> Value {
         try Self.$current.withValue(self) {
             guard let tracer = recording?.tracer else { return try body() }
