@@ -26,9 +26,7 @@ public struct ActorError: Error, Hashable, Sendable, Codable {
         self.message = message
         self.metadata = metadata
     }
-}
 
-extension ActorError {
     /// The actor does not exist.
     public static func notFound(_ address: ActorAddress) -> ActorError {
         // Add a hint for two common mistakes: a trailing slash, and key parts joined into one string.
@@ -86,6 +84,12 @@ extension ActorError {
         ActorError(
             .tooLarge, "\(what) exceeds the limit of \(limit) bytes",
             metadata: ["limit": String(limit)])
+    }
+    /// Throws `tooLarge` if `byteCount` exceeds `limit`.
+    package static func checkSize(
+        _ byteCount: Int, _ what: @autoclosure () -> String, limit: Int
+    ) throws(Self) {
+        if byteCount > limit { throw .tooLarge(what(), limit: limit) }
     }
     /// The feature needs a newer format version than the cluster has. Nothing was changed.
     package static func upgradePending(_ feature: String, needs version: FormatVersion) -> ActorError {
