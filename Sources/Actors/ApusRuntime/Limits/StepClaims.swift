@@ -309,9 +309,12 @@ final class StepClaims {
     /// Removes the claim of an actor that no longer exists or cannot be loaded.
     private func removeOrphan(_ claim: StepClaim) {
         let stored: StoredActor?
-        do { stored = try shard.store.actor(claim.record.actor, in: partition.id) } catch {
+        do {
+            try pager.load(claim.record.actor)
+            stored = try shard.store.actor(claim.record.actor, in: partition.id)
+        } catch {
             // Keep the claim after a temporary error, because nothing else would wake the run.
-            if isExpired(claim), !error.isTransient { remove(claim) }
+            if isExpired(claim), (error as? StoreError)?.isTransient != true { remove(claim) }
             return
         }
         remove(claim)

@@ -120,7 +120,9 @@ private struct Limit {
         let (address, keys) = (try #require(ActorAddress(path: "job/a")), [UInt64(1), 3, 20][Int(seed % 3)])
         var (live, holders, pagedMax): ([UInt64], [UInt64], Int) = ([], [], 0)
         for number in UInt64(1)...400 where number < 160 || !live.isEmpty {
-            let (demand, choice) = (Self.demand(&random, keys: keys), number < 160 ? random.next() % 12 : 11)
+            // Mix all operations, add a burst of arrivals in the middle, and finally drain the queue.
+            let choice = number >= 160 ? 11 : 80..<100 ~= number ? 0 : random.next() % 12
+            let demand = Self.demand(&random, keys: keys)
             let other = live.randomElement(using: &random) ?? number
             var change: (inout LimitQueue, Bool) throws -> Void = { _, _ in }
             switch choice {
