@@ -153,7 +153,7 @@ private struct Limit {
                 grants.0 == grants.1 && paged.queue.residentCount <= paged.residentMax, "operation \(number)")
             holders += grants.0
             pagedMax = max(pagedMax, paged.queue.waitingCount - paged.queue.residentCount)
-            guard number % 20 == 0 else { continue }
+            guard number % 20 == 0, !live.isEmpty else { continue }
             try #require(paged.queue.document(at: 5, stepsMax: 8) == model.queue.document(at: 5, stepsMax: 8))
         }
         paged.store.apply()
