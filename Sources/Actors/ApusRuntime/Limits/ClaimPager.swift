@@ -80,7 +80,7 @@ final class ClaimPager {
     // MARK: Queues
 
     private func claim(under prefix: [UInt8], from start: [UInt8]) throws -> StepClaim? {
-        // The backlog lacks the pending changes, which cannot be written during a handover.
+        // The backlog lacks the pending changes, which cannot be written during a handover or a stop.
         claims.recordChanges()
         guard !claims.hasPendingChanges else { throw ActorError.moved }
         guard let place = try backlog.place(under: prefix, from: start) else { return nil }
@@ -96,7 +96,7 @@ final class ClaimPager {
             let claim = backlog.limitCount == 0 ? nil : try claim(under: [start[0]], from: start)
             cursor = claim?.place.map { skippingQueue ? $0.dropLast(8) + [0xFF] : $0 + [0] }
             return claim
-        } catch { partition.logReadFailure(error) }
+        } catch { if !claims.hasPendingChanges { partition.logReadFailure(error) } }
         return nil
     }
 
@@ -115,7 +115,7 @@ final class ClaimPager {
             claims.capacity.enqueue(next, in: kind)
             return claim.sequence == waiter.sequence ? claim : nil
         } catch {
-            if partition.isServing { partition.logReadFailure(error) }
+            if !claims.hasPendingChanges { partition.logReadFailure(error) }
             delayedWaiters.append((waiter, kind))
             scheduleTimer()
             return nil
