@@ -338,7 +338,8 @@ let package = Package(
             path: "Examples/OutsideWorldServer", swiftSettings: settings),
 
         // Test support: mock services, fault injection, the simulator and nodes for tests
-        .target(
+        // A test target, because `swift build -c release` cannot compile its `@testable` imports.
+        .testTarget(
             name: "FuzzTargets", dependencies: ["ApusCLI", "ApusCluster", "ApusGateway", "ApusProviders"],
             path: "Tests/Fuzz/FuzzTargets", swiftSettings: settings),
         .target(name: "CFaultyDisk", dependencies: ["CApusSQLite"], path: "Tests/Support/CFaultyDisk"),
