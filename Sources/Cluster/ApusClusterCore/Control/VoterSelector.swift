@@ -22,8 +22,11 @@ struct VoterSelector: Sendable {
         index = leader.flatMap { peers.firstIndex(of: $0) } ?? 0
     }
 
+    /// Selects a new leader. It may be a new voter, which the map cannot list until a request reaches it.
     mutating func setLeader(_ node: NodeID) {
-        leader = ControlPeer(rawValue: node.rawValue)
+        let peer: ControlPeer = ControlPeer(rawValue: node.rawValue)
+        if !voters.contains(peer) { voters.append(peer) }
+        leader = peer
         choose(node)
     }
 

@@ -142,6 +142,15 @@ import Testing
         #expect(receiver(of: &client) == InMemoryVoterGroup.peer(2))
     }
 
+    /// Only the leader can add itself to the map's voters, so the control plane would otherwise stop forever.
+    @Test("Commands reach a leader that was elected before the map listed it as a voter")
+    func commandsReachAnUnlistedLeader() {
+        var client = ControlClientTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
+        client.setVoters([InMemoryVoterGroup.peer(0)])
+        _ = client.handle(.elected(InMemoryVoterGroup.node(1)))
+        #expect(receiver(of: &client) == InMemoryVoterGroup.peer(1))
+    }
+
     /// A leader that is declared down still responds, for example to the `nodeDown` command itself.
     @Test("The client avoids a down voter, unless it is the leader", arguments: [false, true])
     func requestsLeaveAVoterThatIsDeclaredDown(isLeader: Bool) throws {
