@@ -203,38 +203,41 @@ struct PendingVerdictTests {
             for variant in variants { try await node.client.subject(change.name, variant).create() }
         }
         try await node.advance(by: .minutes(10))
-        var verdicts: [String: [DeployFinding]] = [:]
         for change in changes {
             try await node.client.subject(change.name, "paused").steer(.pause(reason: ""))
-            for variant in ["control", "quiet", "paused"] {
-                let path = node.client.subject(change.name, variant).address.description
-                verdicts[change.name + variant] = try await node.check(path, with: next)
-            }
+        }
+        var verdicts: [String: [[DeployFinding]]] = [:]
+        for variant in ["control", "quiet", "paused"] {
+            let paths = changes.map { node.client.subject($0.name, variant).address.description }
+            verdicts[variant] = try await node.check(paths, with: next)
         }
         try await node.settle()
         try node.deploy(next)
         for change in changes { try await node.client.subject(change.name, "paused").steer(.resume) }
         try await node.advance(by: .minutes(1))
-        for change in changes { try await node.client.subject(change.name, "woken").send(true, to: \.noise) }
-        try await node.advance(by: .hours(2))
+        // A run that has ended rejects messages.
         for change in changes {
-            for variant in variants {
-                try await node.client.subject(change.name, variant).send(true, to: \.go)
-            }
+            _ = try? await node.client.subject(change.name, "woken").send(true, to: \.noise)
         }
         try await node.advance(by: .hours(2))
         for change in changes {
+            for variant in variants {
+                _ = try? await node.client.subject(change.name, variant).send(true, to: \.go)
+            }
+        }
+        try await node.advance(by: .hours(2))
+        for (index, change) in changes.enumerated() {
             var outcomes: [[String]] = []
             for variant in variants {
                 let end = try await node.client.subject(change.name, variant).snapshot()
                 outcomes.append(end.state.effects + [end.run?.status ?? ""])
             }
-            let (isSame, found) = (Set(outcomes).count == 1, verdicts[change.name + "quiet"] ?? [])
+            let (isSame, found) = (Set(outcomes).count == 1, verdicts["quiet"]?[index] ?? [])
             let passes = found.allSatisfy { $0.severity == .warning }
             let comment: Comment = "\(change.name): \(outcomes), \(found.map(\.reason))"
             #expect(change.isUnchecked ? passes && !isSame : passes == isSame, comment)
             #expect(
-                verdicts[change.name + "paused"] == found && verdicts[change.name + "control"] == [], comment)
+                verdicts["paused"]?[index] == found && verdicts["control"]?[index] == [], comment)
             #expect(!found.contains { $0.inRollback.reason.contains("`version`") }, comment)
         }
     }

@@ -9,13 +9,24 @@ import Testing
 extension TestNode {
     /// Returns the deploy check's findings for one actor.
     func check(_ path: String, with registry: some Registry) async throws -> [DeployFinding] {
-        let request = ActorRequest(
-            target: try #require(ActorAddress(path: path)), operation: .read(ReadSavedRun()))
-        guard case .document(let line) = try await restartableHost.instance.host.perform(request) else {
-            throw ActorError.internalError
+        try await check([path], with: registry)[0]
+    }
+
+    /// Returns the deploy check's findings for each actor.
+    func check(_ paths: [String], with registry: some Registry) async throws -> [[DeployFinding]] {
+        var (found, shared): ([[DeployFinding]], ReplayChecker?) = ([], nil)
+        for path in paths {
+            let request = ActorRequest(
+                target: try #require(ActorAddress(path: path)), operation: .read(ReadSavedRun()))
+            guard case .document(let line) = try await restartableHost.instance.host.perform(request) else {
+                throw ActorError.internalError
+            }
+            let run = try SavedRun(line: line.text)
+            let checker =
+                try shared ?? ReplayChecker(RegistryReader.kinds(of: registry), cluster: run.clusterID)
+            shared = checker
+            found.append(try await checker.findings(of: run))
         }
-        let run = try SavedRun(line: line.text)
-        return try await ReplayChecker(RegistryReader.kinds(of: registry), cluster: run.clusterID).findings(
-            of: run)
+        return found
     }
 }

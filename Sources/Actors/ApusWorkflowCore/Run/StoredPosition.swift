@@ -25,8 +25,9 @@ package struct StoredPosition: Sendable {
         let scope = HistoryPath(path.components.dropLast())
         unreachedWaits.removeAll { wait in
             if kind.isScope, wait.mayBeUnder(path) { return false }
-            return wait.path == path
-                || wait.mayBeUnder(scope) && (executes || kind == .next && wait.isUnnamed)
+            let isSame: Bool =
+                (wait.path == path || wait.isUnnamed) && (wait.kind == .next) == (kind == .next)
+            return isSame || executes && wait.mayBeUnder(scope)
         }
     }
 }
