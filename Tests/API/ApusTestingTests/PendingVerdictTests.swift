@@ -2,9 +2,11 @@ import Apus
 import ApusBase
 import ApusClient
 import ApusProtocol
-import ApusTesting
+import ApusRuntime
 import ApusWorkflowCore
 import Testing
+
+@testable import ApusTesting
 
 private typealias Flow = Workflow<Subject>
 
@@ -253,5 +255,28 @@ struct PendingVerdictTests {
         _ = try core.visit("wait", .next, in: .root)
         let after = core.hasPassed("after", in: .root)
         #expect(before == (wake == .never) && !after)
+    }
+
+    @Test("W106: a pause or a backup stores the position of a run in memory", arguments: [true, false])
+    func positionInMemoryIsStored(pauses: Bool) async throws {
+        let (node, next) = (try await TestNode(Subjects()), Subjects(subject: Subject(isDeployed: true)))
+        let (guarded, changed) = (
+            node.client.subject("version before wait", "a"), node.client.subject("other queue", "a")
+        )
+        for actor in [guarded, changed] { try await actor.create() }
+        try await node.settle()
+        #expect(
+            try await node.check("\(changed.address)", with: next).map(\.severity) == [.undecided("wait")])
+        if pauses {
+            try await guarded.steer(.pause(reason: ""))
+        } else {
+            _ = await node.restartableHost.instance.host.pauseIncomingMessages(for: .milliseconds(1))
+        }
+        try await node.settle()
+        try node.deploy(next)
+        if pauses { try await guarded.steer(.resume) }
+        try await guarded.send(true, to: \.go)
+        try await node.settle()
+        #expect(try await guarded.snapshot().state.effects.map { $0.prefix(3) } == ["end"])
     }
 }

@@ -65,6 +65,7 @@ enum DescribedActor {
     func savedRun(in shard: Shard) throws -> SavedRun {
         switch self {
         case .live(let actor):
+            if actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
             let stored = StoredActor(
                 id: actor.id, address: actor.address, createdAt: actor.createdAt,
                 state: actor.instance.encodedState, run: actor.run.record.encoded(), input: actor.input,

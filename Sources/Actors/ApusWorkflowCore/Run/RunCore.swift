@@ -346,6 +346,7 @@ extension RunCore {
 
     /// Pauses the run. `why` is a human-readable note that names the requester.
     package mutating func pause(_ why: String, at time: Timestamp) {
+        updateStatus()
         transition(
             to: .paused, at: time, detail: why, failure: rollbackCause ?? record.failure, keepsPosition: true)
     }
