@@ -30,7 +30,7 @@ extension Workflow {
         _ name: String, from sources: MessageSource<Definition, Value>...
     ) async throws -> Value {
         let (node, taken) = try await takeMessages(
-            name, from: sources.map { try $0.queue.get() }, upTo: 1, within: nil)
+            name, from: sources.map { try $0.queue.get() }, within: nil)
         return try value(taken[0], 0, node, sources, recordReader(for: name))
     }
 
@@ -39,7 +39,7 @@ extension Workflow {
         _ name: String, from sources: MessageSource<Definition, Value>..., within timeout: Duration
     ) async throws -> Value? {
         let (node, taken) = try await takeMessages(
-            name, from: sources.map { try $0.queue.get() }, upTo: 1, within: timeout)
+            name, from: sources.map { try $0.queue.get() }, within: timeout)
         return try taken.first.map { try value($0, 0, node, sources, recordReader(for: name)) }
     }
 

@@ -288,8 +288,9 @@ package struct MessageWaitRequest: Sendable {
 
 /// Selects which queued messages a receive operation takes. Other messages stay in their queue.
 package struct MessageFilter: Sendable {
-    /// The user's predicate on the encoded message body. If nil, every message matches.
-    package var matches: (@Sendable ([UInt8]) -> Bool)?
+    /// The user's predicate on the encoded message body. If nil, every message matches. It returns nil
+    /// for a body that it cannot decode.
+    package var matches: (@Sendable ([UInt8]) -> Bool?)?
     /// Matching messages up to this sequence number are discarded as stale. It is set only when waiting for a
     /// stop message; see `ForkRequest.isStoppable`.
     package var staleMessageNumberMax: UInt64?
@@ -297,7 +298,7 @@ package struct MessageFilter: Sendable {
     init<Body: Decodable & Sendable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {
         self.staleMessageNumberMax = stopsAfter
         guard let predicate else { return }
-        matches = { (try? PayloadCoding.decode(Body.self, from: $0)).map(predicate) ?? false }
+        matches = { (try? PayloadCoding.decode(Body.self, from: $0)).map(predicate) }
     }
 }
 

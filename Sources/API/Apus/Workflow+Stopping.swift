@@ -41,7 +41,7 @@ extension Workflow {
         let (queue, filter) = (try queueName(queue), MessageFilter(isStop, stopsAfter: number))
         let stopping = Ending("stop") { branch in
             let (_, taken) = try await branch.takeMessages(
-                "wait", from: [queue], upTo: 1, within: nil, filter)
+                "wait", from: [queue], within: nil, filter)
             return .stopped(try branch.recordReader(for: "wait").read(Stop.self, from: taken[0].body))
         }
         let working = Ending("work") { branch in

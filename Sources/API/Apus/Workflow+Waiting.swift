@@ -24,7 +24,7 @@ extension Workflow {
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) async throws -> Message<Body, Reply> {
-        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], upTo: 1, within: nil)
+        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], within: nil)
         return try Message(taken[0], node: node, index: 0, recordReader(for: name))
     }
 
@@ -32,8 +32,7 @@ extension Workflow {
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
     ) async throws -> Message<Body, Reply>? {
-        let (node, taken) = try await takeMessages(
-            name, from: [try queueName(queue)], upTo: 1, within: timeout)
+        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], within: timeout)
         return try taken.first.map { try Message($0, node: node, index: 0, recordReader(for: name)) }
     }
 
@@ -53,7 +52,7 @@ extension Workflow {
         where isWanted: @escaping @Sendable (Body) -> Bool
     ) async throws -> Message<Body, Reply> {
         let (node, taken) = try await takeMessages(
-            name, from: [try queueName(queue)], upTo: 1, within: nil, MessageFilter(isWanted))
+            name, from: [try queueName(queue)], within: nil, MessageFilter(isWanted))
         return try Message(taken[0], node: node, index: 0, recordReader(for: name))
     }
 
@@ -63,7 +62,7 @@ extension Workflow {
         within timeout: Duration, where isWanted: @escaping @Sendable (Body) -> Bool
     ) async throws -> Message<Body, Reply>? {
         let (node, taken) = try await takeMessages(
-            name, from: [try queueName(queue)], upTo: 1, within: timeout, MessageFilter(isWanted))
+            name, from: [try queueName(queue)], within: timeout, MessageFilter(isWanted))
         return try taken.first.map { try Message($0, node: node, index: 0, recordReader(for: name)) }
     }
 
@@ -73,7 +72,7 @@ extension Workflow {
         _ second: KeyPath<Definition.Queues, QueueOf<BodyB, ReplyB>>
     ) async throws -> Either<Message<BodyA, ReplyA>, Message<BodyB, ReplyB>> {
         let names = [try queueName(first), try queueName(second)]
-        let (node, taken) = try await takeMessages(name, from: names, upTo: 1, within: nil)
+        let (node, taken) = try await takeMessages(name, from: names, within: nil)
         return taken[0].queue == names[0]
             ? .first(try Message(taken[0], node: node, index: 0, recordReader(for: name)))
             : .second(try Message(taken[0], node: node, index: 0, recordReader(for: name)))
@@ -110,12 +109,16 @@ extension Workflow {
         try DeclarationTable<Definition.Queues>.shared.name(queue)
     }
 
+    /// - Parameter limit: The size of a batch, or nil if the caller reads only one message.
     func takeMessages(
-        _ name: String, from queues: [String], upTo limit: Int, within timeout: Duration?,
+        _ name: String, from queues: [String], upTo limit: Int? = nil, within timeout: Duration?,
         _ filter: MessageFilter? = nil
     ) async throws -> (WorkflowCore.Node, [TakenMessage]) {
         let request = MessageWaitRequest(
-            name: name, scope: scope, queues: queues, limit: limit, timeout: timeout, filter: filter)
-        return try await driver.nextMessages(request)
+            name: name, scope: scope, queues: queues, limit: limit ?? 1, timeout: timeout, filter: filter)
+        let (node, taken) = try await driver.nextMessages(request)
+        guard limit == nil, taken.count > 1 else { return (node, taken) }
+        throw recordReader(for: name).stallOnMismatch(
+            "the history has a batch, but the code reads one message")
     }
 }

@@ -27,13 +27,13 @@ extension WorkflowCore {
         return found.sorted { $0.sequence < $1.sequence }
     }
 
-    /// Whether the replay has reached a new or unfinished operation.
-    package var isAtEnd: Bool {
-        items.contains { item in
+    /// A new or unfinished operation that the replay has reached, if any.
+    package var endOfReplay: PathComponent? {
+        items.last { item in
             guard item.isVisited, item.parent >= 0 else { return false }
             guard let operation = item.entry?.operation else { return item.children.isEmpty }
             return operation.isOpen && operation.kind != .loop
-        }
+        }?.component
     }
 }
 

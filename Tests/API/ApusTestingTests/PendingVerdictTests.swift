@@ -121,6 +121,32 @@ private let changes: [Change] = [
     Change("message filter", isUnchecked: true) { run, isNew in
         _ = try await run.next("wait", from: \.go) { _ in !isNew }
     },
+    // A recorded operation that is replayed in another form.
+    Change("batch becomes single wait") { run, isNew in
+        try await run.turn("fill") { for _ in 0..<3 { $0.send(true, to: \.other) } }
+        if isNew {
+            try await run.wait("take", isOther: true)
+        } else {
+            _ = try await run.batch("take", from: \.other, upTo: 3)
+        }
+        try await run.wait()
+    },
+    Change("smaller batch") { run, isNew in
+        try await run.turn("fill") { for _ in 0..<3 { $0.send(true, to: \.other) } }
+        let count = try await run.batch("take", from: \.other, upTo: isNew ? 1 : 3).count
+        try await run.wait()
+        try await run.note("\(count)")
+    },
+    Change("time after declared removal") { run, isNew in
+        if isNew {
+            try await run.removed("nap", was: .sleep)
+        } else {
+            try await run.sleep("nap", for: .minutes(5))
+        }
+        let time = run.now.rawValue / 60_000_000
+        try await run.wait()
+        try await run.note("\(time)")
+    },
     // A sleep.
     Change("changed sleep") { try await $0.sleep("nap", for: .hours($1 ? 3 : 1)) },
     Change("removed sleep") { run, isNew in if !isNew { try await run.sleep("nap", for: .hours(1)) } },
@@ -191,6 +217,18 @@ private let changes: [Change] = [
         _ = try await run.join("fork", limit: isNew ? 2 : 1, waiting, sleeping)
     },
 ]
+
+/// Waits with a condition for a message whose type differs between releases.
+private struct Picker<Body: Codable & Sendable>: DurableActor {
+    struct Queues: Declarations { let mail = Queue<Body>() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Bool {
+        try await workflow.sleep("nap", for: .hours(1))
+        return try await workflow.next("pick", from: \.mail, within: .hours(1)) { _ in true } != nil
+    }
+}
+
+private struct Pickers<Body: Codable & Sendable>: Registry { let picker = Picker<Body>() }
 
 @Suite("The deploy check's verdicts for pending operations", .timeLimit(.minutes(3)))
 struct PendingVerdictTests {
@@ -278,5 +316,33 @@ struct PendingVerdictTests {
         try await guarded.send(true, to: \.go)
         try await node.settle()
         #expect(try await guarded.snapshot().state.effects.map { $0.prefix(3) } == ["end"])
+    }
+
+    @Test("W7: a wait with a condition stalls at a message that it cannot decode, and resumes after a deploy")
+    func conditionDoesNotSkipUndecodableMessage() async throws {
+        let node = try await TestNode(Pickers<String>())
+        try await node.client.picker("a").send("text", to: \.mail)
+        let earlier = try await node.deploy(switchingTo: Pickers<Int>())
+        try await earlier.advance(by: .hours(3))
+        #expect(try await earlier.client.picker("a").snapshot().run?.status == "stalled")
+        #expect(try await earlier.deploy(switchingTo: Pickers<String>()).client.picker("a").awaitRun())
+    }
+
+    @Test("A step that a deploy limits to one attempt fails with its last error")
+    func singleAttemptKeepsLastError() async throws {
+        @Sendable func workflow(_ retry: RetryPolicy) -> ClosureActor.Body {
+            { workflow in
+                do {
+                    try await workflow.step("flaky", retry: retry) { () -> Void in throw Outage() }
+                } catch let failure as StepFailure {
+                    try await workflow.turn("note") { $0.state.notes = [failure.type] }
+                }
+            }
+        }
+        let node = try await TestNode.running(workflow(.forever))
+        try await node.settle()
+        try node.deploy(.init(workflow(.never)))
+        try await node.advance(by: .minutes(1))
+        #expect(try await node.settledSnapshot().state.notes.map { $0.hasSuffix("Outage") } == [true])
     }
 }

@@ -62,7 +62,7 @@ struct ReplayReview {
         switch entry(name, in: scope) {
         case .call(let sent, _, _) where sent.target != "\(target)",
             .send(let sent) where sent.target != "\(target)":
-            doubt(name, "now addresses another actor, for example because of an added or removed `uuid()`")
+            doubt(name, "now addresses another kind or key than the history records")
         case .call(_, let deadline, .waiting): compareTimeout(of: name, deadline, hasTimeout)
         default: break
         }
@@ -107,20 +107,21 @@ struct ReplayReview {
 
     /// Reports how the replay has ended, and completes the check of the actor.
     func finish(with result: Result<[UInt8], any Error>) {
-        if history.isAtEnd { check.markOperationReached() }
+        if history.endOfReplay != nil { check.markOperationReached() }
         // The replay of a rollback only registers compensations, and stops at the failure.
         let isRollingBack: Bool = run.state.core.rollbackCause != nil
         do throws(Divergence) { if !isRollingBack { try run.state.core.history.leaveRun() } } catch {
             return check.finish(error.mismatch, advice: error.advice)
         }
         // An error at the end of the history is expected: the code may have wrapped `RunClosed`.
-        if !isRollingBack, !history.isAtEnd, case .failure(let error) = result {
+        if !isRollingBack, history.endOfReplay == nil, case .failure(let error) = result {
             let failure: FailureRecord = run.host.turns.failureRecord(of: error)
             return check.finish("the run would fail: \(failure.type): \(failure.message)")
         }
         for wait in position.unreachedWaits where wait.kind == .next {
             let name: String = wait.path.name.isEmpty ? "next" : wait.path.name
-            doubt(name, "waits for a message, but the code does something else when its actor next wakes")
+            let other: String = history.endOfReplay.map { "continues at \"\($0)\"" } ?? "ends the run"
+            doubt(name, "waits for a message, but the code \(other) when its actor next wakes")
         }
         for node in run.compensations.unregistered(under: .root) {
             let step: String = history.path(of: node).components.dropLast().last?.description ?? ""

@@ -20,13 +20,20 @@ final class MessageSelector {
     }
 
     /// Returns the first matching message without removing it, and discards outdated stop messages.
-    func select(at time: Timestamp, _ host: any RunHost) -> QueuedMessage? {
+    /// Stalls the run at a message that cannot be decoded, because it may be the one that the run awaits.
+    func select(at time: Timestamp, _ run: RunContext) -> QueuedMessage? {
+        let host: any RunHost = run.host
         host.queues.promoteDue(in: queue, at: time.rawValue)
         let ready = host.queues.mailbox.readyMessages(in: queue)
         // Prune the numbers of messages that are no longer queued.
         if rejectedNumbers.count > 2 * ready.count { rejectedNumbers.formIntersection(ready.map(\.number)) }
         for message in ready where !rejectedNumbers.contains(message.number) {
-            if let matches = filter.matches, !host.runUserCode(.value, { matches(message.body) }) {
+            var isMatch: Bool? = true
+            if let matches = filter.matches { isMatch = host.runUserCode(.value) { matches(message.body) } }
+            if isMatch == nil, message.number > filter.staleMessageNumberMax ?? 0 {
+                run.stall("message \(message.number) of queue \"\(queue)\" cannot be decoded for a condition")
+                return nil
+            } else if isMatch != true {
                 rejectedNumbers.insert(message.number)
             } else if message.number <= filter.staleMessageNumberMax ?? 0 {
                 host.queues.remove(message)

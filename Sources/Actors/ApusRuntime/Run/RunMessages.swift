@@ -94,7 +94,7 @@ struct RunMessages {
             return queues.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
         }
         // Check that the scope is still open, because it can be closed while the user's filter runs.
-        guard let message = selector.select(at: time, run.host), run.isOpen(node),
+        guard let message = selector.select(at: time, run), run.isOpen(node),
             message.enqueuedAt <= horizon?.rawValue ?? .max
         else { return [] }
         queues.remove(message)

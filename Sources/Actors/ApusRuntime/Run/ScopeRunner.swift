@@ -202,6 +202,7 @@ struct ScopeRunner {
         do throws(Divergence) {
             try run.state.core.history.skipRemoved(name, kind, in: scope, abandonsAttempts: abandons)
         } catch { throw run.stall(error) }
+        run.publishPosition(at: scope)
         call.succeed()
     }
 

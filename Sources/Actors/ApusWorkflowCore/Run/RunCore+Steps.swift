@@ -74,6 +74,12 @@ extension RunCore {
             return .wait(nil)
         }
         if step.isSingleAttempt {
+            // A deploy has lowered the limit of a step between attempts, so its last error is final.
+            if step.isExhausted, case .step(.retrying, _, _, _)? = history.recordedOperation(at: step.node),
+                let last = step.failures.last?.failure
+            {
+                return .fail(last, timedOut: last.type == FailureRecord.timedOut)
+            }
             // A single-attempt step records its start, so a recorded attempt here means that it was
             // interrupted.
             guard step.countedAttempts == 0 else { return failAfterCrash(ticket, at: time) }
