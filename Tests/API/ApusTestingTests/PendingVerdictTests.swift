@@ -2,9 +2,11 @@ import Apus
 import ApusBase
 import ApusClient
 import ApusProtocol
-import ApusTesting
+import ApusRuntime
 import ApusWorkflowCore
 import Testing
+
+@testable import ApusTesting
 
 private typealias Flow = Workflow<Subject>
 
@@ -119,6 +121,32 @@ private let changes: [Change] = [
     Change("message filter", isUnchecked: true) { run, isNew in
         _ = try await run.next("wait", from: \.go) { _ in !isNew }
     },
+    // A recorded operation that is replayed in another form.
+    Change("batch becomes single wait") { run, isNew in
+        try await run.turn("fill") { for _ in 0..<3 { $0.send(true, to: \.other) } }
+        if isNew {
+            try await run.wait("take", isOther: true)
+        } else {
+            _ = try await run.batch("take", from: \.other, upTo: 3)
+        }
+        try await run.wait()
+    },
+    Change("smaller batch") { run, isNew in
+        try await run.turn("fill") { for _ in 0..<3 { $0.send(true, to: \.other) } }
+        let count = try await run.batch("take", from: \.other, upTo: isNew ? 1 : 3).count
+        try await run.wait()
+        try await run.note("\(count)")
+    },
+    Change("time after declared removal") { run, isNew in
+        if isNew {
+            try await run.removed("nap", was: .sleep)
+        } else {
+            try await run.sleep("nap", for: .minutes(5))
+        }
+        let time = run.now.rawValue / 60_000_000
+        try await run.wait()
+        try await run.note("\(time)")
+    },
     // A sleep.
     Change("changed sleep") { try await $0.sleep("nap", for: .hours($1 ? 3 : 1)) },
     Change("removed sleep") { run, isNew in if !isNew { try await run.sleep("nap", for: .hours(1)) } },
@@ -190,6 +218,18 @@ private let changes: [Change] = [
     },
 ]
 
+/// Waits with a condition for a message whose type differs between releases.
+private struct Picker<Body: Codable & Sendable>: DurableActor {
+    struct Queues: Declarations { let mail = Queue<Body>() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Bool {
+        try await workflow.sleep("nap", for: .hours(1))
+        return try await workflow.next("pick", from: \.mail, within: .hours(1)) { _ in true } != nil
+    }
+}
+
+private struct Pickers<Body: Codable & Sendable>: Registry { let picker = Picker<Body>() }
+
 @Suite("The deploy check's verdicts for pending operations", .timeLimit(.minutes(3)))
 struct PendingVerdictTests {
     @Test("W106 to W108: a change passes exactly if the run has the same effects, whenever its actor wakes")
@@ -203,38 +243,41 @@ struct PendingVerdictTests {
             for variant in variants { try await node.client.subject(change.name, variant).create() }
         }
         try await node.advance(by: .minutes(10))
-        var verdicts: [String: [DeployFinding]] = [:]
         for change in changes {
             try await node.client.subject(change.name, "paused").steer(.pause(reason: ""))
-            for variant in ["control", "quiet", "paused"] {
-                let path = node.client.subject(change.name, variant).address.description
-                verdicts[change.name + variant] = try await node.check(path, with: next)
-            }
+        }
+        var verdicts: [String: [[DeployFinding]]] = [:]
+        for variant in ["control", "quiet", "paused"] {
+            let paths = changes.map { node.client.subject($0.name, variant).address.description }
+            verdicts[variant] = try await node.check(paths, with: next)
         }
         try await node.settle()
         try node.deploy(next)
         for change in changes { try await node.client.subject(change.name, "paused").steer(.resume) }
         try await node.advance(by: .minutes(1))
-        for change in changes { try await node.client.subject(change.name, "woken").send(true, to: \.noise) }
-        try await node.advance(by: .hours(2))
+        // A run that has ended rejects messages.
         for change in changes {
-            for variant in variants {
-                try await node.client.subject(change.name, variant).send(true, to: \.go)
-            }
+            _ = try? await node.client.subject(change.name, "woken").send(true, to: \.noise)
         }
         try await node.advance(by: .hours(2))
         for change in changes {
+            for variant in variants {
+                _ = try? await node.client.subject(change.name, variant).send(true, to: \.go)
+            }
+        }
+        try await node.advance(by: .hours(2))
+        for (index, change) in changes.enumerated() {
             var outcomes: [[String]] = []
             for variant in variants {
                 let end = try await node.client.subject(change.name, variant).snapshot()
                 outcomes.append(end.state.effects + [end.run?.status ?? ""])
             }
-            let (isSame, found) = (Set(outcomes).count == 1, verdicts[change.name + "quiet"] ?? [])
+            let (isSame, found) = (Set(outcomes).count == 1, verdicts["quiet"]?[index] ?? [])
             let passes = found.allSatisfy { $0.severity == .warning }
             let comment: Comment = "\(change.name): \(outcomes), \(found.map(\.reason))"
             #expect(change.isUnchecked ? passes && !isSame : passes == isSame, comment)
             #expect(
-                verdicts[change.name + "paused"] == found && verdicts[change.name + "control"] == [], comment)
+                verdicts["paused"]?[index] == found && verdicts["control"]?[index] == [], comment)
             #expect(!found.contains { $0.inRollback.reason.contains("`version`") }, comment)
         }
     }
@@ -250,5 +293,56 @@ struct PendingVerdictTests {
         _ = try core.visit("wait", .next, in: .root)
         let after = core.hasPassed("after", in: .root)
         #expect(before == (wake == .never) && !after)
+    }
+
+    @Test("W106: a pause or a backup stores the position of a run in memory", arguments: [true, false])
+    func positionInMemoryIsStored(pauses: Bool) async throws {
+        let (node, next) = (try await TestNode(Subjects()), Subjects(subject: Subject(isDeployed: true)))
+        let (guarded, changed) = (
+            node.client.subject("version before wait", "a"), node.client.subject("other queue", "a")
+        )
+        for actor in [guarded, changed] { try await actor.create() }
+        try await node.settle()
+        #expect(
+            try await node.check("\(changed.address)", with: next).map(\.severity) == [.undecided("wait")])
+        if pauses {
+            try await guarded.steer(.pause(reason: ""))
+        } else {
+            _ = await node.restartableHost.instance.host.pauseIncomingMessages(for: .milliseconds(1))
+        }
+        try await node.settle()
+        try node.deploy(next)
+        if pauses { try await guarded.steer(.resume) }
+        try await guarded.send(true, to: \.go)
+        try await node.settle()
+        #expect(try await guarded.snapshot().state.effects.map { $0.prefix(3) } == ["end"])
+    }
+
+    @Test("W7: a wait with a condition stalls at a message that it cannot decode, and resumes after a deploy")
+    func conditionDoesNotSkipUndecodableMessage() async throws {
+        let node = try await TestNode(Pickers<String>())
+        try await node.client.picker("a").send("text", to: \.mail)
+        let earlier = try await node.deploy(switchingTo: Pickers<Int>())
+        try await earlier.advance(by: .hours(3))
+        #expect(try await earlier.client.picker("a").snapshot().run?.status == "stalled")
+        #expect(try await earlier.deploy(switchingTo: Pickers<String>()).client.picker("a").awaitRun())
+    }
+
+    @Test("A step that a deploy limits to one attempt fails with its last error")
+    func singleAttemptKeepsLastError() async throws {
+        @Sendable func workflow(_ retry: RetryPolicy) -> ClosureActor.Body {
+            { workflow in
+                do {
+                    try await workflow.step("flaky", retry: retry) { () -> Void in throw Outage() }
+                } catch let failure as StepFailure {
+                    try await workflow.turn("note") { $0.state.notes = [failure.type] }
+                }
+            }
+        }
+        let node = try await TestNode.running(workflow(.forever))
+        try await node.settle()
+        try node.deploy(.init(workflow(.never)))
+        try await node.advance(by: .minutes(1))
+        #expect(try await node.settledSnapshot().state.notes.map { $0.hasSuffix("Outage") } == [true])
     }
 }
