@@ -17,7 +17,7 @@ package struct OpenAPIText {
         var text: OpenAPIText = OpenAPIText()
         let error: JSONValue = text.content(
             .json(.members(["error": .document(ActorError.self)])), "error response")
-        for endpoint in APIEndpoint.builtIn + APIEndpoint.tasks where !endpoint.isListedForEachKind {
+        for endpoint in APIEndpoint.builtIn.filter({ !$0.isListedForEachKind }) + APIEndpoint.tasks {
             text.add(endpoint, of: nil)
         }
         for kind in kinds { for endpoint in APIEndpoint.all(of: kind) { text.add(endpoint, of: kind.name) } }
