@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from servers import TOKEN, Node, free_address, wait_until
+from servers import TOKEN, FakeNode, Node, free_address, wait_until
 from test_cluster import key_owned_by
 
 import apus
@@ -388,3 +388,20 @@ def test_jobs_continue_through_a_failover_without_restarting(cluster, task):
         assert [progress(run, 2) for run in runs] == [["before", "after"]] * 3
         assert begin(client, task).result(timeout=120) == 1
         assert len(starts) == 4
+
+
+def test_a_worker_leaves_a_frozen_node(fake, task, monkeypatch):
+    thaw = threading.Event()
+
+    def freeze(request):
+        request.wfile.write(
+            b"HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\nX-Keep-Alive-Ms: 100\r\n\r\n"
+        )
+        thaw.wait(600)
+
+    monkeypatch.setattr("apus._session.STREAM_SILENCE_SECONDS", 600)
+    fake.replies = [freeze]
+    with FakeNode() as other, working([fake.url, other.url], task, lambda job, input: None):
+        wait_until(lambda: other.requests)
+        thaw.set()
+        assert (len(fake.requests), other.requests[0].path) == (1, f"/v2/actors/apus-task/{task}/work")

@@ -108,16 +108,6 @@ class Session:
     async def fetch(self, request: Request) -> Any:
         return (await self.send(request)).document
 
-    async def is_healthy(self, url: str, seconds: float) -> bool:
-        """Returns false if the node is silent or cannot serve. A proxy may not forward the check."""
-        try:
-            await self._attempt(url, Request("GET", "/healthz"), seconds)
-        except (httpx.TransportError, _ProxyError):
-            return False
-        except ApusError as error:
-            return not needs_failover(error)
-        return True
-
     async def avoid_if_cut_off(self, url: str) -> bool:
         """Returns whether the node has lost contact with its cluster. All waits share one check.
 

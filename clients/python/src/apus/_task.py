@@ -4,8 +4,7 @@ import asyncio
 import math
 import random
 import time
-from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -24,8 +23,6 @@ from ._streams import server_events
 EXIT_SECONDS: float = 0.5
 FIRST_PAUSE_SECONDS: float = 0.05
 LONGEST_PAUSE_SECONDS: float = 2
-# The interval and the time limit of health checks. A stream alone shows a frozen node only after 45 seconds.
-PROBE_SECONDS: float = 3
 
 
 @dataclass(frozen=True)
@@ -108,35 +105,18 @@ class Subscription:
             if not self._is_draining:
                 logger.info("connected to %s with %d slots for task %s", reply.url, slots, self._task)
             self._has_connected = True
-            async with self._watching(reply.url), aclosing(server_events(session, reply.response)) as events:
+            async with aclosing(server_events(session, reply.response)) as events:
                 async for event in events:
                     if event.name == "error":
                         # Only the response to the next request shows whether the error is permanent.
                         logger.info("the stream of task %s ended: %s", self._task, error_from(event.data))
                     elif event.name == "message":
                         self._received(event.data)
-        except (httpx.HTTPError, TimeoutError, ValueError):
+        except (httpx.HTTPError, ValueError):
             logger.info("lost the connection to %s for task %s", reply.url, self._task)
             session.router.node_failed(reply.url, time.monotonic())
         finally:
             await session.transport.release(reply.response)
-
-    @asynccontextmanager
-    async def _watching(self, url: str) -> AsyncIterator[None]:
-        """Interrupts the block with `TimeoutError` when the node fails a health check."""
-
-        async def watch() -> None:
-            await asyncio.sleep(PROBE_SECONDS)
-            while await self._link.session.is_healthy(url, PROBE_SECONDS):  # noqa: ASYNC110
-                await asyncio.sleep(PROBE_SECONDS)
-            deadline.reschedule(0)
-
-        async with asyncio.timeout(None) as deadline:
-            watcher = asyncio.create_task(watch())
-            try:
-                yield
-            finally:
-                watcher.cancel()
 
     def _received(self, event: dict[str, Any]) -> None:
         name = event.get("lease", "")
