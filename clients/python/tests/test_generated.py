@@ -37,9 +37,9 @@ def tools():
 
 def write_types(node, option, path):
     command = Path(os.environ["APUS_PROGRAMS"], "apus")
-    path.write_text(
-        run(command, "types", option, "--node", node.url, cwd=path.parent, APUS_ACCESS_TOKEN=TOKEN)
-    )
+    # The command accepts the list that a cluster's workers use.
+    nodes = f"{node.url},http://127.0.0.1:1"
+    path.write_text(run(command, "types", option, cwd=path.parent, APUS_NODE=nodes, APUS_ACCESS_TOKEN=TOKEN))
 
 
 def check_types(*modules):

@@ -96,8 +96,9 @@ struct CommonOptions: ParsableArguments {
         }
     }
 
+    /// The first URL in `APUS_NODE`, which can be a list for workers.
     private static var nodeFromEnvironment: String? {
-        getenv("APUS_NODE").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
+        getenv("APUS_NODE").flatMap { String(cString: $0).split(separator: ",").first.map(String.init) }
     }
 
     var connection: NodeConnection { get throws { NodeConnection(node, token: try token, caFile: caFile) } }
