@@ -153,3 +153,17 @@ def test_one_rejection_of_an_accepted_token_ends_neither_the_worker_nor_its_job(
     fake.replies = [reply] * 1000
     worker.run()
     assert b'{"lease":"l","output":2}' in [request.body for request in fake.requests]
+
+
+def test_a_checkpoint_is_converted_to_a_type():
+    @dataclass
+    class Position:
+        segment: int
+
+    def handler(job, input):
+        return job.checkpoint_as(Position)
+
+    assert FakeStep().run(handler) is None
+    assert FakeStep(checkpoint=Position(3)).run(handler) == Position(3)
+    with pytest.raises(TypeError, match="the checkpoint is 3"):
+        FakeStep(checkpoint=3).run(handler)

@@ -51,6 +51,10 @@ def decode_input(value: Any, target: Any) -> Any:
     return _from_json(value, target, "the input")
 
 
+def decode_checkpoint(value: Any, target: type[Result]) -> Result | None:
+    return None if value is None else cast(Result, _from_json(value, target, "the checkpoint"))
+
+
 def _json_name(field: dataclasses.Field[Any]) -> str:
     return str(field.metadata.get("json", field.name))
 

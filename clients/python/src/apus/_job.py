@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 from ._address import Address
 from ._blobs import AsyncBlobTransfers
 from ._blocking import BlobTransfers, complete
-from ._codec import decode_input, encode
+from ._codec import Result, decode_checkpoint, decode_input, encode
 from ._errors import ApusError
 
 VALUE_BYTES_MAX: int = 256 << 10
@@ -69,6 +69,10 @@ class _JobFacts:
         self.idempotency_key: str = assignment.document["idempotencyKey"]
         self.checkpoint: Any = assignment.document.get("checkpoint")
         self.traceparent: str | None = assignment.document.get("traceparent")
+
+    def checkpoint_as(self, target: type[Result]) -> Result | None:
+        """Converts the checkpoint to a type, such as a dataclass. Raises `TypeError` if it does not match."""
+        return decode_checkpoint(self.checkpoint, target)
 
     def __str__(self) -> str:
         return f"attempt {self.attempt} of step {self.step} of {self.kind} {'/'.join(self.key)}"

@@ -4,6 +4,7 @@ import json
 import sys
 from datetime import UTC, datetime
 from io import BytesIO
+from itertools import islice
 from uuid import uuid4
 
 from actors_client import AuthenticatedClient, Client, models
@@ -87,15 +88,16 @@ assert video_cancel.sync("dogs", client=client, body=models.VideoCancelRequest(r
 assert video_await_run.sync("dogs", client=client).error.code == "run_cancelled"
 
 # Perform a remote step as a worker.
-video_start.sync("remote", client=client, body=models.VideoInput(title="Remote"))
-file = video_upload.sync("remote", client=client, body=File(BytesIO(b"film")))
-video_send_uploads.sync("remote", client=client, body=models.VideoSendUploadsRequest(body=file))
+video_start.sync("worked", client=client, body=models.VideoInput(title="Remote"))
+file = video_upload.sync("worked", client=client, body=File(BytesIO(b"film")))
+video_send_uploads.sync("worked", client=client, body=models.VideoSendUploadsRequest(body=file))
 # The generated function would wait for the end of the stream.
 request = task_work._get_kwargs("caption", body=models.TaskWorkRequest(worker="w-1"))
 with client.get_httpx_client().stream(**request) as offers:
+    # Without an offer, fail after a few keep-alive comments.
     lines = offers.iter_lines()
     offer = models.WorkEvent.from_dict(
-        json.loads(next(line for line in lines if line.startswith("data:"))[5:])
+        json.loads(next(line for line in islice(lines, 14) if line.startswith("data:"))[5:])
     )
     actor, lease = (offer.kind, *offer.key), offer.lease
     job = actor_job_start.sync(*actor, client=client, body=models.ActorJobStartRequest(lease)).output
@@ -110,5 +112,5 @@ assert isinstance(actor_job_beat.sync(*actor, client=client, body=beat).output, 
 finish = models.ActorJobFinishRequest(lease, output=models.VideoCaption(text="words", audio="/w==").to_dict())
 assert isinstance(actor_job_finish.sync(*actor, client=client, body=finish).output, models.JobReceipt)
 assert actor_job_beat.sync(*actor, client=client, body=beat).error.code == "lost"
-assert video_await_run.sync("remote", client=client).output.title == "words"
-assert '"listening"' in video_stream.sync("remote", "progress", client=client)
+assert video_await_run.sync("worked", client=client).output.title == "words"
+assert '"listening"' in video_stream.sync("worked", "progress", client=client)

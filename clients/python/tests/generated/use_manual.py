@@ -25,7 +25,7 @@ def stop_at_half(job, request):
 
 manual.test_transcode_resumes()
 with apus.Client(URL, token=sys.argv[1], timeout=120) as client, ThreadPoolExecutor(1) as pool:
-    video = manual.upload(client, "acme", "cats", b"frames")
+    video = manual.upload(client, "acme", b"frames")
     interrupted.run()
     ended = pool.submit(manual.worker.run)
     try:
@@ -35,4 +35,4 @@ with apus.Client(URL, token=sys.argv[1], timeout=120) as client, ThreadPoolExecu
     finally:
         manual.worker.stop()
         ended.result()
-    assert manual.upload(client, "acme", "dogs", b"").cancel().changed
+    assert manual.upload(client, "acme", b"").cancel().changed
