@@ -263,11 +263,17 @@ export class Lease {
   /** @param {any} error @param {Job} [job] @returns {string} */
   #failure(error, job) {
     this.#onError(error, job)
-    const type = (error?.name === "Error" ? error.constructor.name : error?.name) || "Error"
+    let [type, message] = ["Error", "the error cannot be converted to text"]
+    try {
+      type = String((error?.name === "Error" ? error.constructor.name : error?.name) || type)
+      message = String(error?.message ?? error)
+    } catch {
+      // The job must have an outcome, or it would keep its lease and its slot.
+    }
     return `"error":${JSON.stringify({
-      type: String(type),
+      type,
       // A node would reject an unpaired surrogate.
-      message: String(error?.message ?? error).slice(0, 4000).replace(/\p{Surrogate}/gu, "\ufffd"),
+      message: message.slice(0, 4000).replace(/\p{Surrogate}/gu, "\ufffd"),
       retryable: !(error instanceof Unretryable),
       retryAfterMs: error instanceof RetryAfter ? Math.ceil(error.delayMs) : undefined,
     })}`

@@ -148,8 +148,17 @@ def test_errors_reach_the_step_with_their_type_and_message(node, client, task):
     class Corrupt(apus.Unretryable):
         pass
 
+    class Unprintable(apus.RetryAfter):
+        def __init__(self):
+            pass
+
+        def __str__(self):
+            raise RuntimeError
+
     def handle(job, mistake: str):
         match mistake:
+            case "unprintable":
+                raise Unprintable
             case "corrupt":
                 raise Corrupt("no header in \udcff")
             case "exit":
@@ -162,6 +171,7 @@ def test_errors_reach_the_step_with_their_type_and_message(node, client, task):
 
     expected = [
         ("corrupt", "Corrupt", "no header in ?", 1),
+        ("unprintable", "Unprintable", "cannot be converted to text", 2),
         ("exit", "SystemExit", "gave up", 2),
         ("checkpoint", "ValueError", "the limit is 16,384", 2),
         ("foreign blob", "NotFoundError", "blob.not_found", 2),

@@ -74,6 +74,7 @@ test("errors follow the retry policy, and a retry gets the checkpoint", async co
   class Corrupt extends Unretryable {}
   const task = work(context, async (job, mistake) => {
     if (mistake === "corrupt") throw new Corrupt("half of \ud83d")
+    if (mistake === "unprintable") throw Object.create(null)
     if (mistake === "large") return "x".repeat(2_000_000)
     if (job.attempt > 1) return [job.attempt, job.checkpoint]
     await job.heartbeat({ checkpoint: 0 })
@@ -83,6 +84,8 @@ test("errors follow the retry policy, and a retry gets the checkpoint", async co
   const { type, message, attempts } = (await ended(await start(task, "corrupt"))).state.failure
   assert.deepEqual([type, message, attempts], ["Corrupt", "half of \ufffd", 1])
   assert.match((await ended(await start(task, "large"))).state.failure.message, /has 2000002 bytes/)
+  const unprintable = await start(task, "unprintable", { retries: 0 })
+  assert.match((await ended(unprintable)).state.failure.message, /cannot be converted to text/)
 })
 
 test("a cancelled handler is aborted, and keeps its slot until it returns", async context => {

@@ -6,6 +6,7 @@ import logging
 import math
 import threading
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from dataclasses import dataclass
 from types import NoneType
 from typing import Any, TypeAlias
@@ -189,14 +190,21 @@ def success(output: object) -> Outcome:
 
 
 def failure(error: BaseException, job: object) -> Outcome:
+    """Never raises, because a job without an outcome would keep its lease and its slot."""
     if not isinstance(error, asyncio.CancelledError):
-        logger.warning("%s failed", job, exc_info=error)
+        with suppress(Exception):
+            logger.warning("%s failed", job, exc_info=error)
+    try:
+        message = str(error)
+    except BaseException:
+        message = "the exception cannot be converted to text"
     document: dict[str, object] = {
         "type": type(error).__name__,
-        "message": str(error)[:MESSAGE_LENGTH_MAX].encode(errors="replace").decode(),
+        "message": message[:MESSAGE_LENGTH_MAX].encode(errors="replace").decode(),
         "retryable": not isinstance(error, Unretryable),
     }
-    if isinstance(error, RetryAfter):
+    # A subclass may not have called the initializer.
+    if isinstance(error, RetryAfter) and hasattr(error, "milliseconds"):
         document["retryAfterMs"] = error.milliseconds
     return b'"error":' + encode(document)
 

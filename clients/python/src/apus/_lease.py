@@ -104,7 +104,7 @@ class Lease:
     def lose(self) -> None:
         """Cancels the handler, because the node has revoked the lease."""
         if self._beat_seconds and self._outcome is None and not self._is_lost:
-            logger.warning("%s was cancelled, timed out or lost its lease", self)
+            logger.warning("%s was cancelled, timed out or lost its lease; see `apus runs show`", self)
         self._is_lost = True
         self._cancel(None)
 
