@@ -43,13 +43,11 @@ struct Traces: Feature {
         guard actor.key == ActorKeys.workers[0] else { return }
         let open = actor.deployment.tracers.flatMap(\.openSpans).map(\.name)
         let running = open.count { $0.hasPrefix("step ") || $0.hasPrefix("compensate ") }
-        // The span of a remote step is open while a worker has the job.
+        // The span of a remote step is open while a worker has the job. `RemoteStepTests` checks its end.
         let remote = open.count { $0 == "step subject.remote" }
-        let tasks = remote == 0 ? nil : try await actor.world.get("/tasks").body["tasks"]?.array
-        let jobs = tasks?.compactMap { $0["running"]?.integer }.reduce(0, +) ?? 0
-        try verify(remote <= jobs, "only a leased job has an open span", "\(open); \(jobs) jobs")
         try verify(
-            running - remote <= actor.deployment.services.hangingCount && !open.contains { $0.hasPrefix("turn ") },
+            running - remote <= actor.deployment.services.hangingCount
+                && !open.contains { $0.hasPrefix("turn ") },
             "only running code has open spans", "\(open)")
     }
 
