@@ -43,8 +43,11 @@ struct Traces: Feature {
         guard actor.key == ActorKeys.workers[0] else { return }
         let open = actor.deployment.tracers.flatMap(\.openSpans).map(\.name)
         let running = open.count { $0.hasPrefix("step ") || $0.hasPrefix("compensate ") }
+        // The span of a remote step is open while a worker has the job. `RemoteStepTests` checks its end.
+        let remote = open.count { $0 == "step subject.remote" }
         try verify(
-            running <= actor.deployment.services.hangingCount && !open.contains { $0.hasPrefix("turn ") },
+            running - remote <= actor.deployment.services.hangingCount
+                && !open.contains { $0.hasPrefix("turn ") },
             "only running code has open spans", "\(open)")
     }
 
