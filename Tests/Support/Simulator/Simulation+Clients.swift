@@ -117,7 +117,9 @@ extension Simulation {
         let anyMachine = anyMachine(of: clients[index].bootstrapper)
         var target = anyMachine.index
         let place = targetPartition(of: call, at: anyMachine.index)
-        if let owner = anyMachine.process?.client.map?[place]?.owner, !randomBool(5) {
+        if let owner = anyMachine.process?.client.map?[place]?.owner,
+            !randomBool(settings.extremes.misroutedPercent)
+        {
             target = machine(owner.node, seenBy: anyMachine.index)
         }
         if call.kind == .increment, call.attempt == 1 || clients[index].call?.attempt == 0 {

@@ -92,6 +92,8 @@ package struct Extremes: Hashable, Sendable {
     package var unreachableTicks: UInt64 = 40
     package var silentTicks: UInt64 = 120
     package var breakerPercent = 20
+    /// The share of a counter client's attempts that go to a random machine instead of the owner.
+    package var misroutedPercent: UInt64 = 5
     /// The interval between Raft heartbeats. Production uses 3.
     package var raftHeartbeatTicks: Int = 1
     /// The planner's limits on concurrent moves, which are lower than in production to prolong each move.

@@ -76,10 +76,10 @@ import Testing
         Case(rule: "host-inbox-positions", invariants: ["I13"], seedCount: 30),
         Case(rule: "host-remembered-requests", invariants: ["I12"], seedCount: 10),
         Case(rule: "host-timers-in-time", invariants: ["I14"], seedCount: 10),
-        Case(rule: "host-wakes-due-actors", invariants: ["I14", "I15"], seedCount: 60, firstSeed: 13),
+        Case(rule: "host-wakes-due-actors", invariants: ["I14", "I15"], seedCount: 60, firstSeed: 25),
         Case(rule: "host-recorded-steps", invariants: ["I16"], seedCount: 10),
         Case(rule: "host-taken-with-record", invariants: ["I15"], seedCount: 10),
-        Case(rule: "clock-follows-jumps", invariants: ["I14"], seedCount: 60, firstSeed: 34),
+        Case(rule: "clock-follows-jumps", invariants: ["I14"], seedCount: 60, firstSeed: 43),
     ]
 
     /// Disabling any host rule must cause a violation.

@@ -65,8 +65,15 @@ private enum Counter: SequentialModel {
         settings.recordsHistory = true
         let history = try Simulation.run(settings).history
         #expect(checkLinearizability(history).isLinearizable)
-        let read = try #require(history.lastIndex { $0.isRead && $0.result > 1 })
-        let increment = try #require(history.lastIndex { !$0.isRead })
+        // A call that overlaps another call to its counter can have several valid results.
+        func isAlone(_ call: SimulatedOperation) -> Bool {
+            history.count {
+                $0.partition == call.partition && $0.calledAt <= call.returnedAt
+                    && call.calledAt <= $0.returnedAt
+            } == 1
+        }
+        let read = try #require(history.lastIndex { $0.isRead && $0.result > 1 && isAlone($0) })
+        let increment = try #require(history.lastIndex { !$0.isRead && isAlone($0) })
         for (place, change) in [(read, -1 as Int64), (read, 1), (increment, 1), (increment, -1)] {
             var wrong = history
             wrong[place].result = UInt64(Int64(wrong[place].result) + change)

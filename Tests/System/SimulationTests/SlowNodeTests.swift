@@ -29,7 +29,9 @@ import Testing
         arguments: Slowness.allCases, 0..<3)
     func clusterMovesAwayFromSlowNode(slowness: Slowness, machine: Int) throws {
         let script = slowness.script(machine, from: Self.faultStart, to: 47 * Self.second)
-        let settings = Self.settings(seed: UInt64(machine), seconds: 48, script)
+        var settings = Self.settings(seed: UInt64(machine), seconds: 48, script)
+        // Deliberately misrouted attempts alone would make about 2% of the calls slow.
+        settings.extremes.misroutedPercent = 0
         let report = try Simulation.run(settings)
         func slowShare(_ seconds: Range<UInt64>) -> Double {
             let calls = report.history.filter { seconds.contains($0.calledAt / Self.second) }
