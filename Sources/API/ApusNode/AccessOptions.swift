@@ -83,7 +83,8 @@ struct AccessOptions: ParsableArguments {
             guard let place = tokenPath ?? environmentToken.map({ _ in "APUS_OPERATOR_TOKEN" }) else {
                 return policy
             }
-            guard let text = environmentToken ?? tokenPath.flatMap(Self.read) else {
+            let stored = tokenPath.flatMap { FileManager.default.contents(atPath: $0) }
+            guard let text = environmentToken ?? stored.map({ String(decoding: $0, as: UTF8.self) }) else {
                 throw ValidationError("cannot read the operator token from \(place)")
             }
             let token =
@@ -94,10 +95,6 @@ struct AccessOptions: ParsableArguments {
             }
             return policy
         }
-    }
-
-    private static func read(_ path: String) -> String? {
-        FileManager.default.contents(atPath: path).map { String(decoding: $0, as: UTF8.self) }
     }
 
     /// Returns a startup warning if other machines can reach the node without authentication.

@@ -106,12 +106,12 @@ struct ClusterOptions: ParsableArguments {
 
     /// The cluster settings, or nil for a single node.
     var configuration: ClusterConfiguration? {
-        guard let mesh = mesh ?? Self.address("APUS_MESH") else { return nil }
+        guard let mesh = mesh ?? Self.parsed("APUS_MESH") else { return nil }
         var cluster = ClusterConfiguration(mesh: mesh.meshAddress)
-        cluster.advertisedMesh = (advertise ?? Self.address("APUS_ADVERTISE"))?.meshAddress
+        cluster.advertisedMesh = (advertise ?? Self.parsed("APUS_ADVERTISE"))?.meshAddress
         cluster.journalBytesMax = resolvedJournalMiB.map { $0 << 20 }
         cluster.sourceAddress = dialFrom ?? ServeCommand.environment("APUS_DIAL_FROM")
-        let clients = advertiseClients ?? Self.url("APUS_ADVERTISE_CLIENTS")
+        let clients = advertiseClients ?? Self.parsed("APUS_ADVERTISE_CLIENTS")
         cluster.advertisedClientAddress = clients.map {
             MeshAddress(host: $0.address.host, port: UInt16($0.address.port))
         }
@@ -124,19 +124,13 @@ struct ClusterOptions: ParsableArguments {
         return cluster
     }
 
-    private var resolvedJournalMiB: Int? {
-        journalMib ?? ServeCommand.environment("APUS_JOURNAL_MIB").flatMap { Int($0) }
-    }
+    private var resolvedJournalMiB: Int? { journalMib ?? Self.parsed("APUS_JOURNAL_MIB") }
 
-    private var seed: ClientURL? { join ?? Self.url("APUS_JOIN") }
+    private var seed: ClientURL? { join ?? Self.parsed("APUS_JOIN") }
     private var tokenPath: String? { tokenFile ?? ServeCommand.environment("APUS_TOKEN_FILE") }
 
-    private static func address(_ name: String) -> ListenAddress? {
-        ServeCommand.environment(name).flatMap { ListenAddress(argument: $0) }
-    }
-
-    private static func url(_ name: String) -> ClientURL? {
-        ServeCommand.environment(name).flatMap { ClientURL(argument: $0) }
+    private static func parsed<Value: ExpressibleByArgument>(_ name: String) -> Value? {
+        ServeCommand.environment(name).flatMap { Value(argument: $0) }
     }
 }
 

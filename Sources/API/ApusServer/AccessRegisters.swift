@@ -54,16 +54,13 @@ final class AccessFile: TokenRegistry {
 
 /// Stores a cluster's token hashes in the partition map.
 final class ClusterAccess: TokenRegistry {
-    private struct Attachment {
-        var control: any ControlPlane
-        var maps: MapCache
-    }
+    private typealias Attachment = (control: any ControlPlane, maps: MapCache)
 
     /// The control plane and the partition map, or nil until the node is a member.
     private let attachment = Mutex<Attachment?>(nil)
 
     func attach(_ control: any ControlPlane, maps: MapCache) {
-        attachment.withLock { $0 = Attachment(control: control, maps: maps) }
+        attachment.withLock { $0 = (control, maps) }
     }
 
     var table: AccessTable? { attachment.withLock { $0 }?.maps.map?.access }

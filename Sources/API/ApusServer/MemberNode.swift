@@ -262,11 +262,7 @@ package final class MemberNode: Sendable {
     /// Cancels the background tasks, and returns the member that the caller must stop.
     private func endMembership() -> ClusterMember? {
         peerSaver.withLock { $0 }?.cancel()
-        let last = phase.withLock { phase in
-            defer { phase = .stopped }
-            return phase
-        }
-        switch last {
+        switch phase.withLock({ exchange(&$0, with: .stopped) }) {
         case .waiting(let task): task.cancel()
         case .member(let member): return member
         case .stopped: break

@@ -183,20 +183,15 @@ final class RestartableHost: ActorService {
         }
         guard let (call, instance) = work else { return }
         let request = call.fence.prepare(call.request, attempt: instance.number)
-        let token = instance.host.submit(request) { [weak self] result in
-            self?.handleResult(number, result, instance.number)
+        let token = instance.host.submit(request) { [weak self, incarnation = instance.number] result in
+            let call = self?.state.withLock { state in
+                state.instance.number == incarnation ? state.calls.removeValue(forKey: number) : nil
+            }
+            call?.reply(result)
         }
         state.withLock { state in
             if state.instance.number == instance.number { state.calls[number]?.token = token }
         }
-    }
-
-    private func handleResult(_ number: UInt64, _ result: Result<ActorReply, ActorError>, _ incarnation: Int)
-    {
-        let call = state.withLock { state in
-            state.instance.number == incarnation ? state.calls.removeValue(forKey: number) : nil
-        }
-        call?.reply(result)
     }
 
     func abandon(_ token: RequestToken) {

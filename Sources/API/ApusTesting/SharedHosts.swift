@@ -81,8 +81,7 @@ final class SharedHosts: ActorService {
     }
 
     func owner(of actor: ActorAddress) -> Int {
-        let partition = sharedStore.identity.ring.partition(of: actor)
-        return state.withLock { $0.owners[Int(partition.rawValue)] }
+        state.withLock { $0.owners[partition(of: actor)] }
     }
 
     // MARK: Nodes

@@ -23,6 +23,9 @@ package struct LoadFindings: Hashable, Sendable {
 
     mutating func recordLost(_ finding: String) { record(\.lostCount, "lost: " + finding) }
     mutating func recordDuplicate(_ finding: String) { record(\.duplicateCount, "doubled: " + finding) }
+    mutating func recordMismatch(_ finding: String, isLoss: Bool) {
+        if isLoss { recordLost(finding) } else { recordDuplicate(finding) }
+    }
     mutating func recordEarly(_ finding: String) { record(\.earlyCount, "early: " + finding) }
     mutating func recordUndecided(_ finding: String) { record(\.undecidedCount, "undecided: " + finding) }
 

@@ -86,25 +86,21 @@ package struct LoadModel: Sendable {
             counters.recordUnknown(counter, by: amount)
         case .increment(let counter, let amount), .request(let counter, let amount),
             .keyed(let counter, let amount, _):
-            recordChange(counter, by: amount, outcome, lowerBound: lowerBound)
+            switch outcome {
+            case .acknowledged(let total):
+                counters.acknowledge(
+                    counter, address("counter", counter), by: amount, total: total, lowerBound: lowerBound,
+                    &violations)
+            case .unknown: counters.recordUnknown(counter, by: amount)
+            // Record nothing, so that the final check fails if a rejected change took effect.
+            case .refused, .overdrawn, .halted: break
+            }
         case .decide(let order, let isApproved):
             if case .acknowledged = outcome { approvalByOrder[order] = isApproved }
         case .transfer(let transfer):
             let isQueued = transfer.mechanism != .byMessage && outcome == .halted
             transfers.end(transfer.number, isQueued ? .unknown : .init(outcome))
         case .alarm(let number, let delay): alarms.recordOutcome(number, delayMillis: delay, .init(outcome))
-        }
-    }
-
-    private mutating func recordChange(_ counter: Int, by amount: Int, _ outcome: Outcome, lowerBound: Int) {
-        switch outcome {
-        case .acknowledged(let total):
-            counters.acknowledge(
-                counter, address("counter", counter), by: amount, total: total, lowerBound: lowerBound,
-                &violations)
-        case .unknown: counters.recordUnknown(counter, by: amount)
-        // Record nothing, so that the final check fails if a rejected change took effect.
-        case .refused, .overdrawn, .halted: break
         }
     }
 
@@ -119,8 +115,7 @@ package struct LoadModel: Sendable {
 
     /// Checks the final states of orders. `effects` is `nil` if the mock services were not queried.
     package mutating func judge(orders ends: [Int: FinalOrderState], _ effects: inout EffectModel?) {
-        for number in orderNumbers {
-            guard let isApproved = approvalByOrder[number] else { continue }
+        for (number, isApproved) in approvalByOrder.sorted(by: { $0.key < $1.key }) {
             let name = address("order", number)
             let expected = isApproved ? "fulfilled" : "cancelled"
             guard let end = ends[number] else {

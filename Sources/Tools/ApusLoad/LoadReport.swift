@@ -60,7 +60,8 @@ package struct LoadReport: Sendable {
         addProblemRow("lost", violations.lostCount, .red)
         addProblemRow("doubled", violations.duplicateCount, .red)
         addProblemRow("undecided", violations.undecidedCount, .yellow)
-        table.add([TextTable.Cell("linearizable"), yesNoCell(violations.isLinearizable)])
+        let answer: TextTable.Cell = violations.isLinearizable ? .init("yes") : .init("NO", .red)
+        table.add([TextTable.Cell("linearizable"), answer])
         table.add(["counters read back", String(model.counters.countersVerified)])
         table.add(["acknowledged total", String(model.counters.acknowledgedTotal)])
         table.add(["stored total", String(model.counters.actualTotal)])
@@ -94,9 +95,6 @@ package struct LoadReport: Sendable {
         return lines
     }
 
-    private func yesNoCell(_ isSo: Bool) -> TextTable.Cell {
-        TextTable.Cell(isSo ? "yes" : "NO", isSo ? nil : .red)
-    }
     private static func percentileLabel(_ percent: Int) -> String { percent == 100 ? "max" : "p\(percent)" }
     private static func millis(_ micros: Int) -> String {
         "\(micros / 1_000).\(String(1_000 + micros % 1_000).dropFirst()) ms"

@@ -94,7 +94,8 @@ extension LoadRun {
                 {
                     return .halted
                 }
-                if Self.isPermanentFailure(status: reply.status) { return .refused(last) }
+                // These rejections are permanent, unlike those for overload or failover.
+                if [400, 404, 405, 413, 422].contains(reply.status) { return .refused(last) }
                 // Status 410 means that the stored result has expired, so a retry cannot reveal the outcome.
                 if reply.status == 410 { return .unknown(last) }
             } catch { last = error.description }
@@ -103,12 +104,6 @@ extension LoadRun {
             pause = min(.milliseconds(500), pause * 2)
         }
         return .unknown(last)
-    }
-
-    /// Whether the HTTP status is a permanent rejection, as opposed to a retryable one such as overload or
-    /// failover.
-    private static func isPermanentFailure(status: Int) -> Bool {
-        [400, 404, 405, 413, 422].contains(status)
     }
 }
 

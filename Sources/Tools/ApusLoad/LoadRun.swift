@@ -45,12 +45,15 @@ package final class LoadRun: Sendable {
     package init(
         _ settings: LoadSettings, nodes: [NodeLocation], outside: NodeLocation? = nil
     ) throws(ClientConfigurationError) {
-        connection = try ApusConnection(
-            nodes: nodes.map(\.description), configuration: Self.configuration(settings))
+        var configuration = ClientConfiguration()
+        configuration.timeout = settings.timeout
+        configuration.accessToken = NodeConnection.tokenFromEnvironment
+        configuration.caFile = NodeConnection.caFileFromEnvironment
+        // Reconnect quickly to a restarted node.
+        configuration.backoffMax = .seconds(1)
+        connection = try ApusConnection(nodes: nodes.map(\.description), configuration: configuration)
         httpClients = nodes.map {
-            HTTPCaller(
-                $0.address, token: NodeConnection.tokenFromEnvironment,
-                caFile: NodeConnection.caFileFromEnvironment)
+            HTTPCaller($0.address, token: configuration.accessToken, caFile: configuration.caFile)
         }
         self.settings = settings
         mockServices = outside
@@ -59,22 +62,11 @@ package final class LoadRun: Sendable {
         model = Mutex(LoadModel(name: keyPrefix, settings: settings))
     }
 
-    private static func configuration(_ settings: LoadSettings) -> ClientConfiguration {
-        var configuration = ClientConfiguration()
-        configuration.timeout = settings.timeout
-        configuration.accessToken = NodeConnection.tokenFromEnvironment
-        configuration.caFile = NodeConnection.caFileFromEnvironment
-        // Reconnect quickly to a restarted node.
-        configuration.backoffMax = .seconds(1)
-        return configuration
-    }
-
     /// Generates the load and verifies the result. `watch` is called about once per second.
     package func run(
         watch: @escaping @Sendable (Progress) -> Void = { _ in }
     ) async throws -> LoadReport {
-        let clock = ContinuousClock()
-        let start = clock.now
+        let start = ContinuousClock.now
         let watcher = Task { [self] in
             while (try? await Task.sleep(for: .seconds(1))) != nil { watch(progress(since: start)) }
         }
@@ -87,7 +79,7 @@ package final class LoadRun: Sendable {
                 group.addTask { await self.setAlarms(since: start) }
             }
         }
-        let took = clock.now - start
+        let took = ContinuousClock.now - start
         try await readBack(since: start)
         await connection.close()
         return LoadReport(settings: settings, took: took, model: model.withLock { $0 })

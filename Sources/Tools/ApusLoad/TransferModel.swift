@@ -23,11 +23,7 @@ package struct VerifiedLedger: Hashable, Sendable, Decodable {
         let sentence =
             "\(name): expected \(expected.entries) database rows that sum to \(expected.sum), found "
             + "\(entries) that sum to \(sum)"
-        if entries < expected.entries {
-            verdict.recordLost(sentence)
-        } else {
-            verdict.recordDuplicate(sentence)
-        }
+        verdict.recordMismatch(sentence, isLoss: entries < expected.entries)
     }
 }
 
@@ -52,10 +48,7 @@ package struct TransferModel: Sendable {
     }
 
     /// The number of debit and credit entries for each transfer of one bank.
-    private struct EntryCounts {
-        var debits: [UInt8]
-        var credits: [UInt8]
-    }
+    private typealias EntryCounts = (debits: [UInt8], credits: [UInt8])
 
     private let accountsPerBank: Int
     private let transfersPerBank: Int
@@ -123,7 +116,7 @@ package struct TransferModel: Sendable {
         // Report a wrong total only if no other finding explains it.
         guard found != expected, findings == (verdict.lostCount, verdict.duplicateCount) else { return }
         let sentence = "money of bank \(bank) of \(bankName): expected \(expected), found \(found)"
-        if found < expected { verdict.recordLost(sentence) } else { verdict.recordDuplicate(sentence) }
+        verdict.recordMismatch(sentence, isLoss: found < expected)
     }
 
     private func judge(
@@ -154,7 +147,7 @@ package struct TransferModel: Sendable {
     ) -> EntryCounts {
         let transfers = transfers(ofBank: bank)
         let none = [UInt8](repeating: 0, count: transfers.count)
-        var entryCounts = EntryCounts(debits: none, credits: none)
+        var entryCounts: EntryCounts = (debits: none, credits: none)
         for (number, account) in accounts.sorted(by: { $0.key < $1.key }) {
             let name = "verifyAccount/\(bankName)/\(number)"
             var balance = VerifiedAccount.openingBalance
@@ -177,11 +170,7 @@ package struct TransferModel: Sendable {
             }
             guard balance != account.balance else { continue }
             let sentence = "\(name): expected \(balance) according to its ledger, found \(account.balance)"
-            if account.balance < balance {
-                verdict.recordLost(sentence)
-            } else {
-                verdict.recordDuplicate(sentence)
-            }
+            verdict.recordMismatch(sentence, isLoss: account.balance < balance)
         }
         return entryCounts
     }

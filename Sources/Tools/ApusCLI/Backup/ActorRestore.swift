@@ -37,21 +37,19 @@ struct ActorRestore {
         }
         let outcome = try await point.load(only: partition, into: NSTemporaryDirectory())
         outcome.report.print()
-        backupFile = outcome.files[partition]
-        return try image(in: backupFile, of: name)
-    }
-
-    private func image(in file: ScratchFile?, of name: String) throws(OperatorFailure) -> ActorImage {
+        let file = outcome.files[partition]
+        backupFile = file
         defer { withExtendedLifetime(file) {} }
         let image: ActorImage
         do { image = try file.map { try ActorImage(of: address, inTables: $0.path) } ?? ActorImage() } catch {
-            throw .ended("\(error)")
+            throw OperatorFailure.ended("\(error)")
         }
         guard image.head != nil, image.run?.status != .destroyed else {
-            throw .ended("backup \(name) does not contain actor \(address); choose another backup with --at")
+            throw OperatorFailure.ended(
+                "backup \(name) does not contain actor \(address); choose another backup with --at")
         }
         guard image.run?.parking?.reason.hasPrefix(Steering.restoringPrefix) != true else {
-            throw .ended(
+            throw OperatorFailure.ended(
                 "\(address) was only partly restored in backup \(name); choose an earlier backup with --at")
         }
         return image

@@ -105,10 +105,7 @@ final class BackupRun: Sendable {
     /// Releases the backup locks on the nodes. `word` is the endpoint to call: `done` after a complete
     /// backup, and `end` otherwise.
     private func releaseLocks(_ word: String = "end") async {
-        let held = lockedNodes.withLock { held in
-            defer { held = [] }
-            return held
-        }
+        let held = lockedNodes.withLock { exchange(&$0, with: []) }
         for index in held { _ = try? await nodes[index].send(.POST, "/backup/\(word)", session) }
     }
 

@@ -56,18 +56,9 @@ struct ActorSelection: ParsableArguments {
         let now: UInt64 = UInt64(Date().timeIntervalSince1970) * 1_000_000
         for cutoff in try selection.filter.cutoffs(now: now) { Console.printError("cutoff: \(cutoff)") }
         var targets: [Target] = []
-        try await forEach(at: node, defaultStatuses: defaultStatuses) {
+        try await node.forEachActor(selection.filter, defaultStatuses: defaultStatuses) {
             targets.append(Target(address: $0, run: $1?.id, status: $1?.status.rawValue))
         }
         return targets
-    }
-
-    /// Calls `body` for each matching actor. `defaultStatuses` lists the statuses to select if the filter has
-    /// none.
-    func forEach(
-        at node: NodeConnection, defaultStatuses: [String],
-        _ body: (ActorAddress, RunDocument?) async throws -> Void
-    ) async throws {
-        try await node.forEachActor(selection.filter, defaultStatuses: defaultStatuses, body)
     }
 }

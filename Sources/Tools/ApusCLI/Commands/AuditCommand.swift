@@ -27,10 +27,7 @@ struct AuditCommand: NodeCommand {
         }
         let page = AuditPage(entries: entries.sorted { $0.at < $1.at }.suffix(last))
         if common.json { return Console.print(json: Payload(encoding: page).bytes) }
-        var table = TextTable([
-            ("TIME", .left), ("CALLER", .left), ("FROM", .left), ("COMMAND", .left), ("ACTOR", .left),
-            ("RESULT", .left),
-        ])
+        var table = TextTable("TIME", "CALLER", "FROM", "COMMAND", "ACTOR", "RESULT")
         for entry in page.entries {
             table.add(
                 [

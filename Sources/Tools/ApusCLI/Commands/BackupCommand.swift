@@ -124,9 +124,8 @@ struct BackupCommand: AsyncParsableCommand {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
                 try await folder.store.requireMatchingKey()
-                var table = TextTable([
-                    ("BACKUP", .left), ("PARTITIONS", .right), ("SIZE", .right), ("CLUSTER", .left),
-                ])
+                var table = TextTable(
+                    "BACKUP", "PARTITIONS", "SIZE", "CLUSTER", right: ["PARTITIONS", "SIZE"])
                 var unreadable = 0
                 for backup in try await folder.backups() {
                     let manifest: BackupManifest
@@ -154,7 +153,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         /// Returns a table of the time ranges that can be restored from the continuous backups.
         private static func timeRangeTable(of catalogs: [Catalog]) -> TextTable {
-            var table = TextTable([("CONTINUOUS FROM", .left), ("UNTIL", .left), ("CLUSTER", .left)])
+            var table = TextTable("CONTINUOUS FROM", "UNTIL", "CLUSTER")
             for catalog in catalogs {
                 let periods = catalog.restorablePeriods()
                 if periods.isEmpty { table.add(["(base backups are missing)", "", catalog.timeline.name]) }

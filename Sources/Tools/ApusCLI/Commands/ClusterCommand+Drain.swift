@@ -39,9 +39,7 @@ extension ClusterCommand {
             let deadline = ContinuousClock.now + .seconds(timeout)
             var last = ""
             while true {
-                let bytes = try await connection.get("/cluster/nodes")
-                let nodes = try connection.decode(NodesDocument.self, from: bytes).nodes
-                guard let found = nodes.first(where: { $0.node == node }) else {
+                guard let found = try await connection.fetchNodes().first(where: { $0.node == node }) else {
                     throw OperatorFailure.ended("node \(node) is no longer in the cluster")
                 }
                 guard found.draining else {
@@ -106,9 +104,7 @@ extension ClusterCommand {
         /// offline, and enough nodes remain to take over its replicas and its voter role.
         private func isBeingReplaced(_ connection: NodeConnection) async throws -> Bool {
             let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
-            let nodes = try connection.decode(
-                NodesDocument.self, from: await connection.get("/cluster/nodes")
-            ).nodes
+            let nodes = try await connection.fetchNodes()
             guard let lost = nodes.first(where: { $0.node == node && $0.state == "down" }) else {
                 return false
             }

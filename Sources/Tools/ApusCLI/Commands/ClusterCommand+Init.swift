@@ -118,21 +118,12 @@ extension ClusterCommand {
         var tokenFile: String
 
         func run(on node: NodeConnection) async throws {
-            let token = try token()
+            let text = tokenFile == "-" ? readLine() : try? String(contentsOfFile: tokenFile, encoding: .utf8)
+            guard let text else { throw ValidationError("cannot read \(tokenFile)") }
+            let token = text.trimmingCharacters(in: .whitespacesAndNewlines)
             let bytes = try await node.post(
                 "/cluster/join", ClusterRequest.Join(seed: seed.address.description, token: token))
             try common.printResponse(bytes, from: node) { ClusterText.summaryLines($0, .automatic) }
-        }
-
-        private func token() throws -> String {
-            let text: String?
-            if tokenFile == "-" {
-                text = readLine()
-            } else {
-                text = try? String(contentsOfFile: tokenFile, encoding: .utf8)
-            }
-            guard let text else { throw ValidationError("cannot read \(tokenFile)") }
-            return text.trimmingCharacters(in: .whitespacesAndNewlines)
         }
     }
 }

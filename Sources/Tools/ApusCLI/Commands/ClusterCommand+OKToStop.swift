@@ -16,9 +16,9 @@ extension ClusterCommand {
         func run(on connection: NodeConnection) async throws {
             let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
             guard cluster.member else { return }
-            let all: NodesDocument = try connection.decode(from: await connection.get("/cluster/nodes"))
             var others: Set<UInt64> = []
-            for node in all.nodes where node.state == "up" && node.node != cluster.node {
+            for node in try await connection.fetchNodes()
+            where node.state == "up" && node.node != cluster.node {
                 if await !isStopping(node, connection) { others.insert(node.node) }
             }
             let partitions: PartitionsDocument = try connection.decode(

@@ -8,25 +8,23 @@ struct LimitsCommand: AsyncParsableCommand {
         commandName: "limits", abstract: "Inspect and change the concurrency and rate limits of steps.",
         subcommands: [List.self, Show.self, Set.self, Reset.self], defaultSubcommand: List.self)
 
-    struct List: AsyncParsableCommand {
+    struct List: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "List the limits that are in use or overridden.")
 
         @OptionGroup var common: CommonOptions
 
-        func run() async throws {
-            try await common.perform { node in
-                var limits: [LimitDocument] = []
-                while true {
-                    let after = ActorKey.percentEncoded(limits.last?.key ?? "")
-                    let bytes = try await node.sendWithRetries(.GET, "/limits?limit=500&after=\(after)")
-                    let page: LimitDocument.Page = try node.decode(from: bytes)
-                    if common.json { Console.print(json: bytes) }
-                    limits += page.limits
-                    if !page.more || page.limits.isEmpty { break }
-                }
-                if !common.json { Console.print(LimitDocument.table(of: limits)) }
+        func run(on node: NodeConnection) async throws {
+            var limits: [LimitDocument] = []
+            while true {
+                let after = ActorKey.percentEncoded(limits.last?.key ?? "")
+                let bytes = try await node.sendWithRetries(.GET, "/limits?limit=500&after=\(after)")
+                let page: LimitDocument.Page = try node.decode(from: bytes)
+                if common.json { Console.print(json: bytes) }
+                limits += page.limits
+                if !page.more || page.limits.isEmpty { break }
             }
+            if !common.json { Console.print(LimitDocument.table(of: limits)) }
         }
     }
 

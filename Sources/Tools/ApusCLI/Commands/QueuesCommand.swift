@@ -22,9 +22,8 @@ struct QueuesCommand: AsyncParsableCommand {
             if let queue { return try await showMessages(in: queue, of: address, node) }
             let (document, bytes) = try await node.read(ListQueues(), of: address)
             if common.json { return Console.print(json: bytes) }
-            var table = TextTable([
-                ("QUEUE", .left), ("MESSAGES", .right), ("CAPACITY", .right), ("DEAD LETTERS TO", .left),
-            ])
+            var table = TextTable(
+                "QUEUE", "MESSAGES", "CAPACITY", "DEAD LETTERS TO", right: ["MESSAGES", "CAPACITY"])
             for queue in document.queues { table.add(queue.cells) }
             Console.print(table.isEmpty ? ["\(address) has no queues"] : table.lines(.automatic))
         }
@@ -32,10 +31,8 @@ struct QueuesCommand: AsyncParsableCommand {
         private func showMessages(
             in queue: String, of address: ActorAddress, _ node: NodeConnection
         ) async throws {
-            var table = TextTable([
-                ("ID", .right), ("ENQUEUED", .left), ("DELAYED UNTIL", .left), ("PRIORITY", .right),
-                ("BODY", .left),
-            ])
+            var table = TextTable(
+                "ID", "ENQUEUED", "DELAYED UNTIL", "PRIORITY", "BODY", right: ["ID", "PRIORITY"])
             var after: UInt64? = 0
             while let last = after {
                 let (page, bytes) = try await node.read(ListMessages(queue: queue, after: last), of: address)

@@ -41,17 +41,15 @@ extension RunsCommand {
                 try await target.sendCommand(.rewind(step: to, isPreview: true), previewed: targets)
             }
             guard !preview else { return }
-            if !yes { try Self.confirmRewind() }
-            try await target.sendCommand(.rewind(step: to), previewed: targets)
-        }
-
-        private static func confirmRewind() throws {
-            guard isatty(STDIN_FILENO) != 0 else {
-                Console.printError("nothing was changed; pass --yes to rewind without confirmation")
-                throw ExitCode(1)
+            if !yes {
+                guard isatty(STDIN_FILENO) != 0 else {
+                    Console.printError("nothing was changed; pass --yes to rewind without confirmation")
+                    throw ExitCode(1)
+                }
+                Console.print("Rewind? [y/N]")
+                guard readLine()?.lowercased().hasPrefix("y") ?? false else { throw ExitCode(1) }
             }
-            Console.print("Rewind? [y/N]")
-            guard readLine()?.lowercased().hasPrefix("y") ?? false else { throw ExitCode(1) }
+            try await target.sendCommand(.rewind(step: to), previewed: targets)
         }
     }
 

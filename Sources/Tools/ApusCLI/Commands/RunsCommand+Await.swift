@@ -60,7 +60,7 @@ extension RunsCommand {
 
         private func awaitAll(_ node: NodeConnection) async throws {
             var (completed, others) = (0, 0)
-            try await actors.forEach(at: node, defaultStatuses: []) { address, run in
+            try await node.forEachActor(actors.selection.filter, defaultStatuses: []) { address, run in
                 guard run != nil else { return }
                 do throws(OperatorFailure) {
                     let output = try await output(of: address, node)

@@ -24,7 +24,7 @@ extension RunsCommand {
         }
     }
 
-    struct Verify: AsyncParsableCommand {
+    struct Verify: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract:
                 "Check the runs, states, messages and schedules of selected actors against a new program.",
@@ -43,12 +43,11 @@ extension RunsCommand {
             completion: .file())
         var with: String
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let folder = FileManager.default.temporaryDirectory
             let file = folder.appendingPathComponent("apus-runs-\(UUID().uuidString)").path
             defer { try? FileManager.default.removeItem(atPath: file) }
-            var count = 0
-            try await common.perform { node in count = try await runs.save(to: file, node, statuses: []) }
+            let count = try await runs.save(to: file, node, statuses: [])
             guard count > 0 else { return Console.print("no actors match") }
             let program = Process()
             let output = Pipe()
@@ -56,16 +55,15 @@ extension RunsCommand {
             program.executableURL = URL(fileURLWithPath: with)
             program.arguments = ["--verify", file]
             do { try program.run() } catch {
-                Console.printError("apus: cannot start \(with): \(error.localizedDescription)")
-                throw ExitCode(1)
+                throw OperatorFailure.ended("cannot start \(with): \(error.localizedDescription)")
             }
             let printed = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
             program.waitUntilExit()
             Console.print(printed.trimmingCharacters(in: .newlines))
             guard program.terminationStatus == 0 else { throw ExitCode(1) }
             guard printed.contains("\(count) checked") else {
-                Console.printError("apus: \(with) did not report a result; check that it is an Apus program")
-                throw ExitCode(1)
+                throw OperatorFailure.ended(
+                    "\(with) did not report a result; check that it is an Apus program")
             }
         }
     }

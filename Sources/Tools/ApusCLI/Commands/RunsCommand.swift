@@ -26,9 +26,7 @@ struct RunsCommand: AsyncParsableCommand {
             Console.print(snapshot.text.lines(now: .now, .automatic))
         }
     }
-}
 
-extension RunsCommand {
     struct Recover: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Retry failed, stalled or quarantined runs.",
@@ -105,10 +103,7 @@ struct RunSnapshot: Sendable {
     init(_ node: NodeConnection, _ address: ActorAddress) async throws(OperatorFailure) {
         // Read the history after the description, so that a finished run is shown with all its entries.
         let document = try await node.fetchActor(address)
-        let history = try await node.fetchHistory(address)
-        let actor = try node.decode(ActorDocument.self, from: document)
-        text = RunText(actor: actor, history: try node.decode(HistoryDocument.self, from: history))
-        json = Self.json(document, history)
+        try self.init(node, document: document, history: await node.fetchHistory(address))
     }
 
     /// Creates a snapshot from an actor description and history entries that were received as change events.
@@ -116,13 +111,12 @@ struct RunSnapshot: Sendable {
         _ node: NodeConnection, _ address: ActorAddress, _ document: Payload, _ entries: [Payload]
     ) throws(OperatorFailure) {
         let history = Payload.object(address.members + ["entries": entries.map(\.verbatim)])
-        let actor = try node.decode(ActorDocument.self, from: document.bytes)
-        text = RunText(actor: actor, history: try node.decode(HistoryDocument.self, from: history.bytes))
-        json = Self.json(document.bytes, history.bytes)
+        try self.init(node, document: document.bytes, history: history.bytes)
     }
 
-    private static func json(_ document: [UInt8], _ history: [UInt8]) -> [UInt8] {
-        Array("{\"actor\":".utf8) + document + Array(",\"history\":".utf8) + history + Array("}".utf8)
+    private init(_ node: NodeConnection, document: [UInt8], history: [UInt8]) throws(OperatorFailure) {
+        text = RunText(actor: try node.decode(from: document), history: try node.decode(from: history))
+        json = Array("{\"actor\":".utf8) + document + Array(",\"history\":".utf8) + history + Array("}".utf8)
     }
 }
 
@@ -162,7 +156,7 @@ struct TerminalDisplay: RunDisplay {
     private let style = Style.automatic
 
     mutating func show(_ snapshot: RunSnapshot) {
-        draw(Self.fit(snapshot.text.lines(now: .now, style), rows: Self.terminalHeight))
+        draw(Self.fit(snapshot.text.lines(now: .now, style), rows: Style.terminalSize(\.ws_row) ?? 24))
     }
 
     mutating func showNotice(_ text: String) { draw(displayedLines + [style(.yellow, text)]) }
@@ -182,11 +176,5 @@ struct TerminalDisplay: RunDisplay {
         let tail = rows - head - 2
         let left = lines.count - head - tail
         return lines.prefix(head) + ["  … \(left) lines omitted"] + lines.suffix(tail)
-    }
-
-    private static var terminalHeight: Int {
-        var size = winsize()
-        guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_row > 0 else { return 24 }
-        return Int(size.ws_row)
     }
 }

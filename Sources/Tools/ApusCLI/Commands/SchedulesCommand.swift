@@ -15,10 +15,7 @@ struct SchedulesCommand: AsyncParsableCommand {
         var kind: String?
 
         func run(on node: NodeConnection) async throws {
-            var table = TextTable([
-                ("ACTOR", .left), ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left),
-                ("NEXT", .left),
-            ])
+            var table = TextTable("ACTOR", "SCHEDULE", "ACTION", "RULE", "NEXT")
             var search = ActorSearch(ActorFilter(fields: ["schedules"]), limit: 500)
             if let kind { search.filter.kinds = [kind] }
             repeat {
@@ -49,16 +46,11 @@ struct SchedulesCommand: AsyncParsableCommand {
             let actor: ActorDocument = try node.decode(from: await node.fetchActor(address))
             let (document, bytes) = try await node.read(ListFirings(), of: address)
             if common.json { return Console.print(json: bytes) }
-            var table = TextTable([
-                ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left), ("NEXT", .left),
-            ])
+            var table = TextTable("SCHEDULE", "ACTION", "RULE", "NEXT")
             for schedule in actor.schedules ?? [] { table.add(schedule.cells) }
             Console.print(table.isEmpty ? ["\(address) has no schedules"] : table.lines(.automatic))
             guard !document.firings.isEmpty else { return }
-            var firings = TextTable([
-                ("WAS DUE", .left), ("SCHEDULE", .left), ("STATUS", .left), ("TOOK", .right),
-                ("RESULT", .left),
-            ])
+            var firings = TextTable("WAS DUE", "SCHEDULE", "STATUS", "TOOK", "RESULT", right: ["TOOK"])
             for firing in document.firings { firings.add(firing.cells) }
             Console.print([""] + firings.lines(.automatic))
         }

@@ -3,7 +3,7 @@ import ApusProtocol
 import ArgumentParser
 import NIOHTTP1
 
-struct TasksCommand: AsyncParsableCommand {
+struct TasksCommand: NodeCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "tasks", abstract: "Show the backlog, oldest wait and workers of remote tasks.")
 
@@ -12,33 +12,30 @@ struct TasksCommand: AsyncParsableCommand {
     @Argument(help: "A task whose workers to list. Omit it to list all tasks that have steps or workers.")
     var name: String?
 
-    func run() async throws {
-        try await common.perform { node in
-            func get<Document: WireDocument>(_ path: String) async throws -> Document {
-                let bytes: [UInt8] = try await node.sendWithRetries(.GET, path)
-                if common.json { Console.print(json: bytes) }
-                return try node.decode(from: bytes)
-            }
-            var tasks: [TaskDocument] = []
-            if let name { tasks = [try await get("/tasks/" + ActorKey.percentEncoded(name))] }
-            while name == nil {
-                let page: TaskDocument.Page = try await get("/tasks?after=\(tasks.last?.name ?? "")")
-                tasks += page.tasks
-                if !page.more || page.tasks.isEmpty { break }
-            }
-            if !common.json { Console.print(TaskDocument.table(of: tasks, listsWorkers: name != nil)) }
+    func run(on node: NodeConnection) async throws {
+        func get<Document: WireDocument>(_ path: String) async throws -> Document {
+            let bytes: [UInt8] = try await node.sendWithRetries(.GET, path)
+            if common.json { Console.print(json: bytes) }
+            return try node.decode(from: bytes)
         }
+        var tasks: [TaskDocument] = []
+        if let name { tasks = [try await get("/tasks/" + ActorKey.percentEncoded(name))] }
+        while name == nil {
+            let page: TaskDocument.Page = try await get("/tasks?after=\(tasks.last?.name ?? "")")
+            tasks += page.tasks
+            if !page.more || page.tasks.isEmpty { break }
+        }
+        if !common.json { Console.print(TaskDocument.table(of: tasks, listsWorkers: name != nil)) }
     }
 }
 
 extension TaskDocument {
     package static func table(of tasks: [TaskDocument], listsWorkers: Bool) -> [String] {
         guard !tasks.isEmpty else { return ["no task has steps or workers"] }
-        var table: TextTable = TextTable([
-            ("TASK", .left), ("WAITING", .right), ("OLDEST WAIT", .right), ("RUNNING", .right),
-            ("SLOTS", .right), ("WORKERS", .right),
-        ])
-        var workers: TextTable = TextTable([("WORKER", .left), ("RUNNING", .right), ("SLOTS", .right)])
+        var table: TextTable = TextTable(
+            "TASK", "WAITING", "OLDEST WAIT", "RUNNING", "SLOTS", "WORKERS",
+            right: ["WAITING", "OLDEST WAIT", "RUNNING", "SLOTS", "WORKERS"])
+        var workers: TextTable = TextTable("WORKER", "RUNNING", "SLOTS", right: ["RUNNING", "SLOTS"])
         for task in tasks {
             table.add([
                 task.name, "\(task.waiting)",

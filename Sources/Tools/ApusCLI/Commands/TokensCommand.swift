@@ -87,10 +87,7 @@ struct TokensCommand: AsyncParsableCommand {
             let bytes = try await node.get("/access")
             if common.json { return Console.print(json: bytes) }
             let page: TokenDocument.Page = try node.decode(from: bytes)
-            var table = TextTable([
-                ("ID", .left), ("NAME", .left), ("SCOPES", .left), ("KINDS", .left), ("KEYS", .left),
-                ("EXPIRES", .left),
-            ])
+            var table = TextTable("ID", "NAME", "SCOPES", "KINDS", "KEYS", "EXPIRES")
             for token in page.tokens { table.add(token.cells) }
             Console.print(
                 table.isEmpty ? ["no tokens other than the operator token"] : table.lines(.automatic))

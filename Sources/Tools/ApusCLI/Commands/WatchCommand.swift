@@ -92,21 +92,14 @@ extension RunsCommand {
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
         ) async throws -> RunSnapshot? {
             var snapshot = try await RunSnapshot(node, address)
-            while true {
-                display.show(snapshot)
-                guard let run = snapshot.text.actor.run, !run.hasEnded else { return snapshot }
-                snapshot = try await fetchSnapshot(node, address, &display)
-            }
-        }
-
-        private func fetchSnapshot(
-            _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
-        ) async throws -> RunSnapshot {
             var isUnreachable = false
             while true {
+                if !isUnreachable { display.show(snapshot) }
+                guard let run = snapshot.text.actor.run, !run.hasEnded else { return snapshot }
                 try await Task.sleep(for: .seconds(every))
                 do throws(OperatorFailure) {
-                    return try await RunSnapshot(node, address)
+                    snapshot = try await RunSnapshot(node, address)
+                    isUnreachable = false
                 } catch {
                     guard case .unreachable = error else { throw error }
                     if !isUnreachable {
@@ -156,10 +149,7 @@ private struct RunObservation {
             }
         }
         let seconds = Task {
-            while !Task.isCancelled {
-                do { try await Task.sleep(for: .seconds(1)) } catch { return }
-                continuation.yield(.tick)
-            }
+            while (try? await Task.sleep(for: .seconds(1))) != nil { continuation.yield(.tick) }
         }
         tasks = [events, statuses, seconds]
     }

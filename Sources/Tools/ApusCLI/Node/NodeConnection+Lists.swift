@@ -5,14 +5,17 @@ import Foundation
 import NIOHTTP1
 
 extension NodeConnection {
+    func fetchNodes() async throws(OperatorFailure) -> [NodesDocument.Node] {
+        try decode(NodesDocument.self, from: await get("/cluster/nodes")).nodes
+    }
+
     /// Returns a connection to each cluster member that is up. For a single node, it returns only this
     /// connection.
     func members() async throws -> [NodeConnection] {
         let cluster: ClusterDocument = try decode(from: await get("/cluster"))
         guard cluster.member else { return [self] }
         guard cluster.isOutdated != true else { throw OperatorFailure.ended(ClusterText.unknownState) }
-        let members: NodesDocument = try decode(from: await get("/cluster/nodes"))
-        return try members.nodes.filter { $0.state == "up" }.compactMap { member in
+        return try await fetchNodes().filter { $0.state == "up" }.compactMap { member in
             guard let other = NodeLocation(argument: member.clientAddress) else { return nil }
             // If the user chose TLS, never send the token to an advertised plain-text address.
             guard other.address.isSecure || !location.address.isSecure else {

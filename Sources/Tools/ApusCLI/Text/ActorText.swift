@@ -45,7 +45,7 @@ package enum ActorText {
         return lines
     }
 
-    private static func line(_ label: String, _ text: String, _ style: Style) -> String {
+    static func line(_ label: String, _ text: String, _ style: Style) -> String {
         "  " + style(.faint, label.padded(to: 12)) + text
     }
 
@@ -74,9 +74,7 @@ package enum ActorText {
             guard list.more, let next = list.next else { return [emptyListMessage(filter)] }
             return ["no matches on this page", style(.faint, "more: add --after \(next)")]
         }
-        var table = TextTable([
-            ("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("WAITING FOR", .left), ("STATE", .left),
-        ])
+        var table = TextTable("ACTOR", "RUN", "FOR", "WAITING FOR", "STATE", right: ["FOR"])
         for actor in list.actors {
             let run = actor.run
             let failure = run?.reason == nil ? run?.error ?? run?.failure : run?.failure

@@ -4,6 +4,7 @@ import ApusProtocol
 package enum ClusterText {
     static let unknownState: String =
         "the cluster's state is unknown, because this node cannot reach a majority of the voters"
+    private static let nodeColors: [String: Style.Color] = ["up": .green, "joining": .yellow]
 
     package static func summaryLines(_ cluster: ClusterDocument, _ style: Style) -> [String] {
         let message = cluster.message.map { Phrases.oneLine($0) }
@@ -30,18 +31,14 @@ package enum ClusterText {
         line("map", cluster.mapVersion.map { "version \($0)" })
         line("format", cluster.formatVersion.map { "version \($0)" })
         for (index, node) in (cluster.releases ?? []).enumerated() {
-            line(index == 0 ? "releases" : "", release(of: node))
+            var text = "node \(node.node): \(node.release.map { Phrases.oneLine($0) } ?? "unknown")"
+            if let version = node.supportedFormatVersion { text += ", supports format version \(version)" }
+            if let version = node.keptFormatVersion { text += ", --keep-format-version \(version)" }
+            line(index == 0 ? "releases" : "", text)
         }
         if let advice = upgradeAdvice(cluster) { lines.append(style(.yellow, advice)) }
         if let message { lines.append(style(.yellow, message)) }
         return lines
-    }
-
-    private static func release(of node: ClusterDocument.NodeRelease) -> String {
-        var text = "node \(node.node): \(node.release.map { Phrases.oneLine($0) } ?? "unknown")"
-        if let version = node.supportedFormatVersion { text += ", supports format version \(version)" }
-        if let version = node.keptFormatVersion { text += ", --keep-format-version \(version)" }
-        return text
     }
 
     /// Returns advice on how to finish an upgrade, or nil if no action is needed.
@@ -84,19 +81,16 @@ package enum ClusterText {
     }
 
     package static func nodes(_ document: NodesDocument, now: Instant, _ style: Style) -> [String] {
-        var table = TextTable([
-            ("NODE", .right), ("STATE", .left), ("FOR", .right), ("GOSSIP", .left), ("FOR", .right),
-            ("ZONE", .left), ("CONSENSUS", .left), ("OWNS", .right), ("IN SYNC", .right),
-            ("LEARNING", .right),
-            ("CLIENTS", .left), ("MESH", .left),
-        ])
+        var table = TextTable(
+            "NODE", "STATE", "FOR", "GOSSIP", "FOR", "ZONE", "CONSENSUS", "OWNS", "IN SYNC", "LEARNING",
+            "CLIENTS", "MESH", right: ["NODE", "FOR", "OWNS", "IN SYNC", "LEARNING"])
         for node in document.nodes {
             let since = Instant(node.since).map { Phrases.duration(now - $0) } ?? ""
             let gossipAge =
                 node.gossipSince.flatMap { Instant($0) }.map { Phrases.duration(now - $0) } ?? ""
             let state = node.state + (node.draining ? ", draining" : "") + (node.slow == true ? ", slow" : "")
             table.add([
-                .init(String(node.node)), .init(Phrases.oneLine(state), color(ofNode: node.state)),
+                .init(String(node.node)), .init(Phrases.oneLine(state), nodeColors[node.state] ?? .red),
                 .init(since), gossipCell(node), .init(gossipAge), .init(Phrases.oneLine(node.zone)),
                 .init(Phrases.oneLine(node.consensus ?? "")),
                 .init(String(node.owns)), .init(String(node.inSync)), .init(String(node.learns)),
@@ -120,14 +114,6 @@ package enum ClusterText {
         }
     }
 
-    private static func color(ofNode state: String) -> Style.Color? {
-        switch state {
-        case "up": .green
-        case "joining": .yellow
-        default: .red
-        }
-    }
-
     package static func partitions(
         _ document: PartitionsDocument, onlyTroubled: Bool = false, on node: UInt64? = nil, _ style: Style
     ) -> [String] {
@@ -142,15 +128,15 @@ package enum ClusterText {
                 isHealthy ? "all \(document.partitions.count) partitions are ok" : "no matching partitions"
             ] + notes
         }
-        var table = TextTable([
-            ("PARTITION", .right), ("STATE", .left), ("EPOCH", .right), ("OWNER", .right),
-            ("IN SYNC", .left), ("LEARNING", .left), ("TARGETS", .left), ("", .left),
-        ])
+        var table = TextTable(
+            "PARTITION", "STATE", "EPOCH", "OWNER", "IN SYNC", "LEARNING", "TARGETS", "",
+            right: ["PARTITION", "EPOCH", "OWNER"])
         for partition in shown {
             let losses = partition.dataLossGeneration
+            let color: Style.Color = partition.state == "offline" ? .red : .yellow
             table.add([
                 .init(String(partition.partition)),
-                .init(Phrases.oneLine(partition.state), color(ofPartition: partition.state)),
+                .init(Phrases.oneLine(partition.state), partition.state == "ok" ? nil : color),
                 .init(String(partition.epoch)), .init(partition.owner.map(String.init) ?? "-"),
                 .init(spaceSeparated(partition.inSync)), .init(spaceSeparated(partition.learners)),
                 .init(spaceSeparated(partition.targets)),
@@ -160,17 +146,9 @@ package enum ClusterText {
         return table.lines(style) + notes
     }
 
-    private static func color(ofPartition state: String) -> Style.Color? {
-        switch state {
-        case "ok": nil
-        case "offline": .red
-        default: .yellow
-        }
-    }
-
     package static func tokens(_ document: TokensDocument, now: Instant, _ style: Style) -> [String] {
         guard !document.tokens.isEmpty else { return ["no join tokens"] }
-        var table = TextTable([("TOKEN", .left), ("USED", .right), ("OF", .right), ("EXPIRES", .left)])
+        var table = TextTable("TOKEN", "USED", "OF", "EXPIRES", right: ["USED", "OF"])
         for token in document.tokens {
             let expiry = Instant(token.expiresAt)
             let isOver = expiry.map { $0 <= now } ?? false

@@ -37,14 +37,9 @@ struct HistoryTree {
 
     /// Each branch with its depth, parents before children.
     var flattened: [(depth: Int, branch: Branch)] {
-        var result: [(depth: Int, branch: Branch)] = []
-        func walk(_ branches: [Branch], _ depth: Int) {
-            for branch in branches {
-                result.append((depth, branch))
-                walk(branch.children, depth + 1)
-            }
+        func walk(_ branches: [Branch], _ depth: Int) -> [(depth: Int, branch: Branch)] {
+            branches.flatMap { [(depth: depth, branch: $0)] + walk($0.children, depth + 1) }
         }
-        walk(branches, 0)
-        return result
+        return walk(branches, 0)
     }
 }

@@ -31,9 +31,7 @@ extension LimitDocument {
     }
 
     package static func table(of limits: [LimitDocument]) -> [String] {
-        var table = TextTable([
-            ("KEY", .left), ("LIMIT", .left), ("RUNNING", .right), ("WAITING", .right), ("HOLDERS", .left),
-        ])
+        var table = TextTable("KEY", "LIMIT", "RUNNING", "WAITING", "HOLDERS", right: ["RUNNING", "WAITING"])
         for limit in limits {
             let notes =
                 (limit.override == nil ? "" : " (overridden)") + (limit.pausedUntil == nil ? "" : " (paused)")

@@ -11,17 +11,14 @@ package struct RunText: Sendable {
             style(.bold, ActorText.name(actor)) + "  " + style.status(run.status.rawValue)
                 + " for \(Phrases.duration(now - run.since))"
         ]
-        for (label, text) in details(run, now) {
-            lines.append("  " + style(.faint, label.padded(to: 12)) + text)
-        }
+        lines += details(run, now).map { ActorText.line($0, $1, style) }
         lines.append("")
         guard !history.entries.isEmpty else { return lines + ["  nothing recorded yet"] }
         return lines + table(now, style).lines(style, indent: "  ")
     }
 
     private func details(_ run: RunDocument, _ now: Instant) -> [(String, String)] {
-        var facts: [(String, String)] = []
-        facts += Self.reasonLines(run, history.entries, now)
+        var facts: [(String, String)] = Self.reasonLines(run, history.entries, now)
         facts.append(("started", Phrases.time(run.startedAt)))
         if run.hasEnded {
             facts.append(
@@ -82,10 +79,8 @@ package struct RunText: Sendable {
     }
 
     private func table(_ now: Instant, _ style: Style) -> TextTable {
-        var table = TextTable([
-            ("OPERATION", .left), ("KIND", .left), ("STATUS", .left), ("TOOK", .right), ("TRIES", .right),
-            ("AT", .left), ("RESULT", .left),
-        ])
+        var table = TextTable(
+            "OPERATION", "KIND", "STATUS", "TOOK", "TRIES", "AT", "RESULT", right: ["TOOK", "TRIES"])
         for (depth, branch) in HistoryTree(history.entries).flattened {
             let indent = String(repeating: "  ", count: depth)
             guard let entry = branch.entry else {

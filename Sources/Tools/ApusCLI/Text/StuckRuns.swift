@@ -61,7 +61,7 @@ package struct StuckRuns {
     package func lines(_ style: Style) -> [String] {
         let found = stuckRuns()
         guard !found.isEmpty else { return ["no stuck runs"] }
-        var table = TextTable([("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("REASON", .left)])
+        var table = TextTable("ACTOR", "RUN", "FOR", "REASON", right: ["FOR"])
         let deadlocked = awaitGraph.deadlockedRuns
         for (actor, run) in found {
             let reason = awaitGraph.explanation(of: actor, among: deadlocked) ?? run.explanation ?? ""

@@ -19,13 +19,13 @@ package struct Style: Sendable {
         Style(
             usesColor: isTerminal && (environment("NO_COLOR") ?? "").isEmpty
                 && environment("TERM") != "dumb",
-            columns: isTerminal ? width : nil)
+            columns: isTerminal ? terminalSize(\.ws_col) : nil)
     }
 
-    private static var width: Int? {
+    static func terminalSize(_ dimension: KeyPath<winsize, UInt16>) -> Int? {
         var size = winsize()
-        guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0 else { return nil }
-        return Int(size.ws_col)
+        guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0 else { return nil }
+        return size[keyPath: dimension] > 0 ? Int(size[keyPath: dimension]) : nil
     }
 
     package static var isTerminal: Bool { isatty(STDOUT_FILENO) == 1 }

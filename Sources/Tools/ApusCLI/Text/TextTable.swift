@@ -23,6 +23,11 @@ package struct TextTable: Sendable {
 
     package init(_ columns: [(title: String, side: Alignment)]) { self.columns = columns }
 
+    /// Creates a table whose columns are left-aligned, unless `right` contains their title.
+    init(_ titles: String..., right: Set<String> = []) {
+        columns = titles.map { ($0, right.contains($0) ? .right : .left) }
+    }
+
     package var isEmpty: Bool { rows.isEmpty }
 
     package mutating func add(_ cells: [Cell]) { rows.append(.cells(cells)) }
