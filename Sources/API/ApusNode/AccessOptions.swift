@@ -83,7 +83,7 @@ struct AccessOptions: ParsableArguments {
             guard let place = tokenPath ?? environmentToken.map({ _ in "APUS_OPERATOR_TOKEN" }) else {
                 return policy
             }
-            let stored = tokenPath.flatMap { FileManager.default.contents(atPath: $0) }
+            let stored: Data? = tokenPath.flatMap { FileManager.default.contents(atPath: $0) }
             guard let text = environmentToken ?? stored.map({ String(decoding: $0, as: UTF8.self) }) else {
                 throw ValidationError("cannot read the operator token from \(place)")
             }

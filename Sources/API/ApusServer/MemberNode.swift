@@ -113,19 +113,15 @@ package final class MemberNode: Sendable {
                 configuration: configuration, cluster: cluster, kinds: kinds, logger: logger,
                 printLine: announce,
                 onFailure: onFailure))
-        node.startJoining()
-        return node
-    }
-
-    private func startJoining() {
-        phase.withLock { phase in
+        node.phase.withLock { phase in
             phase = .waiting(
-                Task { [self] in
-                    do throws(NodeFailure) { try await becomeMember() } catch {
-                        if !Task.isCancelled { settings.onFailure(error) }
+                Task {
+                    do throws(NodeFailure) { try await node.becomeMember() } catch {
+                        if !Task.isCancelled { onFailure(error) }
                     }
                 })
         }
+        return node
     }
 
     // MARK: Becoming a member

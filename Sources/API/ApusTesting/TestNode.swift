@@ -193,7 +193,14 @@ public final class TestNode<R: Registry>: Sendable {
         guard case .document(let document) = try await request.reply(from: restartableHost.submit) else {
             return ""
         }
-        return try HistoryText.lines(document.bytes).joined(separator: "\n")
+        // Omit timestamps and other values that vary, so that tests can compare the text.
+        let history = try JSONDecoder().decode(HistoryDocument.self, from: Data(document.bytes))
+        return history.entries.map { entry in
+            var line = "\(entry.path): \(entry.kind) \(entry.status)"
+            if let attempts = entry.attempts, attempts > 1 { line += " after \(attempts) attempts" }
+            if let failure = entry.failure { line += " (\(failure.type): \(failure.message))" }
+            return line
+        }.joined(separator: "\n")
     }
 }
 

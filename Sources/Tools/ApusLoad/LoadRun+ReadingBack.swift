@@ -18,10 +18,7 @@ extension LoadRun {
         let orders = model.withLock { $0.orderNumbers }
         let ends = try await readActors(at: orders, "orders") { try await self.finalState(of: $0) }
         var effects = try await fetchEffects("/orders/\(keyPrefix)/", isWanted: !orders.isEmpty)
-        model.withLock { [effects] model in
-            var effects = effects
-            model.judge(orders: ends, &effects)
-        }
+        model.withLock { $0.judge(orders: ends, &effects) }
         effects = try await self.fetchEffects(
             "/verify/alarms/\(keyPrefix)/", isWanted: settings.timerCount > 0)
         guard var rings = effects else { return }
@@ -108,7 +105,11 @@ extension LoadRun {
         for first in stride(from: 0, to: settings.timerCount, by: Self.pageSize) {
             let page = first..<min(settings.timerCount, first + Self.pageSize)
             let ends = try await readActors(at: Array(page), "timers", of: settings.timerCount) { number in
-                try await self.alarm(number, deadline: deadline)
+                try await self.awaitRun("verifyAlarm", number, until: deadline).map { run in
+                    let state: Payload = run.members["state"] ?? .null
+                    let alarm = try self.decode(VerifiedAlarm.self, state, "verifyAlarm", number)
+                    return (alarm: alarm, runStatus: run.status)
+                }
             }
             model.withLock { model in
                 for number in page {
@@ -121,15 +122,6 @@ extension LoadRun {
                 }
             }
         }
-    }
-
-    private func alarm(
-        _ number: Int, deadline: ContinuousClock.Instant
-    ) async throws -> (alarm: VerifiedAlarm, runStatus: String)? {
-        guard let (members, status) = try await awaitRun("verifyAlarm", number, until: deadline) else {
-            return nil
-        }
-        return (try decode(VerifiedAlarm.self, members["state"] ?? .null, "verifyAlarm", number), status)
     }
 
     // MARK: Orders

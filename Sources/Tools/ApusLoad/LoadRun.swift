@@ -76,7 +76,11 @@ package final class LoadRun: Sendable {
                 group.addTask { await self.generateLoad(task: task, since: start) }
             }
             for _ in 0..<min(settings.timerCount, Self.alarmConcurrency) {
-                group.addTask { await self.setAlarms(since: start) }
+                group.addTask { [self] in
+                    while let alarm = program.withLock({ $0.nextAlarm(after: .now - start) }) {
+                        await perform(alarm)
+                    }
+                }
             }
         }
         let took = ContinuousClock.now - start
@@ -109,12 +113,6 @@ package final class LoadRun: Sendable {
                 due = max(due + interval * settings.concurrency, .now)
             }
             await perform(operation)
-        }
-    }
-
-    private func setAlarms(since start: ContinuousClock.Instant) async {
-        while let alarm = program.withLock({ $0.nextAlarm(after: ContinuousClock.now - start) }) {
-            await perform(alarm)
         }
     }
 

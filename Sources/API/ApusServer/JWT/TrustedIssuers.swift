@@ -50,7 +50,12 @@ package struct TrustedIssuers: JWTVerifier {
                 issuer.staticKeys = try Self.keys(.secret(secret), issuer.algorithms)
             case .publicKey(let pem): issuer.staticKeys = try Self.keys(.pem(pem), issuer.algorithms)
             case .jwks(let url):
-                try Self.check(url: url, of: settings)
+                try RemoteKeySet.check(url: url)
+                guard settings.issuer != nil, settings.audience != nil else {
+                    throw SetupError(
+                        "a key set needs --jwt-issuer and --jwt-audience, because a provider also signs "
+                            + "tokens for other applications")
+                }
                 issuer.remoteKeySet = RemoteKeySet(
                     url: url, issuer: settings.issuer, algorithms: issuer.algorithms, timing: timing,
                     logger: logger, download: download)
@@ -158,15 +163,6 @@ package struct TrustedIssuers: JWTVerifier {
             throw SetupError(
                 "the JWT secret must have at least \(bytesMin) bytes; use `openssl rand -hex 32`"
             )
-        }
-    }
-
-    private static func check(url: String, of issuer: JWTIssuer) throws(SetupError) {
-        try RemoteKeySet.check(url: url)
-        guard issuer.issuer != nil, issuer.audience != nil else {
-            throw SetupError(
-                "a key set needs --jwt-issuer and --jwt-audience, because a provider also signs tokens for "
-                    + "other applications")
         }
     }
 

@@ -46,11 +46,9 @@ package struct PartitionArchive: Sendable {
         guard bytes.isMultiple(of: PageIndex.pageBytes) else {
             throw .ended("a state store has \(bytes) bytes, which is not a whole number of pages")
         }
-        var digests: [PageDigest] = []
-        for page in 0..<bytes / PageIndex.pageBytes {
-            digests.append(try file.read(pages: [page]).withUnsafeBytes(PageDigest.init(of:)))
+        return try (0..<bytes / PageIndex.pageBytes).map { (page) throws(OperatorFailure) -> PageDigest in
+            try file.read(pages: [page]).withUnsafeBytes(PageDigest.init(of:))
         }
-        return digests
     }
 
     // MARK: Reassembling

@@ -37,7 +37,7 @@ struct ActorRestore {
         }
         let outcome = try await point.load(only: partition, into: NSTemporaryDirectory())
         outcome.report.print()
-        let file = outcome.files[partition]
+        let file: ScratchFile? = outcome.files[partition]
         backupFile = file
         defer { withExtendedLifetime(file) {} }
         let image: ActorImage

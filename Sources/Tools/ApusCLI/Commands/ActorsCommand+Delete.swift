@@ -3,7 +3,7 @@ import ArgumentParser
 import Foundation
 
 extension ActorsCommand {
-    struct Delete: AsyncParsableCommand {
+    struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Delete one actor, or all actors that match a filter, with all their data.",
             discussion: """
@@ -28,25 +28,22 @@ extension ActorsCommand {
             completion: .file())
         var plan: String?
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             var report = DeletionReport(isPreview: !yes, isJSON: common.json)
-            try await common.perform { node in
-                let deletion = ActorDeletion(
-                    node: node, filter: try actors.selection.filter, includesKept: includeKept,
-                    isPreview: !yes)
-                var targets = try await actors.targets(at: node, defaultStatuses: [])
-                if let plan, yes {
-                    let (planned, matching) = (try DeletionPlan.read(plan), Set(targets.map(\.address)))
-                    for target in planned where !matching.contains(target.address) {
-                        report.add(.changed, of: target)
-                    }
-                    targets = planned.filter { matching.contains($0.address) }
+            let deletion = ActorDeletion(
+                node: node, filter: try actors.selection.filter, includesKept: includeKept, isPreview: !yes)
+            var targets = try await actors.targets(at: node, defaultStatuses: [])
+            if let plan, yes {
+                let (planned, matching) = (try DeletionPlan.read(plan), Set(targets.map(\.address)))
+                for target in planned where !matching.contains(target.address) {
+                    report.add(.changed, of: target)
                 }
-                for start in stride(from: 0, to: targets.count, by: ActorDeletion.batchSize) {
-                    try await deletion.delete(targets[start...].prefix(ActorDeletion.batchSize), &report)
-                }
-                if let plan, !yes { try DeletionPlan.write(report.deletedTargets, to: plan) }
+                targets = planned.filter { matching.contains($0.address) }
             }
+            for start in stride(from: 0, to: targets.count, by: ActorDeletion.batchSize) {
+                try await deletion.delete(targets[start...].prefix(ActorDeletion.batchSize), &report)
+            }
+            if let plan, !yes { try DeletionPlan.write(report.deletedTargets, to: plan) }
             report.printSummary()
             let isOnlyActorSkipped = try yes && actors.singleAddress != nil && report.deletedTargets.isEmpty
             if report.rejectedCount > 0 || isOnlyActorSkipped { throw ExitCode(1) }

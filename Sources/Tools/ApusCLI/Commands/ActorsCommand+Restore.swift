@@ -4,7 +4,7 @@ import ArgumentParser
 import Foundation
 
 extension ActorsCommand {
-    struct Restore: AsyncParsableCommand {
+    struct Restore: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Restore one actor from a backup while the node keeps running.",
             discussion: """
@@ -44,35 +44,30 @@ extension ActorsCommand {
             if undo, time.at != nil { throw ValidationError("--at and --undo cannot be used together") }
         }
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             // The file for --undo contains all of the actor's data, so keep it private.
             umask(0o077)
             let address = try target.address
             let person = ManagementArguments.operatorName(by)
-            try await common.perform { node in
-                let folder = try s3.folder(at: from)
-                var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
-                let cluster =
-                    if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
-                var point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
-                point?.acceptsDataLoss = acceptDataLoss
-                if let point { Console.print(point.summary) }
-                let name = point?.name
-                let image =
-                    if let point { try await restore.image(in: point) } else {
-                        try await restore.replacedImage()
-                    }
-                let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
-                Console.print(["\(address) in \(source):"] + image.summary)
-                guard yes else {
-                    return Console.print("nothing was changed; pass --yes to restore the actor")
-                }
-                let isParked = try await restore.apply(
-                    image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
-                Console.print(
-                    "\(address) was restored\(isParked ? " and is still parked" : ""); revert with --undo"
-                )
+            let folder = try s3.folder(at: from)
+            var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
+            let cluster =
+                if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
+            var point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
+            point?.acceptsDataLoss = acceptDataLoss
+            if let point { Console.print(point.summary) }
+            let name = point?.name
+            let image =
+                if let point { try await restore.image(in: point) } else { try await restore.replacedImage() }
+            let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
+            Console.print(["\(address) in \(source):"] + image.summary)
+            guard yes else {
+                return Console.print("nothing was changed; pass --yes to restore the actor")
             }
+            let isParked = try await restore.apply(
+                image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
+            Console.print(
+                "\(address) was restored\(isParked ? " and is still parked" : ""); revert with --undo")
         }
     }
 }

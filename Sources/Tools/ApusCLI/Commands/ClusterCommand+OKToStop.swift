@@ -16,9 +16,9 @@ extension ClusterCommand {
         func run(on connection: NodeConnection) async throws {
             let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
             guard cluster.member else { return }
+            let nodes: [NodesDocument.Node] = try await connection.fetchNodes()
             var others: Set<UInt64> = []
-            for node in try await connection.fetchNodes()
-            where node.state == "up" && node.node != cluster.node {
+            for node in nodes where node.state == "up" && node.node != cluster.node {
                 if await !isStopping(node, connection) { others.insert(node.node) }
             }
             let partitions: PartitionsDocument = try connection.decode(

@@ -6,7 +6,7 @@ import ArgumentParser
 import Foundation
 
 /// Checks all stored data against a new program, which runs as a child process for each batch of partitions.
-struct VerifyCommand: AsyncParsableCommand {
+struct VerifyCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "verify",
         abstract: "Check all stored data against a new program before you deploy it.",
@@ -59,51 +59,48 @@ struct VerifyCommand: AsyncParsableCommand {
         }
     }
 
-    func run() async throws {
+    func run(on node: NodeConnection) async throws {
         let scratch = FileManager.default.temporaryDirectory.appending(path: "apus-verify-\(UUID())").path
         try FileManager.default.createDirectory(
             atPath: scratch, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
         defer { try? FileManager.default.removeItem(atPath: scratch) }
-        try await common.perform { node in
-            // Run the program on an empty batch first, to detect an unusable program before any data is
-            // copied.
-            var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
-            (check.isRollback, check.accepted) = (rollback, accept)
-            try perform(&check, on: [], in: scratch)
-            if rollback, check.isRollback == nil {
-                Console.printError(
-                    "\(with) predates --rollback, so it fails for each property that it does not read; "
-                        + "ignore those problems, and do not declare the properties as removed")
-            }
-            let folder = try s3.folder(at: from ?? "\(scratch)/data")
-            if from == nil {
-                Console.printError("copying the data of \(node.location)")
-                _ = try await BackupRun(from: node, to: folder, rate: nil).run(isTemporary: true)
-            }
-            var point = try await folder.restorePoint(at: time.at, of: source.cluster)
-            let manifest = point.manifest
-            check.cluster = manifest.cluster
-            if point.continuousBackup != nil {
-                // Nothing is restored, so check the data that exists, and print what is missing.
-                point.acceptsDataLoss = true
-                let outcome = try await point.load(into: scratch)
-                outcome.report.print()
-                try perform(&check, on: Array(outcome.files.values), in: scratch)
-            }
-            var (batch, bytes) = ([ScratchFile](), 0)
-            for (number, part) in zip(1..., manifest.parts) {
-                batch.append(try await folder.archive.load(part, into: scratch))
-                bytes += part.bytes
-                let isFull = batch.count == Self.partitionsPerBatch || bytes >= Self.bytesPerBatch
-                guard isFull || number == manifest.parts.count else { continue }
-                try perform(&check, on: batch, in: scratch)
-                (batch, bytes) = ([], 0)
-                Console.printError(
-                    "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
-            }
-            Console.printError(Self.limits)
-            try report(check)
+        // Run the program on an empty batch first, to detect an unusable program before any data is copied.
+        var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
+        (check.isRollback, check.accepted) = (rollback, accept)
+        try perform(&check, on: [], in: scratch)
+        if rollback, check.isRollback == nil {
+            Console.printError(
+                "\(with) predates --rollback, so it fails for each property that it does not read; "
+                    + "ignore those problems, and do not declare the properties as removed")
         }
+        let folder = try s3.folder(at: from ?? "\(scratch)/data")
+        if from == nil {
+            Console.printError("copying the data of \(node.location)")
+            _ = try await BackupRun(from: node, to: folder, rate: nil).run(isTemporary: true)
+        }
+        var point = try await folder.restorePoint(at: time.at, of: source.cluster)
+        let manifest = point.manifest
+        check.cluster = manifest.cluster
+        if point.continuousBackup != nil {
+            // Nothing is restored, so check the data that exists, and print what is missing.
+            point.acceptsDataLoss = true
+            let outcome = try await point.load(into: scratch)
+            outcome.report.print()
+            try perform(&check, on: Array(outcome.files.values), in: scratch)
+        }
+        var (batch, bytes) = ([ScratchFile](), 0)
+        for (number, part) in zip(1..., manifest.parts) {
+            batch.append(try await folder.archive.load(part, into: scratch))
+            bytes += part.bytes
+            let isFull = batch.count == Self.partitionsPerBatch || bytes >= Self.bytesPerBatch
+            guard isFull || number == manifest.parts.count else { continue }
+            try perform(&check, on: batch, in: scratch)
+            (batch, bytes) = ([], 0)
+            Console.printError(
+                "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
+        }
+        Console.printError(Self.limits)
+        try report(check)
     }
 
     private func perform(_ check: inout DeployCheck, on files: [ScratchFile], in scratch: String) throws {

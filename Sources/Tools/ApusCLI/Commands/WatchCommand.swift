@@ -4,7 +4,7 @@ import ApusProtocol
 import ArgumentParser
 
 extension RunsCommand {
-    struct Watch: AsyncParsableCommand {
+    struct Watch: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Follow a run until it ends.",
             discussion: """
@@ -29,18 +29,16 @@ extension RunsCommand {
             }
         }
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let address = try target.address
             var display = display
             var last: RunSnapshot?
-            try await common.perform { node in
-                // Fail immediately if the node is unreachable or the actor does not exist.
-                _ = try await node.fetchActor(address)
-                do {
-                    last = try await observe(node, address, &display)
-                } catch let error as ActorError where error.group == "event" {
-                    last = try await poll(node, address, &display)
-                }
+            // Fail immediately if the node is unreachable or the actor does not exist.
+            _ = try await node.fetchActor(address)
+            do {
+                last = try await observe(node, address, &display)
+            } catch let error as ActorError where error.group == "event" {
+                last = try await poll(node, address, &display)
             }
             if last?.text.actor.run?.hasFailed ?? false { throw ExitCode(1) }
         }
