@@ -113,19 +113,15 @@ package final class MemberNode: Sendable {
                 configuration: configuration, cluster: cluster, kinds: kinds, logger: logger,
                 printLine: announce,
                 onFailure: onFailure))
-        node.startJoining()
-        return node
-    }
-
-    private func startJoining() {
-        phase.withLock { phase in
+        node.phase.withLock { phase in
             phase = .waiting(
-                Task { [self] in
-                    do throws(NodeFailure) { try await becomeMember() } catch {
-                        if !Task.isCancelled { settings.onFailure(error) }
+                Task {
+                    do throws(NodeFailure) { try await node.becomeMember() } catch {
+                        if !Task.isCancelled { onFailure(error) }
                     }
                 })
         }
+        return node
     }
 
     // MARK: Becoming a member
@@ -262,11 +258,7 @@ package final class MemberNode: Sendable {
     /// Cancels the background tasks, and returns the member that the caller must stop.
     private func endMembership() -> ClusterMember? {
         peerSaver.withLock { $0 }?.cancel()
-        let last = phase.withLock { phase in
-            defer { phase = .stopped }
-            return phase
-        }
-        switch last {
+        switch phase.withLock({ exchange(&$0, with: .stopped) }) {
         case .waiting(let task): task.cancel()
         case .member(let member): return member
         case .stopped: break

@@ -4,7 +4,7 @@ import ApusProtocol
 import ArgumentParser
 
 extension RunsCommand {
-    struct Watch: AsyncParsableCommand {
+    struct Watch: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Follow a run until it ends.",
             discussion: """
@@ -29,18 +29,16 @@ extension RunsCommand {
             }
         }
 
-        func run() async throws {
+        func run(on node: NodeConnection) async throws {
             let address = try target.address
             var display = display
             var last: RunSnapshot?
-            try await common.perform { node in
-                // Fail immediately if the node is unreachable or the actor does not exist.
-                _ = try await node.fetchActor(address)
-                do {
-                    last = try await observe(node, address, &display)
-                } catch let error as ActorError where error.group == "event" {
-                    last = try await poll(node, address, &display)
-                }
+            // Fail immediately if the node is unreachable or the actor does not exist.
+            _ = try await node.fetchActor(address)
+            do {
+                last = try await observe(node, address, &display)
+            } catch let error as ActorError where error.group == "event" {
+                last = try await poll(node, address, &display)
             }
             if last?.text.actor.run?.hasFailed ?? false { throw ExitCode(1) }
         }
@@ -92,21 +90,14 @@ extension RunsCommand {
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
         ) async throws -> RunSnapshot? {
             var snapshot = try await RunSnapshot(node, address)
-            while true {
-                display.show(snapshot)
-                guard let run = snapshot.text.actor.run, !run.hasEnded else { return snapshot }
-                snapshot = try await fetchSnapshot(node, address, &display)
-            }
-        }
-
-        private func fetchSnapshot(
-            _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
-        ) async throws -> RunSnapshot {
             var isUnreachable = false
             while true {
+                if !isUnreachable { display.show(snapshot) }
+                guard let run = snapshot.text.actor.run, !run.hasEnded else { return snapshot }
                 try await Task.sleep(for: .seconds(every))
                 do throws(OperatorFailure) {
-                    return try await RunSnapshot(node, address)
+                    snapshot = try await RunSnapshot(node, address)
+                    isUnreachable = false
                 } catch {
                     guard case .unreachable = error else { throw error }
                     if !isUnreachable {
@@ -156,10 +147,7 @@ private struct RunObservation {
             }
         }
         let seconds = Task {
-            while !Task.isCancelled {
-                do { try await Task.sleep(for: .seconds(1)) } catch { return }
-                continuation.yield(.tick)
-            }
+            while (try? await Task.sleep(for: .seconds(1))) != nil { continuation.yield(.tick) }
         }
         tasks = [events, statuses, seconds]
     }
