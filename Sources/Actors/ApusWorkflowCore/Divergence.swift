@@ -6,7 +6,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case kind(recorded: OperationKind, asked: OperationKind)
         /// The code starts a new operation, but the history has other operations next in this scope.
         case unexpected(asked: OperationKind, recorded: [String])
-        /// The scope ended and the history has operations in it that the code never reached.
+        /// The code has skipped these recorded operations of the scope.
         case unvisited([String])
         /// The recorded branches of a join or race differ from those in the code.
         case branches(recorded: [String], asked: [String])
@@ -79,7 +79,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             at \(place) the code asks for a new \(asked == .next ? "wait" : "\(asked)"), but the history has \
             \(Self.quotedList(recorded)) next
             """
-        case .unvisited(let recorded): "\(place) ended, but the history also has \(Self.quotedList(recorded))"
+        case .unvisited(let names):
+            "the history of \(place) also has \(Self.quotedList(names)), which the code skips"
         case .attemptRemoved(let successor):
             """
             the removed step \(place) was interrupted and may have had its effect; if "\(successor)" \

@@ -117,6 +117,16 @@ package struct WorkflowCore: Sendable {
                     reusing: path(of: node), first: items[Int(child)].entry?.operation.kind, again: kind,
                     after: lastVisited(in: parent))
             }
+            if items[Int(parent)].unvisitedChildCount > 1, items[Int(child)].entry?.operation.isOpen ?? true {
+                // Code that ignores a recorded `version` must not continue the work that it selected (W109).
+                for other in items[Int(parent)].children.values.sorted() where !items[Int(other)].isVisited {
+                    guard let entry = items[Int(other)].entry, entry.operation.kind == .version,
+                        entry.sequence < firstSequence(under: child)
+                    else { continue }
+                    let marker: String = "version \(items[Int(other)].component)"
+                    throw Divergence(path: path(of: scope), reason: .unvisited([marker]))
+                }
+            }
             items[Int(child)].isVisited = true
             guard let entry = items[Int(child)].entry else {
                 // The node contains entries but has none itself: a loop in its first iteration, or an

@@ -328,6 +328,35 @@ struct PendingVerdictTests {
         #expect(try await earlier.deploy(switchingTo: Pickers<String>()).client.picker("a").awaitRun())
     }
 
+    @Test("W109: earlier code does not continue an operation behind a `version`", arguments: [true, false])
+    func rollbackWaitsAtVersion(isRace: Bool) async throws {
+        @Sendable func workflow(isLater: Bool) -> ClosureActor.Body {
+            { workflow in
+                if isLater { _ = try await workflow.version("guard", latest: 2) }
+                let nap = Branch<ClosureActor, NoOutput>("nap") { try await $0.sleep("nap", for: .hours(1)) }
+                if isRace, isLater {
+                    _ = try await workflow.race(
+                        "race", nap, Branch("long") { try await $0.sleep("nap", for: .hours(9)) })
+                } else if isRace {
+                    _ = try await workflow.race(
+                        "race", nap, Branch("short") { try await $0.sleep("nap", for: .hours(1)) })
+                } else {
+                    try await workflow.sleep("nap", for: .hours(1))
+                }
+                try await workflow.turn("note") { $0.state.notes = ["end"] }
+            }
+        }
+        let node = try await TestNode.running(workflow(isLater: true))
+        try await node.settle()
+        try node.deploy(.init(workflow(isLater: false)))
+        try await node.advance(by: .hours(2))
+        let run = try await node.settledSnapshot().run
+        #expect(run?.status == "stalled" && run?.reason?.contains("version guard") == true)
+        try node.deploy(.init(workflow(isLater: true)))
+        try await node.advance(by: .minutes(1))
+        #expect(try await node.settledSnapshot().state.notes == ["end"])
+    }
+
     @Test("A step that a deploy limits to one attempt fails with its last error")
     func singleAttemptKeepsLastError() async throws {
         @Sendable func workflow(_ retry: RetryPolicy) -> ClosureActor.Body {

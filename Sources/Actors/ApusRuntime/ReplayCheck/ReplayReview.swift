@@ -62,7 +62,7 @@ struct ReplayReview {
         switch entry(name, in: scope) {
         case .call(let sent, _, _) where sent.target != "\(target)",
             .send(let sent) where sent.target != "\(target)":
-            doubt(name, "now addresses another kind or key than the history records")
+            doubt(name, "now addresses another kind or key, whose actor may not exist")
         case .call(_, let deadline, .waiting): compareTimeout(of: name, deadline, hasTimeout)
         default: break
         }

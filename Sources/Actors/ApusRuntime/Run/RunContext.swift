@@ -141,7 +141,9 @@ struct RunContext: Sendable {
         do { place = try state.core.visit(name, kind, in: scope) } catch {
             // Do not stall on a reused name in a replay-only scope. Code that catches `RunClosed` and retries
             // repeats its names.
-            let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
+            let isRepeat =
+                error.reason == .nameReused && state.core.history.isReplayOnly(scope)
+                && (review == nil || state.core.history.endOfReplay != nil)
             throw isRepeat && execution.countCallAfterEnd() ? RunClosed() : stall(error)
         }
         guard let place else {
