@@ -18,8 +18,7 @@ extension Sections {
 
     /// Single requests over HTTP to the owner, in a cluster of three processes with two replicas.
     @Sendable static func writes() async throws -> [BenchResult] {
-        let settings: String? = Bench.setting("BENCH_TRIAL_PARTITIONS").map { #"{"partitions":\#($0)}"# }
-        let cluster = try BenchCluster(size: 3, settings: settings ?? "{}")
+        let cluster = try BenchCluster(size: 3)
         defer { cluster.end() }
         let (count, ports) = (Bench.setting("BENCH_WRITES") ?? 4_000, cluster.members.map(\.port))
         let few = max(1, count / 4)

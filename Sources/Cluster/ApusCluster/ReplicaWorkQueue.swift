@@ -47,11 +47,11 @@ final class ReplicaWorkQueue: Sendable {
 
     var recordBytes: Int { state.withLock { $0.content.recordBytes } }
 
-    func append(_ records: [SealedRecord], runsIdleLoop: Bool = false) {
+    func append(_ records: [SealedRecord]) {
         let bytes = records.reduce(0) { $0 + $1.bytes.count }
         recordsTotal.add(UInt64(records.count), ordering: .relaxed)
         recordBytesTotal.add(UInt64(bytes), ordering: .relaxed)
-        enqueue(runsIdleLoop: runsIdleLoop) { content in
+        enqueue { content in
             content.records += records
             content.recordBytes += bytes
         }

@@ -1,6 +1,5 @@
 import ApusBase
 import ApusClusterCore
-import ApusMesh
 import ApusRuntime
 import ApusStorage
 
@@ -53,7 +52,7 @@ package final class ReplicationDriver: StoreOnDisk {
         base.start(
             onCommit: { [inbox] commit in
                 // Under load, a wake-up serves many partitions, and the journal has the next batch to write.
-                let isLight: Bool = commit.marks.count <= 1 && LoopThread.lead(1)
+                let isLight: Bool = commit.marks.count <= 1
                 if commit.batch > 0 { inbox.batchPersisted(commit.batch, runsIdleLoop: isLight) }
             },
             onFailure: { [replicas] error in
@@ -62,15 +61,7 @@ package final class ReplicationDriver: StoreOnDisk {
             })
     }
 
-    package func append(_ records: [SealedRecord]) {
-        // A shard with a single record is not busy, so it sends the record instead of waking the mesh thread.
-        if records.count == 1, LoopThread.lead(3),
-            runOutsideShard({ inbox.append(records, runsIdleLoop: true) })
-        {
-            return
-        }
-        inbox.append(records)
-    }
+    package func append(_ records: [SealedRecord]) { inbox.append(records) }
 
     package func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
         inbox.confirmRead(partition, reply)

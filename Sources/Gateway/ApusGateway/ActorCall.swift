@@ -48,12 +48,10 @@ struct ActorCall {
         let number = exchange.number
         var request = request
         request.context = RequestContext(trace: request.context?.trace ?? exchange.trace)
-        let direct: DirectReply? = connection.allowDirectReply(to: exchange)
         if case let reply = request.operation.definition.reply,
             reply == .streamed || reply == .singleOrStreamed
         {
             exchange.channel = ReplyChannel(StreamStart(position: exchange.streamPosition)) { [inbox] part in
-                direct?.end()
                 inbox.post(.part(id: number, part), to: receiver)
             }
             request.stream = exchange.channel
@@ -62,9 +60,7 @@ struct ActorCall {
             exchange.token = try gateway.submit(
                 request, authenticatedBy: exchange.credentials, from: connection.clientAddress,
                 verdict: verdict
-            ) { [inbox] result in
-                if direct?.write(result) != true { inbox.post(.reply(id: number, result), to: receiver) }
-            }
+            ) { [inbox] result in inbox.post(.reply(id: number, result), to: receiver) }
         } catch { retryAsDatabaseRequest(orFailWith: error) }
     }
 

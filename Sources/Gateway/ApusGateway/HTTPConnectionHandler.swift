@@ -31,8 +31,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private var output: BufferReservation = BufferReservation()
     /// The part of the current response that the socket has not accepted.
     private var unwrittenBytes: Int = 0
-    private var directReply: DirectReply?
-    private var isDirectReplyTimerSet: Bool = false
 
     init(
         gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler, sequencer: RequestSequencer
@@ -44,7 +42,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     var isStopping: Bool { state.isStopping }
-    private var hasPipelinedInput: Bool { activity.unfinishedBytes > 0 || sequencer.hasBacklog }
 
     /// The fully received request that is waiting for its response, if any.
     var pendingExchange: HTTPExchange? {
@@ -93,7 +90,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     private func releaseResources() {
         inbox.tokenWatch.remove(self)
-        directReply.take()?.end()
         (input, output) = (BufferReservation(), BufferReservation())
         switch state.close() {
         case .answering(let exchange): exchange.abandon(at: gateway.service)
@@ -136,7 +132,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        endDirectReply()
         switch event {
         case is GatewayStopping: apply(state.stop())
         case ChannelEvent.inputClosed:
@@ -188,7 +183,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     func channelReadComplete(context: ChannelHandlerContext) {
         context.fireChannelReadComplete()
-        if hasPipelinedInput { endDirectReply() }
         switch state.phase {
         case .idle:
             guard !input.resize(to: activity.unfinishedBytes, .input, in: gateway.buffers) else { return }
@@ -254,41 +248,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         }
     }
 
-    /// Returns a direct reply for an action, if the connection has nothing else to do until further input.
-    func allowDirectReply(to exchange: HTTPExchange) -> DirectReply? {
-        guard case .success(.actor(_, .action, _)) = exchange.route, gateway.configuration.tlsListener == nil,
-            exchange.keepAlive, !exchange.expectsContinue, state.isReusable, !hasPipelinedInput
-        else { return nil }
-        directReply = DirectReply(to: exchange, on: self)
-        guard directReply != nil else { return nil }
-        // Keep reading, because only the next request wakes this connection.
-        activity.context?.read()
-        if !Swift.exchange(&isDirectReplyTimerSet, with: true) {
-            inbox.loop.assumeIsolated().scheduleTask(in: DirectReply.lifetime) {
-                self.isDirectReplyTimerSet = false
-                self.endDirectReply()
-            }
-        }
-        return directReply
-    }
-
-    /// Completes the response if another thread has begun it, and returns whether it had.
-    @discardableResult
-    private func endDirectReply() -> Bool {
-        guard let rest = directReply.take()?.end(), let socket = activity.context else { return false }
-        pendingExchange?.channel.take()?.close()
-        _ = state.beginResponse(keepAlive: true, closing: false)
-        unwrittenBytes = rest.readableBytes
-        finishResponse(
-            after: unwrittenBytes == 0
-                ? inbox.loop.makeSucceededVoidFuture() : socket.writeAndFlush(NIOAny(rest)))
-        return true
-    }
-
     /// Writes the response to the current request. The connection closes afterwards if `closing` is true, or
     /// if the request is incomplete.
     func respond(_ answer: GatewayResponse, closing: Bool = false) {
-        guard !endDirectReply(), let socket = activity.context else { return }
+        guard let socket = activity.context else { return }
         let exchange = currentExchange
         let keepAlive: Bool = exchange?.keepAlive == true && !gateway.drainTracker.hasBegun
         guard state.beginResponse(keepAlive: keepAlive, closing: closing) else { return }

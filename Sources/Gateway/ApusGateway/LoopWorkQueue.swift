@@ -39,7 +39,6 @@ final class LoopWorkQueue: Sendable {
 
     let loop: any EventLoop
     let tokenWatch: TokenWatch
-    let hasDirectReply: Atomic<Bool> = Atomic(false)
     private struct State {
         var entries: [Entry] = []
         var isClosed = false

@@ -24,7 +24,6 @@ final class RequestSequencer: ChannelDuplexHandler, RemovableChannelHandler {
     private var isReadPending: Bool = false
     private var isResuming: Bool = false
 
-    var hasBacklog: Bool { !backlog.isEmpty }
     private var holdsInput: Bool { mode == .paused || !backlog.isEmpty }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }

@@ -442,12 +442,3 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         return true
     }
 }
-
-/// Runs `body` so that its callbacks are queued on the calling thread's shard instead of reentering it.
-/// - Returns: false, without running `body`, if the thread belongs to no shard.
-package func runOutsideShard(_ body: () -> Void) -> Bool {
-    guard let thread = apus_thread_current(), let shard = thread.pointee.shard.take() else { return false }
-    defer { thread.pointee.shard = shard }
-    body()
-    return true
-}

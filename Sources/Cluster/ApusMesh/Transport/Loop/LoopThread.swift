@@ -44,8 +44,7 @@ package final class LoopThread: @unchecked Sendable {
     private static let roundsMax = 16
     #if os(Linux)
     /// Before libuv 1.44, `uv_backend_timeout` ignores sockets that epoll does not watch yet.
-    private static let runMode: uv_run_mode =
-        uv_version() >= 0x01_2C_00 && (lead(1) || lead(3)) ? UV_RUN_NOWAIT : UV_RUN_DEFAULT
+    private static let runMode: uv_run_mode = uv_version() >= 0x01_2C_00 ? UV_RUN_NOWAIT : UV_RUN_DEFAULT
     #else
     /// Not every system can poll a kqueue, so the thread sleeps in libuv and never releases the loop.
     private static let runMode: uv_run_mode = UV_RUN_DEFAULT
@@ -124,10 +123,6 @@ package final class LoopThread: @unchecked Sendable {
         return (timeout, timeout < 0 ? .max : uv_now(loop) + UInt64(timeout))
     }
 
-    private static let leads: [Bool] = ["0", "1", "2", "3"].map {
-        ProcessInfo.processInfo.environment["APUS_TRIAL_LEADS"]?.contains($0 as Character) ?? true
-    }
-    package static func lead(_ number: Int) -> Bool { leads[number] }
     var isCurrent: Bool { threadID.load(ordering: .relaxed) == Self.currentThread }
 
     private static var currentThread: UInt {
