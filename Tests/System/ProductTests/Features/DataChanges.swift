@@ -122,7 +122,12 @@ struct Dossier: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         for number in 0..<3 {
-            _ = try await workflow.next("read \(number)", from: \.mail, \.fax)
+            // The changed release has no `fax`, so the check reports every run that waits for it.
+            if workflow.key.parts[0] == "queue" {
+                _ = try await workflow.next("read \(number)", from: \.mail, \.fax)
+            } else {
+                _ = try await workflow.next("read \(number)", from: \.mail)
+            }
             try await workflow.turn("count \(number)") { $0.state.deliveries += 1 }
         }
     }
