@@ -137,8 +137,7 @@ final class ClusterLab: Sendable {
         if !asksOwners { configuration.controller?.handoverTicks = 0 }
         configuration.controller?.planTicks = 2
         configuration.controller?.downGraceTicks = 20
-        // With a delay, ownership would move to a returning node after the map has looked settled.
-        configuration.controller?.stableTicks = 0
+        configuration.controller?.stableTicks = 5
         configuration.controller?.settleTicks = 5
         configuration.replication = replication
         configuration.formats = formats

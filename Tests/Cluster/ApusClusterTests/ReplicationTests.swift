@@ -238,7 +238,10 @@ struct ReplicationTests {
         }
 
         try await running.start(dying)
-        let again = try await running.waitUntilSettled(3)
+        // The node regains its replicas first, and ownership only once it is stable.
+        let again = try await running.waitForMap("the returned node owns partitions") { map in
+            ClusterLab.isSettled(map, nodes: 3) && map.partitions.contains { $0.owner?.node == dead.id }
+        }
         #expect(again[dead.id]?.incarnation ?? dead.incarnation > dead.incarnation)
         for (number, partition) in again.partitions.enumerated() {
             let id = PartitionID(number)
