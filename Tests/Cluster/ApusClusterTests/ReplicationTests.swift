@@ -59,6 +59,13 @@ struct ReplicationTests {
             }
         }
 
+        /// Waits for the last move. A returning node regains its replicas first, and ownership later.
+        func waitUntilReturned(_ node: NodeID) async throws -> ClusterMap {
+            try await waitForMap("the returned node owns partitions") { map in
+                ClusterLab.isSettled(map, nodes: 3) && map.partitions.contains { $0.owner?.node == node }
+            }
+        }
+
         /// Crashes a node and declares it down as an operator would.
         func failNode(_ node: NodeState) async throws {
             await members.removeValue(forKey: Int(node.id.rawValue))?.abandon()
@@ -238,10 +245,7 @@ struct ReplicationTests {
         }
 
         try await running.start(dying)
-        // The node regains its replicas first, and ownership only once it is stable.
-        let again = try await running.waitForMap("the returned node owns partitions") { map in
-            ClusterLab.isSettled(map, nodes: 3) && map.partitions.contains { $0.owner?.node == dead.id }
-        }
+        let again = try await running.waitUntilReturned(dead.id)
         #expect(again[dead.id]?.incarnation ?? dead.incarnation > dead.incarnation)
         for (number, partition) in again.partitions.enumerated() {
             let id = PartitionID(number)
@@ -382,7 +386,7 @@ struct ReplicationTests {
             try #require(round < 2_000, "the journals keep everything")
         }
         try await running.start(3, journalBytesMax: 64 << 10)
-        let again = try await running.waitUntilSettled(3)
+        let again = try await running.waitUntilReturned(ClusterLab.node(3))
         let back = try #require(running.hosts[3]).store
         var copies = 0
         for (number, partition) in again.partitions.enumerated()
