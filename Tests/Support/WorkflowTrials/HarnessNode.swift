@@ -260,15 +260,16 @@ package final class HarnessNode<R: Registry>: Sendable {
     /// Advances the clock until the run ends, is blocked, or waits for a message.
     package func settle(_ kind: String, _ key: String) async throws -> Description {
         var leap = Duration.milliseconds(100)
-        var stalledIncarnation: Int?
+        var stalledLooks: [Int: Int] = [:]
         for _ in 0..<200_000 {
             let found = try await describe(kind, key)
             switch found.status {
             // The run is waiting for another actor's reply. Keep polling, because the reply arrives without
             // advancing the clock.
             case "waiting" where found.waitingFor.hasPrefix("the answer"): break
-            // A restarted node can answer its first request one round before it wakes a stalled run.
-            case "stalled" where stalledIncarnation != incarnationCount: stalledIncarnation = incarnationCount
+            // A restarted node can answer requests for several rounds before it wakes a stalled run.
+            case "stalled" where stalledLooks[incarnationCount, default: 0] < 40:
+                stalledLooks[incarnationCount, default: 0] += 1
             case "completed", "failed", "cancelled", "stalled", "paused", "parked", "quarantined", "waiting":
                 return found
             case "sleeping", "retrying", "rollingBack":

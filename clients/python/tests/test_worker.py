@@ -411,7 +411,16 @@ def test_a_worker_leaves_a_frozen_node(fake, task, monkeypatch):
 
     monkeypatch.setattr("apus._session.STREAM_SILENCE_SECONDS", 600)
     fake.replies = [freeze]
-    with FakeNode() as other, working([fake.url, other.url], task, lambda job, input: None):
-        wait_until(lambda: other.requests)
-        thaw.set()
-        assert (len(fake.requests), other.requests[0].path) == (1, f"/v2/actors/apus-task/{task}/work")
+    counts = []
+
+    def count_and_freeze(request):
+        # The worker may return to the first node later, so count when it leaves.
+        counts.append(len(fake.requests))
+        freeze(request)
+
+    with FakeNode() as other:
+        other.replies = [count_and_freeze]
+        with working([fake.url, other.url], task, lambda job, input: None):
+            wait_until(lambda: counts)
+            thaw.set()
+            assert (counts, other.requests[0].path) == ([1], f"/v2/actors/apus-task/{task}/work")
