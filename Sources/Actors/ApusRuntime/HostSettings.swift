@@ -23,6 +23,8 @@ package struct HostSettings: Sendable {
     /// The maximum number of steps that wait for a limit or for node capacity, divided evenly among the
     /// shards. Beyond that, new actors are rejected with `node.overloaded`.
     package var waitingStepsMax = 5_000_000
+    /// The lower maximum that applies before format version 5, when every waiting step is in memory.
+    package var unpagedStepsMax: Int = 1_000_000
     /// The number of waiting steps that a shard, and the limits of each partition, keep in memory. From
     /// format version 5, further steps are only on disk.
     package var residentWaitersMax: Int = 1_024

@@ -25,15 +25,6 @@ package struct MemberConfiguration: Sendable {
     package var consensusDirectory: String
     /// The settings for the leader's automatic decisions, or nil to leave all decisions to the operator.
     package var controller: Controller.Settings? = Controller.Settings()
-    /// The limits on concurrent partition moves. The defaults are high because most partitions are small,
-    /// and a node must not run out of transfers between two plans. `SnapshotDriver` limits large transfers.
-    package var moveLimits = {
-        var limits = Planner.Limits()
-        limits.transfersMax = 512
-        limits.transfersPerNodeMax = 128
-        limits.promotionsMax = 64
-        return limits
-    }()
     package var replication = ReplicationSettings()
     /// The format versions with which the cluster was bootstrapped.
     package var formats = FormatVersions(journal: 1, map: 1)
@@ -249,7 +240,7 @@ package final class ClusterMember: Sendable {
                 lastIncarnation: identity.incarnation, profile: profile, formats: .newestSupported),
             state: state, peers: configuration.peers,
             controller: configuration.controller.map {
-                Controller(me: replica, settings: $0, planner: Planner(limits: configuration.moveLimits))
+                Controller(me: replica, settings: $0, planner: Planner(limits: .production))
             }, seed: seed,
             logger: logger, persistIncarnation: { try store.recordIncarnation($0.incarnation) },
             onRegistered: { router.didRegister($0, $1) },

@@ -33,9 +33,7 @@ package struct ControlPlaneLoad {
         settings.extremes.latePercent = 0
         settings.extremes.awaitTicks = Controller.Settings().downGraceTicks
         settings.extremes.raftHeartbeatTicks = 3
-        settings.extremes.moveLimits.transfersMax = 512
-        settings.extremes.moveLimits.transfersPerNodeMax = 128
-        settings.extremes.moveLimits.promotionsMax = 64
+        settings.extremes.moveLimits = .production
         let simulation = try Simulation(settings)
         let map = try simulation.advance { map in
             map.nodes.allSatisfy(\.isUp) && simulation.servesAll(map)

@@ -43,9 +43,10 @@ extension HostSettings {
     /// Set `shards` first.
     package mutating func fit(memoryBytes: Int) {
         memoryBytesMax = memoryBytes
-        // Budget a quarter of the memory each for running steps and in-memory actors.
+        // Budget a quarter of the memory each for running steps, waiting steps and in-memory actors.
         let share = memoryBytes / 4
         runningStepsMax = min(runningStepsMax, max(1, share / (32 << 10)))
+        unpagedStepsMax = min(unpagedStepsMax, max(1, share / 512))
         liveActorsMax = min(liveActorsMax, max(1, share / (8 << 10) / shards))
         backlogBytesMax = min(backlogBytesMax, memoryBytes / 8)
     }

@@ -31,7 +31,9 @@ final class StepCapacity {
 
     /// This shard's share of `HostSettings.runningStepsMax`.
     private let runningMax: Int
-    private let waitingMax: Int
+    private let pagedWaitingMax: Int
+    private let unpagedWaitingMax: Int
+    private let store: any HostStore
     /// The current limit on running attempts. It can be lower than `runningMax` while memory is short.
     private var runningLimit: Int
     private(set) var isShortOfMemory = false
@@ -52,11 +54,15 @@ final class StepCapacity {
     var dirtyPartitions: [OwnedPartition] = []
     let deferredStarts = DeferredStarts()
 
-    init(_ settings: HostSettings) {
+    init(_ settings: HostSettings, store: any HostStore) {
+        self.store = store
         runningMax = max(1, settings.runningStepsMax / settings.shards)
-        waitingMax = max(1, settings.waitingStepsMax / settings.shards)
+        pagedWaitingMax = max(1, settings.waitingStepsMax / settings.shards)
+        unpagedWaitingMax = min(pagedWaitingMax, max(1, settings.unpagedStepsMax / settings.shards))
         runningLimit = runningMax
     }
+
+    private var waitingMax: Int { store.formatVersion >= .v5 ? pagedWaitingMax : unpagedWaitingMax }
 
     /// Whether capacity is available and no other step is queued for it.
     var hasRoom: Bool { nodeWaiterCount == 0 && runningCount + offeredCount < runningLimit }

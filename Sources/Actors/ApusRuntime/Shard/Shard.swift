@@ -55,7 +55,7 @@ final class Shard: @unchecked Sendable {
         self.settings = settings
         self.logger = logger
         time = ShardTime(clock)
-        liveActors = LiveActors(StepCapacity(settings))
+        liveActors = LiveActors(StepCapacity(settings, store: store))
         let seed = settings.steppedSeed.map { ~$0 &+ UInt64(index) }
         generator = SplitMix64(seed: seed ?? UInt64.random(in: .min ... .max))
     }

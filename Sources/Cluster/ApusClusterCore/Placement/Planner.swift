@@ -35,6 +35,16 @@ package struct Planner: Sendable {
         package var scatterNodesMin = 21
 
         package init() {}
+
+        /// The limits of a real cluster. They are high because most partitions are small, and a node must not
+        /// run out of transfers between two plans. `SnapshotDriver` limits large transfers.
+        package static let production: Limits = {
+            var limits: Limits = Limits()
+            limits.transfersMax = 512
+            limits.transfersPerNodeMax = 128
+            limits.promotionsMax = 64
+            return limits
+        }()
     }
 
     /// Information about node availability that the `Controller` tracks outside the partition map.

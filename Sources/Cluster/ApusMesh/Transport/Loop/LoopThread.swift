@@ -80,6 +80,7 @@ package final class LoopThread: @unchecked Sendable {
         precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")
         startedAt = uv_now(loop)
         // Any thread may write to a reset connection, which must fail instead of killing the process.
+        // SwiftNIO ignores the signal in the same way on Linux.
         signal(SIGPIPE, SIG_IGN)
         let me = Unmanaged.passUnretained(self).toOpaque()
         uv_async_init(loop, wakeUpHandle) { LoopThread.fromContext($0?.pointee.data)?.collectQueuedWork() }
