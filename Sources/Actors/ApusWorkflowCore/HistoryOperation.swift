@@ -1,0 +1,222 @@
+import ApusBase
+
+/// The recorded data of an operation.
+///
+/// Large and rare cases are indirect, because each entry in memory is as large as the largest case.
+package enum HistoryOperation: Hashable, Sendable {
+    /// A step. `attempts` includes attempts interrupted by a crash, and `failures` holds only the most recent
+    /// failures.
+    case step(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
+    case turn(TurnState)
+    case sleep(until: UInt64, done: Bool)
+    /// A wait for messages. `taken` is nil while the wait is pending, and empty if it timed out.
+    case next(deadline: UInt64?, taken: [TakenMessage]?)
+    /// A loop, with its current iteration and that iteration's initial state. `result` is set once it ends.
+    case loop(iteration: UInt64, state: [UInt8], result: [UInt8]?)
+    case completion(message: UInt64)
+    /// A call to another actor, which waits for the response until the deadline.
+    indirect case call(SentMessage, deadline: UInt64?, CallState)
+    indirect case send(SentMessage)
+    /// A finished join, with its branches in declaration order.
+    case join([BranchRecord])
+    /// A finished race, in which at most one branch completed.
+    case race([BranchRecord])
+    /// A step's compensation. It is recorded like a step, and is pending until it has run.
+    case rollback(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
+    /// A checkpoint, which discards the compensations of earlier steps.
+    case checkpoint
+    /// A finished `attempt` scope, with its failure or nil if it succeeded.
+    indirect case attempt(FailureRecord?)
+    /// The start time and initial state of an iteration, kept while it has pending compensations.
+    case iteration(startedAt: UInt64, state: [UInt8])
+    /// The code version that the run follows from this point.
+    case version(UInt64)
+    /// The items of the enclosing `forEach`.
+    indirect case items(FanOutItems)
+
+    package var kind: OperationKind {
+        switch self {
+        case .step: .step
+        case .turn: .turn
+        case .sleep: .sleep
+        case .next: .next
+        case .loop: .loop
+        case .completion: .completion
+        case .call: .call
+        case .send: .send
+        case .join: .join
+        case .race: .race
+        case .rollback: .rollback
+        case .checkpoint: .checkpoint
+        case .attempt: .attempt
+        case .iteration: .iteration
+        case .version: .version
+        case .items: .items
+        }
+    }
+
+    /// The oldest format version that can represent this operation.
+    var version: UInt8 {
+        switch self {
+        case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
+        case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
+        case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.deliveryCount != 1 } ? 2 : 1
+        case .step(_, _, let failures, _) where failures.last?.checkpoint != nil: 13
+        case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
+        case .step(.uncommitted, _, _, _), .rollback(.uncommitted, _, _, _): 6
+        case .step(.failed(let failure, _), _, _, _), .rollback(.failed(let failure, _), _, _, _),
+            .turn(.failed(let failure)):
+            failure.value == nil ? kind.firstVersion : 8
+        default: kind.firstVersion
+        }
+    }
+
+    func write(to writer: inout ByteWriter, _ version: UInt8) {
+        switch self {
+        case .step(let state, let attempts, let failures, let startedAt),
+            .rollback(let state, let attempts, let failures, let startedAt):
+            writer.varint(attempts)
+            writer.varint(startedAt)
+            writer.varint(failures.count)
+            for failure in failures { failure.write(to: &writer, version) }
+            state.write(to: &writer, version)
+        case .turn(.completed(let value)):
+            writer.byte(0)
+            writer.blob(value)
+        case .turn(.failed(let failure)):
+            writer.byte(failure.value == nil ? 1 : 2)
+            failure.writeWithValue(to: &writer)
+        case .sleep(let until, let done):
+            writer.varint(until)
+            writer.bool(done)
+        case .next(let deadline, let taken):
+            writer.optional(deadline) { $0.varint($1) }
+            writer.optional(taken) { writer, messages in
+                writer.varint(messages.count)
+                for message in messages { message.write(to: &writer, version) }
+            }
+        case .loop(let iteration, let state, let result):
+            writer.varint(iteration)
+            writer.blob(state)
+            writer.optional(result) { $0.blob($1) }
+        case .completion(let message):
+            writer.varint(message)
+        case .call(let sent, let deadline, let state):
+            sent.write(to: &writer)
+            writer.optional(deadline) { $0.varint($1) }
+            switch state {
+            case .waiting: writer.byte(0)
+            case .answered(let reply):
+                writer.byte(1)
+                writer.blob(reply)
+            case .timedOut: writer.byte(2)
+            }
+        case .send(let sent):
+            sent.write(to: &writer)
+        case .join(let branches), .race(let branches):
+            writer.varint(branches.count)
+            for branch in branches { branch.write(to: &writer) }
+        case .checkpoint: break
+        case .attempt(let failure): writer.optional(failure) { $1.write(to: &$0) }
+        case .iteration(let startedAt, let state):
+            writer.varint(startedAt)
+            writer.blob(state)
+        case .version(let number): writer.varint(number)
+        case .items(let items): items.write(to: &writer)
+        }
+    }
+
+    static func read(
+        _ kind: OperationKind, _ reader: inout ByteReader, _ version: UInt8
+    ) throws(WireError) -> HistoryOperation {
+        switch kind {
+        case .step:
+            let step = try readStep(&reader, version)
+            return .step(
+                step.state, attempts: step.attempts, failures: step.failures, startedAt: step.startedAt)
+        case .rollback:
+            let step = try readStep(&reader, version)
+            return .rollback(
+                step.state, attempts: step.attempts, failures: step.failures, startedAt: step.startedAt)
+        case .turn:
+            switch try reader.byte() {
+            case 0: return .turn(.completed(value: try reader.blob()))
+            case 1: return .turn(.failed(try FailureRecord.read(&reader)))
+            case 2 where version > 7: return .turn(.failed(try FailureRecord.readWithValue(&reader)))
+            case let tag: throw .unknown(what: "turn state", value: UInt64(tag))
+            }
+        case .sleep:
+            let until = try reader.varint()
+            return .sleep(until: until, done: try reader.bool())
+        case .next:
+            let deadline = try reader.optional { reader throws(WireError) in try reader.varint() }
+            let taken = try reader.optional { reader throws(WireError) in
+                let count = try reader.count("taken messages", limit: 100_000)
+                var messages: [TakenMessage] = []
+                for _ in 0..<count { messages.append(try TakenMessage.read(&reader, version)) }
+                return messages
+            }
+            return .next(deadline: deadline, taken: taken)
+        case .loop:
+            let iteration = try reader.varint().validatedCounter("an iteration")
+            let state = try reader.blob()
+            let result = try reader.optional { reader throws(WireError) in try reader.blob() }
+            return .loop(iteration: iteration, state: state, result: result)
+        case .completion: return .completion(message: try reader.varint())
+        case .call:
+            let sent = try SentMessage.read(&reader)
+            let deadline = try reader.optional { reader throws(WireError) in try reader.varint() }
+            switch try reader.byte() {
+            case 0: return .call(sent, deadline: deadline, .waiting)
+            case 1: return .call(sent, deadline: deadline, .answered(try reader.blob()))
+            case 2: return .call(sent, deadline: deadline, .timedOut)
+            case let tag: throw .unknown(what: "call state", value: UInt64(tag))
+            }
+        case .send: return .send(try SentMessage.read(&reader))
+        case .join: return .join(try BranchRecord.readAll(&reader))
+        case .race: return .race(try BranchRecord.readAll(&reader))
+        case .checkpoint: return .checkpoint
+        case .items: return .items(try FanOutItems(from: &reader))
+        case .attempt:
+            return .attempt(
+                try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) })
+        case .iteration:
+            let startedAt = try reader.varint()
+            return .iteration(startedAt: startedAt, state: try reader.blob())
+        case .version: return .version(try reader.varint().validatedCounter("a version of the code"))
+        }
+    }
+
+    private static func readStep(
+        _ reader: inout ByteReader, _ version: UInt8
+    ) throws(WireError) -> (
+        state: StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64
+    ) {
+        let attempts = try reader.varint().validatedCounter("a step's attempts")
+        let startedAt = try reader.varint()
+        let count = try reader.count("failed attempts", limit: HistoryEntry.failuresMax)
+        var failures: [AttemptRecord] = []
+        for _ in 0..<count { failures.append(try AttemptRecord(from: &reader, version)) }
+        let state: StepState
+        switch try reader.byte() {
+        case 0: state = .completed(value: try reader.blob())
+        case 1:
+            let at = try reader.varint()
+            let interruptions =
+                version > 3 ? try reader.varint().validatedCounter("a step's interruptions") : 0
+            state = .retrying(at: at, interruptions: interruptions)
+        case 2:
+            let failure = try FailureRecord.read(&reader)
+            state = .failed(failure, timedOut: try reader.bool())
+        case 3: state = .started
+        case 5 where version > 7:
+            let failure = try FailureRecord.readWithValue(&reader)
+            state = .failed(failure, timedOut: try reader.bool())
+        case 4 where version > 5:
+            let value = try reader.blob()
+            state = .uncommitted(value: value, try FailureRecord.read(&reader))
+        case let tag: throw .unknown(what: "step state", value: UInt64(tag))
+        }
+        return (state, attempts, failures, startedAt)
+    }
+}

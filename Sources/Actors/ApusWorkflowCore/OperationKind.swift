@@ -1,0 +1,26 @@
+/// The kinds of operation in a run's history.
+package enum OperationKind: UInt8, Sendable, CaseIterable {
+    case step = 1, turn, sleep, next, loop, completion, call, send, join, race, rollback,
+        checkpoint, attempt, iteration, version, items
+
+    /// Whether entries of this kind are used only for replay, and are omitted when the history is displayed.
+    package var isHidden: Bool { self == .iteration || self == .items }
+    /// Whether entries of this kind annotate another operation rather than being workflow operations
+    /// themselves.
+    var isAttachment: Bool { self == .completion || self == .rollback || self == .items }
+    /// Whether operations of this kind contain other operations.
+    var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
+    /// Whether a replay must visit entries of this kind.
+    var isVisitedByCode: Bool { !isAttachment && self != .iteration }
+
+    /// The format version that introduced this kind.
+    var firstVersion: UInt8 {
+        switch self {
+        case .step, .turn, .sleep, .next, .loop, .completion: 1
+        case .call, .send: 3
+        case .join, .race, .rollback, .checkpoint, .attempt, .iteration: 5
+        case .version: 7
+        case .items: 12
+        }
+    }
+}
