@@ -130,14 +130,7 @@ package enum HistoryOperation: Hashable, Sendable {
         _ kind: OperationKind, _ reader: inout ByteReader, _ version: UInt8
     ) throws(WireError) -> HistoryOperation {
         switch kind {
-        case .step:
-            let step = try readStep(&reader, version)
-            return .step(
-                step.state, attempts: step.attempts, failures: step.failures, startedAt: step.startedAt)
-        case .rollback:
-            let step = try readStep(&reader, version)
-            return .rollback(
-                step.state, attempts: step.attempts, failures: step.failures, startedAt: step.startedAt)
+        case .step, .rollback: return try readStep(kind, &reader, version)
         case .turn:
             switch try reader.byte() {
             case 0: return .turn(.completed(value: try reader.blob()))
@@ -188,10 +181,8 @@ package enum HistoryOperation: Hashable, Sendable {
     }
 
     private static func readStep(
-        _ reader: inout ByteReader, _ version: UInt8
-    ) throws(WireError) -> (
-        state: StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64
-    ) {
+        _ kind: OperationKind, _ reader: inout ByteReader, _ version: UInt8
+    ) throws(WireError) -> HistoryOperation {
         let attempts = try reader.varint().validatedCounter("a step's attempts")
         let startedAt = try reader.varint()
         let count = try reader.count("failed attempts", limit: HistoryEntry.failuresMax)
@@ -217,6 +208,8 @@ package enum HistoryOperation: Hashable, Sendable {
             state = .uncommitted(value: value, try FailureRecord.read(&reader))
         case let tag: throw .unknown(what: "step state", value: UInt64(tag))
         }
-        return (state, attempts, failures, startedAt)
+        return kind == .step
+            ? .step(state, attempts: attempts, failures: failures, startedAt: startedAt)
+            : .rollback(state, attempts: attempts, failures: failures, startedAt: startedAt)
     }
 }

@@ -30,6 +30,17 @@ extension WorkflowCore {
         return false
     }
 
+    /// Throws if the code has skipped a `version` call that preceded `operation` in its scope (W109).
+    /// Visited calls are dropped, so that a whole replay examines each of them once.
+    mutating func checkVersions(before operation: Int32) throws(Divergence) {
+        let scope: Int32 = items[Int(operation)].parent
+        unreachedVersions[scope] = unreachedVersions[scope]?.drop { items[Int($0)].isVisited }
+        guard let oldest = unreachedVersions[scope]?.first,
+            firstSequence(under: oldest) < firstSequence(under: operation)
+        else { return }
+        throw Divergence(path: path(of: node(scope)), reason: .unvisited([label(of: oldest)]))
+    }
+
     /// Skips an operation that was removed from the code, if an earlier version recorded it.
     package mutating func skipRemoved(
         _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool = false

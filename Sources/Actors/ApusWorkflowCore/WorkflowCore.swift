@@ -44,6 +44,8 @@ package struct WorkflowCore: Sendable {
     var removedAttempts: [Node: HistoryPath] = [:]
     /// The names that `removed` and `formerly:` have reserved in this execution, by the index of their scope.
     var reservedNames: [Int32: Set<String>] = [:]
+    /// The restored `version` calls, oldest first, by the index of their scope. See `checkVersions`.
+    var unreachedVersions: [Int32: ArraySlice<Int32>] = [:]
     package private(set) var nextSequence: UInt64 = 1
     /// The node indexes of pending compensations, by sequence number.
     var dueRollbacks: [UInt64: Int32] = [:]
@@ -80,7 +82,7 @@ package struct WorkflowCore: Sendable {
         for entry in entries { restore(entry) }
     }
 
-    /// Loads one stored entry. All entries must be loaded before the code starts.
+    /// Loads one stored entry. All entries must be loaded, in sequence order, before the code starts.
     package mutating func restore(_ entry: HistoryEntry) {
         var index: Int32 = 0
         let components = entry.path.components
@@ -98,6 +100,9 @@ package struct WorkflowCore: Sendable {
         items[Int(index)].entry = entry
         indexCall(entry.operation, index)
         indexRollback(entry, index)
+        if case .version = entry.operation {
+            unreachedVersions[items[Int(index)].parent, default: []].append(index)
+        }
         entryCount += 1
         if entry.operation.kind.isVisitedByCode { unvisitedEntryCount += 1 }
         nextSequence = max(nextSequence, entry.sequence + 1)
@@ -115,17 +120,10 @@ package struct WorkflowCore: Sendable {
             guard !items[Int(child)].isVisited else {
                 throw Divergence(
                     reusing: path(of: node), first: items[Int(child)].entry?.operation.kind, again: kind,
-                    after: lastVisited(in: parent))
+                    after: lastVisited(in: parent).map { "\(items[Int($0)].component)" })
             }
-            if items[Int(parent)].unvisitedChildCount > 1, items[Int(child)].entry?.operation.isOpen ?? true {
-                // Code that ignores a recorded `version` must not continue the work that it selected (W109).
-                for other in items[Int(parent)].children.values.sorted() where !items[Int(other)].isVisited {
-                    guard let entry = items[Int(other)].entry, entry.operation.kind == .version,
-                        entry.sequence < firstSequence(under: child)
-                    else { continue }
-                    let marker: String = "version \(items[Int(other)].component)"
-                    throw Divergence(path: path(of: scope), reason: .unvisited([marker]))
-                }
+            if !unreachedVersions.isEmpty, items[Int(child)].entry?.operation.isOpen ?? true {
+                try checkVersions(before: child)
             }
             items[Int(child)].isVisited = true
             guard let entry = items[Int(child)].entry else {
@@ -155,7 +153,7 @@ package struct WorkflowCore: Sendable {
         return (node(child), nil)
     }
 
-    private func checkNewOperation(
+    private mutating func checkNewOperation(
         _ component: PathComponent, kind: OperationKind, under parent: Int32
     ) throws(Divergence) {
         if !reservedNames.isEmpty, case .name(let name) = component,
@@ -164,6 +162,7 @@ package struct WorkflowCore: Sendable {
             throw Divergence(path: path(of: component, under: parent), reason: .nameReserved)
         }
         if kind != .completion, items[Int(parent)].unvisitedChildCount > 0 {
+            if let last = lastVisited(in: parent) { try checkVersions(before: last) }
             throw Divergence(
                 path: path(of: component, under: parent),
                 reason: .unexpected(asked: kind, recorded: unvisitedNames(under: parent)))
@@ -343,13 +342,9 @@ package struct WorkflowCore: Sendable {
     /// Marks the iterations before `first` as visited. Replays skip them, and they are retained only for
     /// inspection.
     package mutating func skipIterations(of loop: Node, before first: UInt64) {
-        for (component, child) in items[Int(loop.index)].children {
+        for component in items[Int(loop.index)].children.keys {
             guard case .iteration(let number) = component, number < first else { continue }
-            if !items[Int(child)].isVisited {
-                items[Int(child)].isVisited = true
-                items[Int(loop.index)].unvisitedChildCount -= 1
-            }
-            skip(child)
+            skip(enter(component, of: loop).index)
         }
     }
 
@@ -373,11 +368,10 @@ package struct WorkflowCore: Sendable {
         HistoryPath(path(of: node(parent)).components + [component])
     }
 
-    /// Returns the name of the last recorded operation that the code has visited in a scope.
-    private func lastVisited(in parent: Int32) -> String? {
-        items[Int(parent)].children.filter { items[Int($0.value)].isVisited }
-            .max { items[Int($0.value)].entry?.sequence ?? 0 < items[Int($1.value)].entry?.sequence ?? 0 }
-            .map { "\($0.key)" }
+    /// Returns the last recorded operation that the code has visited in a scope.
+    private func lastVisited(in parent: Int32) -> Int32? {
+        items[Int(parent)].children.values.filter { items[Int($0)].isVisited }
+            .max { items[Int($0)].entry?.sequence ?? 0 < items[Int($1)].entry?.sequence ?? 0 }
     }
 
     /// All retained entries in the order of their sequence numbers.
@@ -424,6 +418,7 @@ package struct WorkflowCore: Sendable {
         }
         branches[index] = nil
         if !reservedNames.isEmpty { reservedNames[index] = nil }
+        if !unreachedVersions.isEmpty { unreachedVersions[index] = nil }
         items[Int(index)] = Item(
             component: .name(""), parent: -1, entry: nil, isVisited: true, depth: 0,
             generation: items[Int(index)].generation &+ 1)
@@ -456,17 +451,17 @@ package struct WorkflowCore: Sendable {
         items[Int(index)].children.values
             .filter { !items[Int($0)].isVisited }
             .sorted { firstSequence(under: $0) < firstSequence(under: $1) }
-            .prefix(5)
-            .map { child in
-                let kind = items[Int(child)].entry.map { "\($0.operation.kind) " } ?? ""
-                return kind + items[Int(child)].component.description
-            }
+            .prefix(5).map(label(of:))
+    }
+
+    /// Returns the kind and name of an operation, for an error message.
+    func label(of index: Int32) -> String {
+        (items[Int(index)].entry.map { "\($0.operation.kind) " } ?? "") + "\(items[Int(index)].component)"
     }
 
     /// Returns the smallest sequence number in a subtree, which orders it by when the code first reached it.
     func firstSequence(under index: Int32) -> UInt64 {
-        items[Int(index)].children.values.map { firstSequence(under: $0) }
-            .min(by: <).map { min($0, items[Int(index)].entry?.sequence ?? .max) }
-            ?? items[Int(index)].entry?.sequence ?? .max
+        let own: UInt64 = items[Int(index)].entry?.sequence ?? .max
+        return items[Int(index)].children.values.reduce(own) { min($0, firstSequence(under: $1)) }
     }
 }

@@ -102,6 +102,35 @@ struct WorkflowCoreTests {
         }
     }
 
+    @Test("W109: a replay stalls exactly at an unfinished or new operation behind a skipped `version`")
+    func skippedVersionsAreDetected() {
+        let operations: [HistoryOperation] = [.version(2), .sleep(until: 1, done: false), Self.completedStep]
+        // Try every history of four operations, with every subset of its `version` calls skipped.
+        for (shape, skips) in (0..<81).flatMap({ shape in (0..<16).map { (shape, $0) } }) {
+            let history = [1, 3, 9, 27].map { operations[shape / $0 % 3] }
+            var core = WorkflowCore(startedAt: 0)
+            for (index, operation) in history.enumerated() {
+                let path = HistoryPath([.name("\(index)")])
+                core.restore(
+                    HistoryEntry(sequence: UInt64(index) + 1, path: path, recordedAt: 1, operation: operation)
+                )
+            }
+            let skipped = history.indices.filter { history[$0].kind == .version && skips >> $0 & 1 == 1 }
+            let visited = history.indices.filter { !skipped.contains($0) }
+            let behind = visited.filter { $0 > skipped.first ?? .max }
+            var stall: (index: Int, reason: Divergence.Reason)?
+            for index in visited + [4] where stall == nil {
+                do {
+                    _ = try core.visit(
+                        .name("\(index)"), kind: index < 4 ? history[index].kind : .next, in: .root)
+                } catch { stall = (index, error.reason) }
+            }
+            let expected = behind.first { history[$0].isOpen } ?? (skipped.isEmpty ? nil : 4)
+            let isNamed = behind.isEmpty || stall?.reason == .unvisited(["version \(skipped[0])"])
+            #expect(stall?.index == expected && isNamed, "\(history), skipping \(skipped)")
+        }
+    }
+
     @Test("W40: iterations are entered, pruned and skipped without reusing sequence numbers")
     func iterationsNeverReuseSequences() throws {
         var core = WorkflowCore(startedAt: 0)
