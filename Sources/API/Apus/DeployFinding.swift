@@ -16,11 +16,23 @@ package struct DeployFinding: Hashable, Sendable {
     package private(set) var severity: Severity
     private var rollbackReason: String
     private var rollbackSeverity: Severity
+    /// The stored property that the code does not read, if that is the finding.
+    private var unreadPath: String?
 
     /// The finding to report if the code is an earlier release, which the operator must not change.
     package var inRollback: DeployFinding {
         var finding: DeployFinding = self
         (finding.reason, finding.severity) = (rollbackReason, rollbackSeverity)
+        return finding
+    }
+
+    /// The finding for a value that a run, message or schedule has yet to use. The later release may depend
+    /// on an unread property, and a deploy cannot repair the effects of continuing without it.
+    package var inPendingWork: DeployFinding {
+        guard let unreadPath else { return self }
+        var finding: DeployFinding = self
+        finding.rollbackReason += "; the work continues without this value"
+        finding.rollbackSeverity = .undecided(unreadPath)
         return finding
     }
 
@@ -96,14 +108,16 @@ package struct DeployFinding: Hashable, Sendable {
         let text = "the code does not read \"\(path)\" in \(subject)"
         let doubt = ", and finds no \(missing.sorted()); if that is a rename, the code reads nil or a default"
         self = missing.isEmpty ? Self(text, .warning) : Self(text + doubt, .undecided(path))
+        unreadPath = path
     }
 
     /// Turns an unread property into a problem, because a state must declare its removals. A rollback cannot.
     private func inState(_ type: Any.Type, _ path: String, isKept: Bool) -> DeployFinding {
         let name = type is any DurableState.Type ? "\(type)" : "\(type), which must be a DurableState"
         let fate = isKept ? "is kept" : "is set aside if its object changes, because that has no `id` or key"
-        var finding = Self("\(reason); unless this is a rollback, \(Self.remedy(forUnread: path, in: name))")
-        (finding.rollbackReason, finding.rollbackSeverity) = ("\(reason); the stored value \(fate)", severity)
+        var finding: DeployFinding = self
+        finding.reason += "; unless this is a rollback, \(Self.remedy(forUnread: path, in: name))"
+        (finding.rollbackReason, finding.severity) = ("\(reason); the stored value \(fate)", .problem)
         return finding
     }
 }

@@ -38,7 +38,7 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
             reportFinding(
                 DeployFinding("the replay requests \(recorded)", .compatible(resolves: "\(recorded)")))
             DeployFinding.findings(in: value.json, as: type, subject: "the recorded error of \"\(step)\"")
-                .forEach(reportFinding)
+                .map(\.inPendingWork).forEach(reportFinding)
         } else if let reportFinding, decode() != nil || !recorded.exists(alsoIn: asked.module) {
             let reason = "a step failed with \(recorded), but the replay does not request that type"
             let advice = "if you renamed, moved or replaced it, call `error(as:)` with both types"

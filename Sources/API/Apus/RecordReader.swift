@@ -39,7 +39,7 @@ struct RecordReader: Sendable {
         let subject = "\(isLoopState ? "the state of the loop" : "the recorded value of") \"\(name)\""
         let coding: StateCoding? = isLoopState ? .shared(for: type) : nil
         DeployFinding.findings(in: bytes, as: type, subject: subject, state: coding, isResult: isResult)
-            .forEach(report)
+            .map(\.inPendingWork).forEach(report)
     }
 
     /// Returns the result of `decode`. If decoding fails, stalls the run and throws.

@@ -54,7 +54,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         switch reason {
         case .nameReused, .nameReserved, .limit, .attemptRemoved: mismatch
         case _ where isCodeUnchanged: "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
-        default: advice.map { "\(mismatch); \($0); after a rollback, deploy the later release" } ?? mismatch
+        default: advice.map { "\(mismatch); after a rollback, deploy the later release; \($0)" } ?? mismatch
         }
     }
 

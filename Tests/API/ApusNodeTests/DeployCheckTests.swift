@@ -58,6 +58,19 @@ private struct ChangedRegistry: Registry { var shelf = Shelf<Int, NoState>() }
 
 @Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
 struct DeployCheckTests {
+    private func copyData(of node: Node, through backups: String, to copy: String) async throws {
+        // Save the umask to restore it later. Backup commands change it for every test in this process.
+        let mask = umask(0o077)
+        for arguments in [
+            ["create", "--to", backups, "--node", "127.0.0.1:\(node.port)"],
+            ["restore", backups, "--data", copy],
+        ] {
+            var command = try OperatorCommand.parseAsRoot(["backup"] + arguments) as? any AsyncParsableCommand
+            try await command?.run()
+        }
+        umask(mask)
+    }
+
     @Test("The check reports exactly the actors whose data the new program cannot use")
     func checkReportsIncompatibleActors() async throws {
         let directory = NSTemporaryDirectory() + "apus-\(UUID())"
@@ -78,16 +91,7 @@ struct DeployCheckTests {
         }
         await client.close()
         let (backups, copy) = ("\(directory)/backups", "\(directory)/copy")
-        // Save the umask to restore it later. Backup commands change it for every test in this process.
-        let mask = umask(0o077)
-        for arguments in [
-            ["create", "--to", backups, "--node", "127.0.0.1:\(node.port)"],
-            ["restore", backups, "--data", copy],
-        ] {
-            var command = try OperatorCommand.parseAsRoot(["backup"] + arguments) as? any AsyncParsableCommand
-            try await command?.run()
-        }
-        umask(mask)
+        try await copyData(of: node, through: backups, to: copy)
         try await node.stop()
 
         func check(
@@ -111,7 +115,10 @@ struct DeployCheckTests {
         edited.shelf.migrations = [SQL(text: accepted, parameters: [])]
         #expect(try await check(edited).hasPassed)
         let rollback = try await check(Earlier(), isRollback: true)
-        #expect(rollback.hasPassed && rollback.warnings?.map(\.examples) == [["shelf/loop"]])
+        #expect(rollback.undecidedCount == 1 && rollback.problems.map(\.examples) == [["shelf/loop"]])
+        #expect(rollback.problems.first?.reason.contains("let the work end first") == true)
+        let emergency = try await check(Earlier(), isRollback: true, accept: ["page"])
+        #expect(emergency.hasPassed && emergency.warnings?.map(\.examples) == [["shelf/loop"]])
         let renamed = try await check(Renamed(), isRollback: true, accept: ["leaf"])
         #expect(renamed.problems.map { $0.reason.hasSuffix("--accept 'page'") } == [true])
         #expect(try await check(Renamed(), isRollback: true, accept: ["page"]).hasPassed)

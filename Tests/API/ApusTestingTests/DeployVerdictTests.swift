@@ -253,8 +253,36 @@ struct DeployVerdictTests {
         let lacksOptional = type == AddedOptional.self && place == "stepResult"
         let isDecidable = type != AddedDefault.self && !needsDeclaration && !lacksOptional
         let inRollback = found.map(\.inRollback.severity)
-        #expect(inRollback.allSatisfy { $0 == .warning } == (isUnchanged && isDecidable), comment)
+        // Only the later release knows whether pending work depends on the dropped property.
+        let isPending = !["state", "connection", "runResult"].contains(place)
+        let isAtRisk = isPending && (type == Dropped.self || type == Removed.self && !isState)
+        let passes = isUnchanged && isDecidable && !isAtRisk
+        #expect(inRollback.allSatisfy { $0 == .warning } == passes, comment)
         if isUnchanged { #expect(!inRollback.contains(.problem), comment) }
+    }
+
+    @Test("W83: a rollback does not pass if pending work would continue without a stored property")
+    func rollbackWithoutPropertyIsUndecided() async throws {
+        struct Earlier: Quote {
+            var cents: Int, plan: Plan, note: String
+            var meaning: String { "\(cents) \(plan)" }
+        }
+        let later = try await TestNode(Keepers<Original>(), timeout: .seconds(60))
+        let places: [Place] = [.loopState, .stepResult, .takenMessage, .queuedMessage, .schedule, .input]
+        for place in places {
+            try await later.client.keeper(place.rawValue).create(place == .input ? Original() : nil)
+        }
+        try await later.advance(by: .minutes(1))
+        let verdicts = try await later.check(places.map { "keeper/\($0)" }, with: Keepers<Earlier>())
+        let earlier = try await later.deploy(switchingTo: Keepers<Earlier>())
+        for place in places { try await earlier.client.keeper(place.rawValue).send(true, to: \.go) }
+        try await earlier.advance(by: .hours(1))
+        for (place, found) in zip(places, verdicts) {
+            let seen = try await earlier.client.keeper(place.rawValue).snapshot().state.seen
+            let name = place == .loopState ? "value.discount" : "discount"
+            let finding = found.map(\.inRollback).first { $0.severity == .undecided(name) }
+            #expect(seen == "1000 pro" && finding?.reason.hasSuffix("without this value") == true, "\(place)")
+        }
     }
 
     @Test("W83: a value that decodes as another value is undecided, and another spelling is not")

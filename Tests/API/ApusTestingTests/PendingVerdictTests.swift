@@ -4,6 +4,7 @@ import ApusClient
 import ApusProtocol
 import ApusRuntime
 import ApusWorkflowCore
+import Synchronization
 import Testing
 
 @testable import ApusTesting
@@ -160,6 +161,7 @@ private let changes: [Change] = [
     // A step between attempts, and a queued step.
     Change("same retry limit") { run, _ in try await run.failing(retries: 5) },
     Change("exhausted retry limit") { try await $0.failing(retries: $1 ? 1 : nil) },
+    Change("no retry after a long delay") { try await $0.failing(retries: $1 ? 0 : nil, minutes: 60) },
     Change("lowered retry limit") { try await $0.failing(retries: $1 ? 5 : nil) },
     Change("raised retry limit") { try await $0.failing(retries: $1 ? 7 : 5) },
     Change("retry delay", isUnchecked: true) { try await $0.failing(retries: 5, minutes: $1 ? 9 : 4) },
@@ -355,6 +357,75 @@ struct PendingVerdictTests {
         try node.deploy(.init(workflow(isLater: true)))
         try await node.advance(by: .minutes(1))
         #expect(try await node.settledSnapshot().state.notes == ["end"])
+    }
+
+    @Test("W109: a finding names a skipped `version`, and not the unchanged wait", arguments: [true, false])
+    func skippedVersionIsNamed(hasStep: Bool) async throws {
+        @Sendable func workflow(isLater: Bool) -> ClosureActor.Body {
+            { workflow in
+                if isLater { _ = try await workflow.version("guard", latest: 2) }
+                if hasStep { try await workflow.step("work") {} }
+                _ = try await workflow.next("wait", from: \.go)
+            }
+        }
+        let node = try await TestNode.running(workflow(isLater: true))
+        try await node.advance(by: .minutes(10))
+        let found = try await node.check("job/a", with: ClosureRegistry<Bool>(workflow(isLater: false)))
+        let cause = #"the history of the run also has "version guard", which the code skips"#
+        #expect(found.map { $0.inRollback.reason.hasPrefix(cause) } == [true], "\(found)")
+    }
+
+    @Test("A check reports a duplicate name, but not the names that code repeats after it catches any error")
+    func duplicateNameIsReported() async throws {
+        let retrying: ClosureActor.Body = { workflow in
+            try await workflow.step("work") {}
+            for _ in 0..<3 where (try? await workflow.next("wait", from: \.go)) != nil { return }
+        }
+        let duplicating: ClosureActor.Body = { workflow in
+            for _ in 0..<2 { try await workflow.step("work") {} }
+        }
+        let node = try await TestNode.running(retrying)
+        try await node.advance(by: .minutes(10))
+        #expect(try await node.check("job/a", with: ClosureRegistry<Bool>(retrying)).isEmpty)
+        let found = try await node.check("job/a", with: ClosureRegistry<Bool>(duplicating))
+        #expect(found.map { $0.reason.contains(#""work" is used twice"#) } == [true], "\(found)")
+    }
+
+    @Test("A run that has stalled at a duplicate name can be cancelled with its compensations")
+    func duplicateNameDoesNotBlockCompensation() async throws {
+        let compensations = Atomic<Int>(0)
+        let node = try await TestNode.running { workflow in
+            for _ in 0..<2 {
+                try await workflow.step("work") {
+                    1
+                } rollback: { _ in
+                    compensations.add(1, ordering: .relaxed)
+                }
+            }
+        }
+        #expect(try await node.settledSnapshot().run?.status == "stalled")
+        try await node.job.steer(.cancel(rollback: true))
+        let (status, count) = (
+            try await node.settledSnapshot().run?.status, compensations.load(ordering: .relaxed)
+        )
+        #expect(status == "cancelled" && count == 1)
+    }
+
+    @Test("W108: a rollback changes a retry limit only for the runs that have woken under the later release")
+    func retryLimitIsAdoptedAtWake() async throws {
+        let (earlier, later) = (Subjects(), Subjects(subject: Subject(isDeployed: true)))
+        let node = try await TestNode(earlier)
+        let actors = ["quiet", "woken"].map { node.client.subject("no retry after a long delay", $0) }
+        for actor in actors { try await actor.create() }
+        try await node.advance(by: .minutes(10))
+        let paths = actors.map(\.address.description)
+        let forward = try await node.check(paths[0], with: later)
+        #expect(forward.map { $0.reason.contains("fails without another attempt") } == [true], "\(forward)")
+        try node.deploy(later)
+        try await actors[1].send(true, to: \.noise)
+        try await node.advance(by: .minutes(10))
+        let found = try await node.check(paths, with: earlier)
+        #expect(found.map { $0.map(\.inRollback.severity) } == [[], [.undecided("flaky")]])
     }
 
     @Test("A step that a deploy limits to one attempt fails with its last error")

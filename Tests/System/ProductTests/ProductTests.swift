@@ -108,6 +108,12 @@ struct ProductTests {
         }
         let inCluster = try Self.fixedSeeds(nodes: 3).flatMap { try Self.featureNames(seed: $0) }
         #expect(inCluster.contains(Crashes.name))
+        // `DataChanges` checks set-aside values only at the second deploy after a run has started.
+        let deployCounts = try Self.fixedSeeds(nodes: 1).map { seed in
+            try Script(seed: seed, nodes: 1).lines.filter { $0.call.feature == CodeChanges.name }
+                .map(\.description).drop { !$0.contains("start") }.count { $0.contains("deploy(") }
+        }
+        #expect(deployCounts.contains { $0 >= 2 }, "no fixed seed deploys changed code and rolls it back")
     }
 
     @Test("A seed always generates the same script, and the seeds combine every pair of features")

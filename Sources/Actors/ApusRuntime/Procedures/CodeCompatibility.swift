@@ -84,7 +84,7 @@ enum PendingWork {
                 )
             }
         guard let type else { return [] }
-        return DeployFinding.findings(in: bytes, as: type, subject: subject)
+        return DeployFinding.findings(in: bytes, as: type, subject: subject).map(\.inPendingWork)
     }
 }
 

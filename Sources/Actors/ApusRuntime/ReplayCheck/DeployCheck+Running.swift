@@ -61,11 +61,13 @@ extension DeployCheck {
 
     private mutating func add(_ findings: [DeployFinding], of actor: ActorAddress) {
         var (problems, undecided, warnings): ([String], [String], [String]) = ([], [], [])
+        let remedy: String = "; to avoid this, let the work end first, or fix the later release instead"
         for finding in isRollback == true ? findings.map(\.inRollback) : findings {
             switch finding.severity {
             case .problem: problems.append(finding.reason)
             case .undecided(let name) where accepted?.contains(name) != true:
-                undecided.append("undecided: \(finding.reason); if this is harmless, pass --accept '\(name)'")
+                let reason: String = finding.reason + (isRollback == true ? remedy : "")
+                undecided.append("undecided: \(reason); if this is harmless, pass --accept '\(name)'")
             case .undecided, .warning: warnings.append(finding.reason)
             case .compatible: break
             }

@@ -62,7 +62,7 @@ struct ReplayReview {
         switch entry(name, in: scope) {
         case .call(let sent, _, _) where sent.target != "\(target)",
             .send(let sent) where sent.target != "\(target)":
-            doubt(name, "now addresses another kind or key, whose actor may not exist")
+            doubt(name, "now addresses another kind or key, and the run can fail if that actor is missing")
         case .call(_, let deadline, .waiting): compareTimeout(of: name, deadline, hasTimeout)
         default: break
         }
@@ -74,10 +74,11 @@ struct ReplayReview {
             case .step(.retrying(_, let uncounted), let attempts, let failures, _) = entry(name, in: scope)
         else { return }
         let terms: UInt64 = ActiveOperation.terms(retries: request.retry.retries)
-        if listing(name, in: scope).map({ $0.status == .waiting && $0.count != terms }) == true
-            || request.retry.isExhausted(after: attempts - min(attempts, uncounted))
-        {
-            doubt(name, "is between attempts, and its changed retry limit can change its outcome")
+        if request.retry.isExhausted(after: attempts - min(attempts, uncounted)) {
+            let fate: String = request.retry.retries == 0 ? "without another attempt" : "at its next error"
+            doubt(name, "has used up its changed retry limit, and fails \(fate)")
+        } else if listing(name, in: scope).map({ $0.status == .waiting && $0.count != terms }) == true {
+            doubt(name, "is between attempts, and gives up earlier or later under its changed retry limit")
         }
         if failures.last?.isLeased == true, request.job == nil { doubt(name, "is running on a worker") }
     }

@@ -139,12 +139,13 @@ struct RunContext: Sendable {
         }
         let place: (node: Node, recorded: HistoryOperation?)?
         do { place = try state.core.visit(name, kind, in: scope) } catch {
-            // Do not stall on a reused name in a replay-only scope. Code that catches `RunClosed` and retries
-            // repeats its names.
+            // A replay for compensations ends at a reused name, so that a run that stalled there can be
+            // cancelled. A deploy check reports the name, unless the code caught `RunClosed` and retried.
             let isRepeat =
                 error.reason == .nameReused && state.core.history.isReplayOnly(scope)
                 && (review == nil || state.core.history.endOfReplay != nil)
-            throw isRepeat && execution.countCallAfterEnd() ? RunClosed() : stall(error)
+            if isRepeat, execution.countCallAfterEnd() { throw RunClosed() }
+            throw stall(state.core.cause(of: error, in: scope))
         }
         guard let place else {
             review?.stop(at: name, in: scope)

@@ -52,6 +52,15 @@ extension RunCore {
             && storedPosition.waits(under: history.path(of: name, in: scope))
     }
 
+    /// Blames a skipped `version` call instead of a wait that looks new only because it has no entry.
+    package func cause(of error: Divergence, in scope: Node) -> Divergence {
+        guard case .unexpected(_, let skipped) = error.reason,
+            storedPosition.unreachedWaits.contains(where: { $0.path.isUnder(error.path) }),
+            history.unvisitedOperations(in: scope).values.contains(.version)
+        else { return error }
+        return Divergence(path: history.path(of: scope), reason: .unvisited(skipped))
+    }
+
     /// Returns whether the run was still inside a recorded operation.
     package func isInProgress(_ name: String, in scope: Node) -> Bool {
         history.isInProgress(name, in: scope) && !storedPosition.waits(under: history.path(of: scope))
