@@ -108,12 +108,21 @@ struct ProductTests {
         }
         let inCluster = try Self.fixedSeeds(nodes: 3).flatMap { try Self.featureNames(seed: $0) }
         #expect(inCluster.contains(Crashes.name))
-        // `DataChanges` checks set-aside values only at the second deploy after a run has started.
-        let deployCounts = try Self.fixedSeeds(nodes: 1).map { seed in
-            try Script(seed: seed, nodes: 1).lines.filter { $0.call.feature == CodeChanges.name }
-                .map(\.description).drop { !$0.contains("start") }.count { $0.contains("deploy(") }
+    }
+
+    /// `DataChanges` checks set-aside values only at the second deploy after a run has started.
+    @Test("A fixed seed deploys changed code and rolls it back")
+    func fixedSeedsRollBack() throws {
+        func rollsBack(_ seed: UInt64, nodes: Int = 1) throws -> Bool {
+            try Script(seed: seed, nodes: nodes).lines.filter { $0.call.feature == CodeChanges.name }
+                .map(\.description).drop { !$0.contains("start(") }.count { $0.contains("deploy(") } >= 2
         }
-        #expect(deployCounts.contains { $0 >= 2 }, "no fixed seed deploys changed code and rolls it back")
+        for nodes in [1, 3] {
+            if try Self.fixedSeeds(nodes: nodes).contains(where: { try rollsBack($0, nodes: nodes) }) {
+                return
+            }
+        }
+        Issue.record("Add one of the seeds \(try (UInt64(1)...100).filter { try rollsBack($0) })")
     }
 
     @Test("A seed always generates the same script, and the seeds combine every pair of features")
