@@ -110,6 +110,21 @@ struct ProductTests {
         #expect(inCluster.contains(Crashes.name))
     }
 
+    /// `DataChanges` checks set-aside values only at the second deploy after a run has started.
+    @Test("A fixed seed deploys changed code and rolls it back")
+    func fixedSeedsRollBack() throws {
+        func rollsBack(_ seed: UInt64, nodes: Int = 1) throws -> Bool {
+            try Script(seed: seed, nodes: nodes).lines.filter { $0.call.feature == CodeChanges.name }
+                .map(\.description).drop { !$0.contains("start(") }.count { $0.contains("deploy(") } >= 2
+        }
+        for nodes in [1, 3] {
+            if try Self.fixedSeeds(nodes: nodes).contains(where: { try rollsBack($0, nodes: nodes) }) {
+                return
+            }
+        }
+        Issue.record("Add one of the seeds \(try (UInt64(1)...100).filter { try rollsBack($0) })")
+    }
+
     @Test("A seed always generates the same script, and the seeds combine every pair of features")
     func scriptGenerationIsDeterministic() throws {
         var pairs: Set<[String]> = []
