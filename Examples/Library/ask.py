@@ -4,13 +4,12 @@ usage: ask.py [FILE...]
 """
 
 import math
-import os
 import sys
 import textwrap
 
 import apus
 
-with apus.Client(os.environ.get("APUS_NODE", "http://127.0.0.1:7420"), timeout=600) as client:
+with apus.Client(timeout=600) as client:
     library = client.actor("library", "shelf")
     for path in sys.argv[1:]:
         with open(path, "rb") as file:

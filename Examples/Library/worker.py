@@ -1,7 +1,8 @@
-"""Computes embeddings for the Library actor. Start as many copies as you like, on any machine."""
+"""Computes embeddings for the Library actor. Start as many copies as you like, on any machine.
 
-import logging
-import os
+usage: python -m apus worker.py
+"""
+
 import re
 import textwrap
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ import apus
 MODEL: str = "Xenova/all-MiniLM-L6-v2"
 tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json")).compile()
 model = onnxruntime.InferenceSession(hf_hub_download(MODEL, "onnx/model.onnx"))
-worker = apus.Worker(os.environ.get("APUS_NODE", "http://127.0.0.1:7420"))
+worker = apus.Worker()
 
 
 @dataclass
@@ -64,8 +65,3 @@ def embed_passages(job: apus.Job, share: Share) -> list[Passage]:
 @worker.task("embed-question")
 def embed_question(job: apus.Job, question: str) -> bytes:
     return embed(question)
-
-
-if __name__ == "__main__":
-    logging.basicConfig(format="worker %(process)d: %(message)s")
-    worker.run()

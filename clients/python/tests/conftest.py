@@ -9,6 +9,9 @@ import apus
 
 # Requests to the loopback interface must not pass through a proxy.
 os.environ["no_proxy"] = "127.0.0.1"
+# The developer's own settings must not become the defaults of clients and workers.
+for variable in ("APUS_NODE", "APUS_ACCESS_TOKEN", "APUS_ACCESS_TOKEN_FILE", "APUS_CA_FILE"):
+    os.environ.pop(variable, None)
 
 
 @pytest.fixture(scope="session")

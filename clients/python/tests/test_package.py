@@ -35,7 +35,7 @@ def git_url(folder):
 
 
 @pytest.mark.parametrize("source", [wheel, git_url])
-def test_the_installed_package_runs_the_manual(source, tmp_path, node):
+def test_the_installed_package_runs_the_manual(source, tmp_path, node, monkeypatch):
     venv.create(tmp_path / "environment")
     python = tmp_path / "environment/bin/python"
     pip = [sys.executable, "-m", "pip", "--python", python]
@@ -43,9 +43,11 @@ def test_the_installed_package_runs_the_manual(source, tmp_path, node):
     assert list(tmp_path.glob("environment/lib/*/site-packages/apus/py.typed"))
 
     blocks = re.findall(r"(?<!<!-- excerpt -->\n)```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    script = "\n".join(blocks).replace('"http://localhost:7420"', f'"{node.url}", token="{TOKEN}"')
+    script = "\n".join(blocks)
     script = re.sub(r'"([a-z]-1)"', rf'"\1-{source.__name__}"', script)
     assert "7420" not in script
+    monkeypatch.setenv("APUS_NODE", node.url)
+    monkeypatch.setenv("APUS_ACCESS_TOKEN", TOKEN)
     output = run(python, "-I", "-c", script, cwd=tmp_path)
     expected = re.findall(r"print\(.*\)  # (.*)", script)
     assert expected and output.splitlines() == expected

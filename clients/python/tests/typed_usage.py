@@ -25,3 +25,10 @@ async def asynchronous(client: apus.AsyncClient) -> None:
     assert_type(await actor.request("requests", 1, returns=int), int)
     async with actor.call_stream("export", returns=str) as values:
         assert_type(await anext(values), str)
+
+
+async def handlers(job: apus.Job[int], later: apus.AsyncJob[int], untyped: apus.Job) -> None:
+    job.emit(1, checkpoint="any value")
+    job.emit("1")  # type: ignore[arg-type]
+    await later.emit("1")  # type: ignore[arg-type]
+    untyped.emit("1")

@@ -141,7 +141,7 @@ class Client(_Wrapper[AsyncClient]):
 
     def __init__(
         self,
-        nodes: str | Sequence[str],
+        nodes: str | Sequence[str] | None = None,
         *,
         token: str | Callable[[], str] | None = None,
         timeout: float = 30,

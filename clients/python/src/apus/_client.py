@@ -11,8 +11,8 @@ from ._actor import AsyncActor
 from ._address import Address
 from ._codec import decode, encode
 from ._documents import ActorInfo
+from ._environment import router_for, tls_or_default, token_or_default
 from ._pool import PooledTransport
-from ._routing import Router
 from ._session import Request, Session
 from ._streams import AsyncStream, Opened
 from ._transport import Transport
@@ -23,6 +23,9 @@ Filter: TypeAlias = Mapping[str, FilterValue | Sequence[FilterValue]]
 
 class AsyncClient:
     """A client for a node or a cluster. Create one for each event loop, and share it between tasks.
+
+    The defaults of `nodes`, `token` and `tls` are those of the `apus` command: `APUS_NODE` or the local node,
+    `APUS_ACCESS_TOKEN` or `APUS_ACCESS_TOKEN_FILE`, and `APUS_CA_FILE`. `token=""` sends no token.
 
     Args:
         nodes: The URLs of one or more nodes or proxies, as a sequence or separated by commas.
@@ -36,15 +39,15 @@ class AsyncClient:
 
     def __init__(
         self,
-        nodes: str | Sequence[str],
+        nodes: str | Sequence[str] | None = None,
         *,
         token: str | Callable[[], str] | None = None,
         timeout: float = 30,
         routing: bool = True,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        router = Router(nodes, follows_map=routing)
-        self._session: Session = Session(self._transport(tls), router, token, timeout)
+        router, token = router_for(nodes, follows_map=routing), token_or_default(token)
+        self._session: Session = Session(self._transport(tls_or_default(tls)), router, token, timeout)
 
     async def __aenter__(self) -> Self:
         return self

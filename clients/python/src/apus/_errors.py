@@ -46,6 +46,16 @@ class QueueFullError(ApusError):
 class RunFailedError(ApusError):
     """The awaited run failed."""
 
+    @property
+    def step(self) -> str | None:
+        """The name of the step that made the run fail, if there is one."""
+        return self.metadata.get("step")
+
+    @property
+    def error_type(self) -> str | None:
+        """The type name of the failed step's last error, or else of the run's own error."""
+        return self.metadata.get("stepErrorType", self.metadata.get("type"))
+
 
 class RunCancelledError(ApusError):
     """The awaited run was cancelled."""

@@ -9,13 +9,21 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
 from types import NoneType
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
 from ._address import Address
 from ._blobs import AsyncBlobTransfers
 from ._blocking import BlobTransfers, complete
 from ._codec import Result, decode_checkpoint, decode_input, encode
 from ._errors import ApusError
+
+# The type of a job's emitted values. It is `Any` unless the handler specifies it, as in `Job[int]`.
+if TYPE_CHECKING:
+    import typing_extensions
+
+    Progress = typing_extensions.TypeVar("Progress", default=Any, contravariant=True)
+else:
+    Progress = TypeVar("Progress", contravariant=True)
 
 VALUE_BYTES_MAX: int = 256 << 10
 CHECKPOINT_BYTES_MAX: int = 16 << 10
@@ -79,10 +87,11 @@ class _JobFacts:
         return f"attempt {self.attempt} of step {self.step} of {self.kind} {'/'.join(self.key)}"
 
 
-class AsyncJob(_JobFacts):
+class AsyncJob(_JobFacts, Generic[Progress]):
     """One attempt of a remote step, for an `async` handler. Cancelling the job cancels the handler's task.
 
     `idempotency_key` is the same for all attempts, and `checkpoint` is the last one of an earlier attempt.
+    With an annotation such as `AsyncJob[int]`, type checkers verify the values that you emit.
     """
 
     def __init__(self, assignment: Assignment, call: Call) -> None:
@@ -90,7 +99,7 @@ class AsyncJob(_JobFacts):
         self._call: Call = call
         self.blobs: AsyncBlobTransfers = _JobBlobs(self._perform)
 
-    async def emit(self, value: object, *, checkpoint: object = None) -> None:
+    async def emit(self, value: Progress, *, checkpoint: object = None) -> None:
         """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
         await self._report(_encode_within(value, VALUE_BYTES_MAX, "value"), checkpoint)
 
@@ -111,7 +120,7 @@ class AsyncJob(_JobFacts):
             raise
 
 
-class Job(_JobFacts):
+class Job(_JobFacts, Generic[Progress]):
     """The synchronous form of `AsyncJob`. After a cancellation, its methods raise `JobCancelled`."""
 
     def __init__(self, assignment: Assignment, call: Call, cancelled: threading.Event) -> None:
@@ -124,7 +133,7 @@ class Job(_JobFacts):
     def is_cancelled(self) -> bool:
         return self._cancelled.is_set()
 
-    def emit(self, value: object, *, checkpoint: object = None) -> None:
+    def emit(self, value: Progress, *, checkpoint: object = None) -> None:
         """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
         complete(self._inner.emit(value, checkpoint=checkpoint))
 

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
+from ._environment import router_for, tls_or_default, token_or_default
 from ._errors import UnreachableError
 from ._job import AsyncJob, Handler, Job, logger
 from ._pool import PooledTransport
@@ -64,7 +65,8 @@ class _Task:
 class Worker:
     """Runs the jobs of remote steps. It only connects outward, and reconnects for as long as it runs.
 
-    The worker renews leases on a thread of its own, so a handler may block.
+    The worker renews leases on a thread of its own, so a handler may block. Start it with
+    `python -m apus FILE`, `run` or `serve`. `nodes`, `token` and `tls` have a client's defaults.
 
     Args:
         nodes: The URLs of one or more nodes or proxies, as a sequence or separated by commas.
@@ -76,17 +78,17 @@ class Worker:
 
     def __init__(
         self,
-        nodes: str | Sequence[str],
+        nodes: str | Sequence[str] | None = None,
         *,
         token: str | Callable[[], str] | None = None,
         drain_timeout: float = 20,
         routing: bool = True,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        self._router: Router = Router(nodes, follows_map=routing)
-        self._token: str | Callable[[], str] | None = token
+        self._router: Router = router_for(nodes, follows_map=routing)
+        self._token: str | Callable[[], str] = token_or_default(token)
         self._drain_timeout: float = drain_timeout
-        self._tls: ssl.SSLContext | None = tls
+        self._tls: ssl.SSLContext | None = tls_or_default(tls)
         self._tasks: dict[str, _Task] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stops: int = 0
@@ -224,6 +226,6 @@ class Worker:
 
     def _current_token(self) -> str:
         try:
-            return self._token() if callable(self._token) else self._token or ""
+            return self._token() if callable(self._token) else self._token
         except Exception as error:
             raise UnreachableError("client", "token_failed", f"cannot get a token: {error}") from error

@@ -1,16 +1,16 @@
 """Runs the worker and the back end of the manual's page on remote steps, and replaces the worker once."""
 
-import os
+import signal
+import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 
 import manual
 from actors import transcode_task
 
 import apus
 
-URL, TOKEN = os.environ["APUS_NODE"], os.environ["APUS_ACCESS_TOKEN"]
-interrupted = apus.Worker(URL, token=TOKEN, drain_timeout=0)
+# The workers read their node and token from the environment.
+interrupted = apus.Worker(drain_timeout=0)
 
 
 @interrupted.task(transcode_task)
@@ -24,15 +24,15 @@ def stop_at_half(job, request):
 
 
 manual.test_transcode_resumes()
-with apus.Client(URL, token=sys.argv[1], timeout=120) as client, ThreadPoolExecutor(1) as pool:
-    video = manual.upload(client, "acme", b"frames")
+with apus.Client(token=sys.argv[1], timeout=120) as manual.client:
+    video = manual.upload("acme", b"frames")
     interrupted.run()
-    ended = pool.submit(manual.worker.run)
+    worker = subprocess.Popen([sys.executable, "-B", "-m", "apus", "manual.py"])
     try:
         manual.show_progress(video)
         assert manual.download(video) == b"FRAMES"
         assert "abandoned" in [event.type for event in video.stream("progress")]
     finally:
-        manual.worker.stop()
-        ended.result()
-    assert manual.upload(client, "acme", b"").cancel().changed
+        worker.send_signal(signal.SIGTERM)
+        assert worker.wait() == 0
+    assert manual.upload("acme", b"").cancel().changed
