@@ -170,7 +170,7 @@ struct RemoteSteps {
         step.endAttempt(error: isTimeout ? "timeout" : failure.type)
         run.state.core.endLease(step.ticket, isSuccess: false)
         let isLast: Bool = isFinal || !isTimeout && step.rejectsRetry(run.steps.error(at: step.node, failure))
-        run.steps.attemptFailed(step, failure, isTimeout: isTimeout, isFinal: isLast, after: delay)
+        run.failures.attemptFailed(step, failure, isTimeout: isTimeout, isFinal: isLast, after: delay)
     }
 
     /// Ends an attempt that has no outcome, and queues the step again if its retry policy allows that.

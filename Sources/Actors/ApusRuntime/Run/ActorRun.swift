@@ -115,7 +115,7 @@ struct ActorRun {
     /// The wall-clock time, in microseconds, by which a waiting run's pending operations must be recorded.
     var progressDeadline: UInt64 { run.state.waits.progressDeadline }
     func markWaiting(at wallTime: UInt64) { run.state.waits.markWaiting(at: wallTime) }
-    func timeOutSteps(at time: Timestamp) { run.steps.timeOut(at: time) }
+    func timeOutSteps(at time: Timestamp) { run.failures.timeOut(at: time) }
     /// Resumes the workflow's waits whose deadlines have passed.
     /// - Returns: The time up to which schedules may fire, or nil while the workflow is still catching up on
     ///   overdue events.

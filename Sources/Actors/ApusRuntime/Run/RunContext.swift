@@ -51,6 +51,7 @@ struct RunContext: Sendable {
     var now: Timestamp { host.now }
     var execution: RunExecution { RunExecution(run: self) }
     var steps: StepRunner { StepRunner(run: self) }
+    var failures: StepFailures { StepFailures(run: self) }
     var compensations: Compensations { Compensations(run: self) }
     var attempts: AttemptRecorder { AttemptRecorder(run: self) }
     var forks: ForkRunner { ForkRunner(run: self) }

@@ -124,7 +124,7 @@ extension StepExecution: UserCode {
 
     func didTrap() { trappedAttempt = attempt }
 
-    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { runner.attemptLost(self, loss) }
+    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { runner.run.failures.attemptLost(self, loss) }
 }
 
 extension StepExecution: AttemptControl {

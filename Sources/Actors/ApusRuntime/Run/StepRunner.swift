@@ -1,11 +1,9 @@
 import Apus
 import ApusActorCore
 import ApusBase
-import ApusProtocol
 import ApusStorage
 import ApusTracing
 import ApusWorkflowCore
-import Logging
 
 /// Runs the attempts of steps and compensations. `RunCore` decides when they start and retry.
 struct StepRunner {
@@ -151,7 +149,7 @@ struct StepRunner {
             if let entry { host.addToCommit([run.put(entry, at: step.node)]) }
             // Store the step as due, in case the node crashes before the handover completes.
             if entry != nil || !host.durability.wake.isNow { host.recordWake(isLeaving: false) {} }
-        case .fail(let failure, let timedOut): fail(step, failure, timedOut: timedOut)
+        case .fail(let failure, let timedOut): run.failures.fail(step, failure, timedOut: timedOut)
         case .quarantine(_, let entry)
         where host.settings.exits?.history.culprit ?? step.exitMark != step.exitMark:
             // Another actor is ending the processes, so retry the step (D55).
@@ -260,7 +258,7 @@ struct StepRunner {
         run.state.core.setAttemptTimeout(step.ticket, to: timeout, since: run.now)
     }
 
-    // MARK: Success
+    // MARK: Outcomes
 
     /// Forwards an attempt's result from the thread that ran its body to the shard.
     private func effectReturned(
@@ -292,7 +290,7 @@ struct StepRunner {
             let entry = end(step, .completed(value: value.bytes))
             if case .none = entry { return }
             run.host.record([], noting: entry, .step(step.call, value: value.value))
-        case .failure(let error): attemptThrew(step, error)
+        case .failure(let error): run.failures.attemptThrew(step, error)
         }
     }
 
@@ -310,7 +308,7 @@ struct StepRunner {
                         ((), try commitTurn(result, run.now))
                     }.turn
                 }
-            } catch { return commitFailed(step, error, bytes, result) }
+            } catch { return run.failures.commitFailed(step, error, bytes, result) }
         }
         guard let entry = end(step, .completed(value: bytes)) else { return }
         let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
@@ -324,122 +322,13 @@ struct StepRunner {
         if !turn.posts.isEmpty { run.outbox.refresh() }
     }
 
-    /// Stalls the run or fails the step after its commit turn threw. The step's body is never repeated.
-    private func commitFailed(
-        _ step: StepExecution, _ error: any Error, _ bytes: [UInt8], _ result: OperationResult
-    ) {
-        // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
-        if error is RunClosed { return }
-        let fails = step.request.failsIfOversized && (error as? ActorError)?.code == "too_large"
-        guard !fails, let reason = RunTurns.stallReason(for: error) else {
-            return fail(
-                step, run.host.turns.failureRecord(of: error), timedOut: false, after: (bytes, result))
-        }
-        let pending = FailureRecord(type: FailureRecord.commitPending, message: reason)
-        guard let entry = end(step, .uncommitted(value: bytes, pending)) else { return }
-        let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
-        run.host.addToCommit(operations)
-        step.call.resume(.failure(run.stall(reason, cause: error)))
-    }
-
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
-    private func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
+    func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
         run.state.steps.activeSteps[step.ticket] = nil
         if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }
         let entry = run.state.core.end(step.ticket, state, at: run.now)
         run.publishPosition(at: step.node)
         return entry
-    }
-
-    // MARK: Failure
-
-    private func attemptThrew(_ step: StepExecution, _ error: any Error) {
-        let host = run.host
-        run.state.core.endAttempt(step.ticket)
-        let failure = host.turns.failureRecord(of: error)
-        step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
-        let advice = (error as? any RetryAdvising).map { error in
-            host.runUserCode(.value) { error.retryAdvice }
-        }
-        let delay: Duration? = if case .after(let delay)? = advice { delay } else { nil }
-        attemptFailed(step, failure, isFinal: advice == .never || step.rejectsRetry(error), after: delay)
-    }
-
-    func attemptFailed(
-        _ step: StepExecution, _ failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
-        after delay: Duration? = nil
-    ) {
-        run.host.report(.attemptFailed)
-        run.permits.release(step, pause: delay)
-        emitter.end(step, .failed)
-        let move = run.state.core.fail(
-            step.ticket, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
-            chance: run.host.random, at: run.now)
-        if let move { perform(move, of: step) }
-    }
-
-    /// Fails the attempts whose timeout has passed.
-    func timeOut(at time: Timestamp) {
-        if run.attempts.deadline <= time.rawValue { run.attempts.record() }
-        for ticket in run.state.core.overdueSteps(at: time) {
-            run.state.steps.activeSteps[ticket]?.discountPauses()
-        }
-        for ticket in run.state.core.overdueSteps(at: time) {
-            guard let step = run.state.steps.activeSteps[ticket], step.isRunning else { continue }
-            abandonAttempt(of: step, "timeout")
-            let message =
-                "the attempt timed out after \(step.request.timeout.map { "\($0)" } ?? "")"
-                + (step.lastHeartbeat == nil ? "" : " without progress")
-            attemptFailed(
-                step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
-            run.host.report(.attemptAbandoned(step))
-        }
-    }
-
-    /// Fails an attempt that trapped, and counts the trap toward quarantine. The retry policy applies.
-    func attemptLost(_ step: StepExecution, _ loss: ThreadLoss) {
-        let reason = "\(step.describe(isTurn: false)) \(loss.description)"
-        run.host.logger.critical("\(reason)")
-        // Fail the attempt only if it did not already time out while the trap was being symbolized.
-        if isRunning(step, step.trappedAttempt ?? step.attempt) {
-            step.endAttempt(error: "trapped")
-            attemptFailed(step, FailureRecord(type: "Trapped", message: loss.description))
-        } else if step.trappedAttempt == nil {
-            return
-        }
-        run.host.report(.threadLost(reason: reason))
-    }
-
-    /// Records a step's final failure and throws it to the workflow. A replay throws the same error.
-    /// - Parameter result: The result of the step's body, if only the commit turn failed.
-    private func fail(
-        _ step: StepExecution, _ failure: FailureRecord, timedOut: Bool,
-        after result: (bytes: [UInt8], value: OperationResult)? = nil
-    ) {
-        guard !run.host.isInTurn else {
-            return run.host.whenOutsideTurn { fail(step, failure, timedOut: timedOut, after: result) }
-        }
-        var failure = failure
-        var state = StepState.failed(failure, timedOut: timedOut)
-        if let result, step.request.rollback != nil {
-            // Drop the error's value, which this entry cannot store, so that a replay throws an identical
-            // error.
-            failure.value = nil
-            state = .uncommitted(value: result.bytes, failure)
-        }
-        guard let progress = run.state.core.steps[step.ticket], let entry = end(step, state) else { return }
-        let value = result?.value ?? step.unstoredResult
-        let compensation =
-            value != nil || step.request.rollsBackFailure ? run.compensations.add(step, value) : []
-        let path = run.state.core.history.path(of: step.node)
-        let subject: RunFailure.Subject =
-            step.request.isRollback
-            ? .rollback(of: "\(HistoryPath(path.components.dropLast()))") : .step("\(path)")
-        let error = error(at: step.node, failure, timedOut: timedOut, progress.attempts, progress.failures)
-        let hook = run.execution.runFailureHook(subject, failure)
-        run.host.record(hook, also: [run.put(entry, at: step.node)] + compensation) {
-            step.call.resume(.failure(error))
-        }
     }
 
     /// The error that a failed step or turn throws.
@@ -483,7 +372,7 @@ struct StepRunner {
         }
     }
 
-    private func abandonAttempt(of step: StepExecution, _ reason: String) {
+    func abandonAttempt(of step: StepExecution, _ reason: String) {
         run.host.cancel(step.task)
         step.endAttempt(error: reason)
         step.lastAbandonedAttempt = step.attempt
