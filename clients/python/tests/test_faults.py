@@ -199,3 +199,12 @@ def test_a_failed_upload_is_aborted(fake, actor):
     with pytest.raises(OSError, match="disk"):
         actor.blobs.store(content())
     assert [request.path.split(":")[-1] for request in fake.requests] == ["blob-write", "blob-abort"]
+
+
+def test_a_download_repeats_a_lost_range_and_accepts_a_proxy_that_ignores_ranges(fake, monkeypatch):
+    monkeypatch.setattr(apus._blobs, "DOWNLOAD_BYTES", 3)
+    binary = "application/octet-stream"
+    fake.replies += [(206, binary, b"abc"), None, (200, binary, b"abcdef"), (416, binary, b"")]
+    with apus.Client(fake.url) as client:
+        assert client.actor("files", "a").blobs.read("id") == b"abcdef"
+    assert fake.headers("Range") == ["bytes=0-2", "bytes=3-5", "bytes=3-5", "bytes=6-8"]

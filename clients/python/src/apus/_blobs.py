@@ -8,13 +8,14 @@ from contextlib import aclosing, suppress
 from typing import IO, Any, TypeAlias
 
 from ._address import Address, path_segment
-from ._codec import decode, encode
+from ._codec import decode, encode_with_bytes
 from ._documents import Blob
 from ._errors import ApusError
 from ._session import Request, Session
 from ._streams import AsyncStream, Opened
 
 PART_BYTES: int = 256 << 10
+DOWNLOAD_BYTES: int = 4 << 20
 
 Content: TypeAlias = bytes | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes]
 
@@ -56,17 +57,22 @@ class AsyncBlobTransfers(ABC):
             return b"".join([part async for part in parts])
 
     def read_parts(self, blob: Blob | str, *, offset: int = 0) -> AsyncStream[bytes]:
-        """Downloads a blob from a byte offset, in parts of up to 256 KiB."""
+        """Downloads a blob from a byte offset, in parts of up to 4 MiB."""
+        if offset < 0:
+            raise ValueError(f"the offset must not be negative, but is {offset}")
         owner, blob_id = _locate(blob)
 
         async def parts(offset: int) -> AsyncGenerator[bytes | Opened, None]:
             yield Opened()
-            while part := await self._call(owner, "read", {"id": blob_id, "offset": offset}):
-                content = base64.b64decode(part)
+            while content := await self._read_part(owner, blob_id, offset):
                 offset += len(content)
                 yield content
 
         return AsyncStream(parts(offset))
+
+    async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:
+        """Returns the next bytes of a blob, which are empty at its end."""
+        return base64.b64decode(await self._call(owner, "read", {"id": blob_id, "offset": offset}))
 
     @abstractmethod
     async def _call(
@@ -105,11 +111,17 @@ class AsyncBlobs(AsyncBlobTransfers):
         address = owner or self._address
         await self._session.fetch(Request("DELETE", f"{address.path}/blobs/{path_segment(blob_id)}", address))
 
+    async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:
+        """Uses the HTTP route, which avoids base64 but is not available to jobs."""
+        address, wanted = owner or self._address, range(offset, offset + DOWNLOAD_BYTES)
+        request = Request("GET", f"{address.path}/blobs/{path_segment(blob_id)}", address, byte_range=wanted)
+        return bytes(await self._session.fetch(request))
+
     async def _call(
         self, owner: Address | None, operation: str, members: dict[str, Any], timeout: float | None = None
     ) -> Any:
         address = owner or self._address
-        body = encode({name: value for name, value in members.items() if value is not None})
+        body = encode_with_bytes({name: value for name, value in members.items() if value is not None})
         path = f"{address.path}/actions/apus:blob-{operation}"
         return (await self._session.fetch(Request("POST", path, address, body, timeout=timeout)))["output"]
 

@@ -39,6 +39,15 @@ def encode(value: object) -> bytes:
     ).encode()
 
 
+def encode_with_bytes(members: Mapping[str, object]) -> bytes:
+    """Encodes a blob request. Its base64 content needs no escapes, so it bypasses the JSON encoder."""
+    content = members.get("bytes")
+    if not isinstance(content, bytes | bytearray):
+        return encode(members)
+    others = encode({name: value for name, value in members.items() if name != "bytes"})
+    return b'%s,"bytes":"%s"}' % (others[:-1], base64.b64encode(content))
+
+
 def decode(value: Any, returns: type[Result] | None) -> Result:
     try:
         return cast(Result, _from_json(value, returns or Any, "the result"))

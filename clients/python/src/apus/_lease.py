@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._address import Address
-from ._codec import encode
+from ._codec import encode, encode_with_bytes
 from ._errors import AccessError, ApusError, RequestTimeoutError, UnreachableError
 from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
 from ._runners import Runner
@@ -104,7 +104,7 @@ class Lease:
     def lose(self) -> None:
         """Cancels the handler, because the node has revoked the lease."""
         if self._beat_seconds and self._outcome is None and not self._is_lost:
-            logger.warning("%s was cancelled, timed out or lost its lease; see `apus runs show`", self)
+            logger.warning("%s has lost its lease; stopping its handler", self)
         self._is_lost = True
         self._cancel(None)
 
@@ -130,7 +130,7 @@ class Lease:
     async def _call(self, operation: str, members: dict[str, Any]) -> Any:
         self._check_running()
         if operation == "blob":
-            return await self._send("blob", encode(members)[1:-1])
+            return await self._send("blob", encode_with_bytes(members)[1:-1])
         while len(self._batch.values) >= BATCH_VALUES or self._batch.size >= BATCH_BYTES:
             await self._batch.settled.wait()
             self._check_running()

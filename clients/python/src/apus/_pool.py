@@ -24,7 +24,7 @@ IDLE_SECONDS: float = 30
 
 
 class PooledTransport(AsyncioTransport):
-    """Reads each response completely. It leaves streams and forward proxies to `httpx`."""
+    """Reads each response completely. It leaves streams, downloads and forward proxies to `httpx`."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls: ssl.SSLContext = tls or httpx.create_ssl_context()

@@ -57,6 +57,8 @@ class Request:
     # Whether the request has `timeoutMs`, and is repeated after the status `timedOut`.
     is_poll: bool = False
     last_event_id: str | None = None
+    # The bytes of a blob to download. The reply's document is then their content.
+    byte_range: range | None = None
 
 
 @dataclass(frozen=True)
@@ -203,7 +205,7 @@ class Session:
                 url + request.path,
                 headers=self._headers(request, seconds),
                 content=request.body,
-                extensions={"timeout": timeouts, "is_stream": request.is_stream},
+                extensions={"timeout": timeouts, "is_stream": request.is_stream or bool(request.byte_range)},
             )
         )
         self._has_connected = True
@@ -217,6 +219,10 @@ class Session:
             body = b"".join([chunk async for chunk in self.transport.chunks(response)])
         finally:
             await self.transport.release(response)
+        if (wanted := request.byte_range) and response.status_code in (200, 206, 416):
+            # A proxy can ignore the range and return the whole blob. 416 means that the blob ends earlier.
+            contents = {200: body[wanted.start : wanted.stop], 206: body, 416: b""}
+            return Reply(url, response, contents[response.status_code])
         return Reply(url, response, _document(response, body))
 
     def _headers(self, request: Request, seconds: float) -> dict[bytes, bytes]:
@@ -227,6 +233,7 @@ class Session:
             "Content-Type": request.body and "application/json",
             "Idempotency-Key": request.idempotency_key,
             "Last-Event-ID": request.last_event_id,
+            "Range": request.byte_range and f"bytes={request.byte_range.start}-{request.byte_range[-1]}",
             "X-Keep-Alive-Ms": request.is_stream and interval,
             "X-Time-Left-Ms": str(max(1, int(seconds * 1000))),
         }
