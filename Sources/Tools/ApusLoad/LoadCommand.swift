@@ -42,9 +42,9 @@ package struct LoadCommand: AsyncParsableCommand {
     @Option(
         name: .customLong("node"),
         help: ArgumentHelp(
-            "A node's URL. Repeat for several nodes of a cluster. Environment: APUS_NODE (comma-separated).",
+            "A node's URL. Repeat for several. Default: APUS_NODE (comma-separated), or the local node.",
             valueName: "url"))
-    var nodes: [NodeLocation] = Self.nodeFromEnvironment.flatMap(Self.parseLocations) ?? [.localDefault]
+    private var urls: [NodeLocation] = []
 
     @Option(help: "The random seed. The same seed generates the same operations.")
     var seed: UInt64 = 1
@@ -116,9 +116,7 @@ package struct LoadCommand: AsyncParsableCommand {
         func check(_ isRight: Bool, _ sentence: String) throws {
             if !isRight { throw ValidationError(sentence) }
         }
-        if let text = Self.nodeFromEnvironment, Self.parseLocations(text) == nil {
-            throw ValidationError("APUS_NODE is \"\(text)\"; expected http://HOST:PORT")
-        }
+        try check(!nodes.isEmpty, "APUS_NODE is \"\(Self.nodeVariable)\"; expected http://HOST:PORT")
         try check(1...1_000_000 ~= actors, "--actors must be between 1 and 1000000")
         try check(1...5_000 ~= inFlight, "--in-flight must be between 1 and 5000")
         try check(
@@ -218,16 +216,16 @@ package struct LoadCommand: AsyncParsableCommand {
         throw ValidationError("--node is required")
     }
 
-    /// Parses comma-separated addresses. Returns `nil` if any is invalid.
-    private static func parseLocations(_ text: String) -> [NodeLocation]? {
-        let parts = text.split(separator: ",")
+    /// The nodes of `--node`, or else of `APUS_NODE`. Empty if the variable contains an invalid address.
+    var nodes: [NodeLocation] {
+        guard urls.isEmpty else { return urls }
+        guard !Self.nodeVariable.isEmpty else { return [.localDefault] }
+        let parts = Self.nodeVariable.split(separator: ",")
         let all = parts.compactMap { NodeLocation(argument: String($0)) }
-        return all.isEmpty || all.count < parts.count ? nil : all
+        return all.count < parts.count ? [] : all
     }
 
-    private static var nodeFromEnvironment: String? {
-        getenv("APUS_NODE").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
-    }
+    private static var nodeVariable: String { getenv("APUS_NODE").map { String(cString: $0) } ?? "" }
 
     /// The command that repeats the same operations in the same order. Timing is not reproducible.
     package var commandLine: String {

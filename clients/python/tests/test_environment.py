@@ -70,6 +70,16 @@ def test_the_command_runs_a_worker_with_child_processes(argument, node, client, 
     assert worker.returncode == 0
 
 
+def test_the_node_option_of_apus_overrides_an_invalid_variable(node):
+    def tasks(*options):
+        program = Path(os.environ["APUS_PROGRAMS"], "apus")
+        variables = os.environ | {"APUS_NODE": "ftp://not valid", "APUS_ACCESS_TOKEN": TOKEN}
+        return subprocess.run([program, "tasks", *options], env=variables, capture_output=True, text=True)
+
+    assert tasks("--node", node.url).returncode == 0
+    assert "APUS_NODE is" in tasks().stderr
+
+
 def test_the_command_explains_why_it_cannot_work(node, tmp_path):
     (tmp_path / "jobs.py").write_text(WORKER)
     (tmp_path / "empty.py").touch()

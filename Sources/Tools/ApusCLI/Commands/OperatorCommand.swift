@@ -54,8 +54,11 @@ extension AsyncParsableCommand {
 
 /// The options of every command that contacts a node.
 struct CommonOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The node's URL. Environment: APUS_NODE.", valueName: "url"))
-    var node: NodeLocation = Self.nodeFromEnvironment.flatMap(NodeLocation.init(argument:)) ?? .localDefault
+    @Option(
+        name: .customLong("node"),
+        help: ArgumentHelp("The node's URL. Default: APUS_NODE, or http://127.0.0.1:7420.", valueName: "url"))
+    private var url: NodeLocation?
+    var node: NodeLocation { url ?? Self.nodeFromEnvironment.flatMap(NodeLocation.init) ?? .localDefault }
 
     @Option(
         help: ArgumentHelp(
@@ -77,7 +80,7 @@ struct CommonOptions: ParsableArguments {
     var json = false
 
     func validate() throws {
-        if let text = Self.nodeFromEnvironment, NodeLocation(argument: text) == nil {
+        if url == nil, let text = Self.nodeFromEnvironment, NodeLocation(argument: text) == nil {
             throw ValidationError("APUS_NODE is \"\(text)\"; expected \(NodeAddress.acceptedForms)")
         }
     }
