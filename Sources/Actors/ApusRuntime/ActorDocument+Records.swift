@@ -103,6 +103,9 @@ extension RunDocument {
 }
 
 extension RunRecord {
+    /// The status that applies to unfinished history entries. Parking suspends them as a pause does.
+    var statusOfEntries: StoredRunStatus { parking == nil || status.hasEnded ? status : .paused }
+
     var commandDocuments: [CommandDocument]? {
         recentCommands.nonEmpty?.map { record in
             CommandDocument {
@@ -114,9 +117,9 @@ extension RunRecord {
 }
 
 extension EntryDocument {
-    /// Describes a history entry. An unfinished entry inside one of the `cancelled` branches is shown as
-    /// cancelled.
-    init(_ entry: HistoryEntry, run: [UInt8], cancelled: Set<[PathComponent]>) {
+    /// Describes a history entry. An unfinished entry is shown as cancelled if it is inside one of the
+    /// `cancelled` branches, or if its run has ended.
+    init(_ entry: HistoryEntry, run: [UInt8], cancelled: Set<[PathComponent]>, runStatus: StoredRunStatus) {
         self.init()
         (sequence, path, segments) = (entry.sequence, entry.path.description, entry.path.segments)
         (kind, at, status) = ("\(entry.operation.kind)", entry.recordedAt.instant, "completed")
@@ -130,7 +133,9 @@ extension EntryDocument {
             (startedAt, attempts) = (start.instant, Int(clamping: count))
             failures = failed.filter { !$0.isLeased }.nonEmpty?.map { $0.failure.document(of: $0) }
             let isLeased: Bool = failed.last?.isLeased == true && entry.operation.isOpen
-            if isLeased { (status, outcome) = ("running", nil) } else { add(state) }
+            // A run that stops revokes its leases without changing their entries.
+            let hasJobs: Bool = !runStatus.hasEnded && !runStatus.isSuspended && runStatus != .rollingBack
+            if isLeased, hasJobs { (status, outcome) = ("running", nil) } else { add(state) }
         case .turn(.completed(let result)): value = .encoded(result)
         case .turn(.failed(let error)), .attempt(let error?): setFailure(error)
         case .sleep(let end, let done): (status, until) = (done ? status : "sleeping", end.instant)
@@ -169,8 +174,11 @@ extension EntryDocument {
                 }
             }
         }
-        let isOpen = ["running", "retrying", "sleeping", "waiting"].contains(status)
-        if isOpen, BranchCancellation.isInside(entry, of: cancelled) { status = "cancelled" }
+        guard ["running", "retrying", "sleeping", "waiting"].contains(status) else { return }
+        let isCancelled: Bool = runStatus == .cancelled || BranchCancellation.isInside(entry, of: cancelled)
+        guard isCancelled || runStatus.hasEnded else { return }
+        // A loop that was not cancelled and has no result has thrown an error.
+        (status, retryAt) = (entry.operation.kind == .loop && !isCancelled ? "failed" : "cancelled", nil)
     }
 
     private mutating func add(_ state: StepState) {

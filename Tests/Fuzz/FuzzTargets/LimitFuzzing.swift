@@ -83,7 +83,7 @@ extension FuzzTarget {
         pagedClaim,
         leasedClaim.encoded(), LimitMessage.queueJob(step: "ask", limitDemand, secret: "7-a").encoded(),
         LimitMessage.startJob(number: 300, worker: "w").encoded(),
-        LimitMessage.endJob(number: 300, isWorkerLost: true).encoded(),
+        LimitMessage.endJob(number: 300, .workerLost).encoded(),
         LimitMessage.demand(step: "ask", limitDemand).encoded(),
         LimitMessage.redeclare(number: 300, limitDemand).encoded(),
         LimitMessage.acquire(step: "ask", rule: limitRule, cost: 3).encoded(),

@@ -104,9 +104,13 @@ export class Lease {
       || this.#send("finish", this.#failure(error)).catch(() => {}))
   }
 
-  /** Cancels the handler, because the node has revoked the lease. */
-  lose() {
-    this.#loss.abort(lost())
+  /**
+   * Cancels the handler, because the node has revoked the lease.
+   * @param {string} [reason]
+   */
+  lose(reason) {
+    this.#loss.abort(lost(reason))
+    this.#cancellation.abort(this.#loss.signal.reason)
     this.#cancel(undefined)
   }
 
@@ -280,7 +284,9 @@ export class Lease {
   }
 }
 
-const lost = () => new ApusError("lease", "lost", "the job was cancelled, or has moved to another worker")
+/** @param {string} [reason] from the node's `cancel` event */
+const lost = reason => new ApusError(
+  "lease", "lost", `the job was cancelled, or has moved to another worker${reason ? ` (${reason})` : ""}`)
 
 /** @param {unknown} error */
 const isLoss = error => error instanceof ApusError && error.is("lease", "lost")

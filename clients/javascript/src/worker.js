@@ -140,11 +140,11 @@ export class Worker {
     }
   }
 
-  /** @param {{ type: string, lease: string, kind: string, key: string[] }} event */
+  /** @param {{ type: string, lease: string, kind: string, key: string[], reason?: string }} event */
   #received(event) {
     const lease = this.#leases.get(event.lease)
     if (event.type === "cancel") {
-      lease?.lose()
+      lease?.lose(event.reason)
       this.#leases.delete(event.lease)
       this.#waiting.delete(event.lease)
     } else if (event.type === "offer" && lease) {

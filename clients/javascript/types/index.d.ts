@@ -758,8 +758,8 @@ export interface Worker {
   stop(): Promise<void>
 }
 
-/** One attempt of a remote step. */
-export interface Job {
+/** One attempt of a remote step. Annotate it as `Job<number>` to check the values that you emit. */
+export interface Job<Progress = unknown> {
   readonly task: string
   /** The kind of the run's actor. */
   readonly kind: string
@@ -777,7 +777,7 @@ export interface Job {
   /** Reads the blobs that the input refers to, and stores blobs for the output. */
   readonly blobs: Pick<Blobs, "store" | "read">
   /** Appends a value to the step's progress stream. With a checkpoint, resolves when both are stored. */
-  emit(value: unknown, options?: { checkpoint?: unknown }): Promise<void>
+  emit(value: Progress, options?: { checkpoint?: unknown }): Promise<void>
   /** Restarts the step's timeout. With a checkpoint, resolves when the checkpoint is stored. */
   heartbeat(options?: { checkpoint?: unknown }): Promise<void>
 }

@@ -93,9 +93,11 @@ def begin(client, task, input=None, key=None, **options):
 
 
 def failure_of(run):
-    with pytest.raises(apus.RunFailedError):
+    with pytest.raises(apus.RunFailedError) as caught:
         run.result(timeout=120)
-    return run.describe().state["failure"]
+    failure = run.describe().state["failure"]
+    assert (caught.value.step, caught.value.error_type) == ("job-0", failure["type"])
+    return failure
 
 
 def progress(run, count):
@@ -202,7 +204,9 @@ def test_a_worker_runs_exactly_as_many_jobs_at_once_as_it_has_slots(node, client
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_cancelling_a_run_cancels_its_handler_without_a_beat(is_async, node, client, task, monkeypatch):
+def test_cancelling_a_run_cancels_its_handler_without_a_beat(
+    is_async, node, client, task, monkeypatch, caplog
+):
     monkeypatch.setattr(apus._lease.Lease, "_beat", lambda lease: asyncio.sleep(0))
     started, cancelled = threading.Event(), threading.Event()
 
@@ -228,6 +232,9 @@ def test_cancelling_a_run_cancels_its_handler_without_a_beat(is_async, node, cli
         run.cancel()
         assert cancelled.wait(120)
         begin(client, task, 0).result(timeout=120)
+        assert f"remoteJob {run.key[0]} was cancelled: its run or branch has stopped" in caplog.text
+        history = node.get(f"/v2/actors/remoteJob/{run.key[0]}/history")
+        assert [entry["status"] for entry in history["entries"]] == ["cancelled"]
 
 
 def test_a_handler_that_ignores_its_cancellation_keeps_its_slot(node, client, task):
@@ -246,7 +253,7 @@ def test_a_handler_that_ignores_its_cancellation_keeps_its_slot(node, client, ta
         begin(client, task).result(timeout=120)
 
 
-def test_only_a_handlers_own_heartbeats_restart_the_timeout(node, client, task):
+def test_only_a_handlers_own_heartbeats_restart_the_timeout(node, client, task, caplog):
     def handle(job, beats):
         for _ in range(35 if beats else 1200):
             job.sleep(0.1)
@@ -256,6 +263,7 @@ def test_only_a_handlers_own_heartbeats_restart_the_timeout(node, client, task):
     with working(node.url, task, handle, slots=2):
         busy, silent = (begin(client, task, beats, timeoutMs=3000, retries=0) for beats in (True, False))
         assert failure_of(silent)["timedOut"]
+        wait_until(lambda: "was cancelled: the handler reported no progress" in caplog.text)
         busy.result(timeout=120)
 
 

@@ -82,6 +82,7 @@ function measure(operation, from, cutAt, rewinds) {
   const { at, startedAt } = timesOf(entry)
   // The time of an entry without an outcome is not the operation's end.
   const hasOutcome = at !== undefined && entry.status === status && !isOpen(status) && status !== "cancelled"
+    && !(kind === "loop" && status === "failed")
   if (kind === "step" || kind === "rollback") operation.start = startedAt ?? instant(open?.attemptStartedAt)
   else if (instantKinds.has(kind)) operation.start = at
   else operation.start = !hasOutcome && ["sleep", "next", "call"].includes(kind) ? at ?? from : from

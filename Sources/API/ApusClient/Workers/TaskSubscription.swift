@@ -91,8 +91,9 @@ actor TaskSubscription: TaskExecutor {
         let event: WorkEvent = try PayloadCoding.decode(WorkEvent.self, from: json.bytes)
         guard let id = Lease(event.lease) else { return }
         if event.type == "cancel" { leases.removeValue(forKey: id)?.lose() }
-        guard event.type == "offer", leases[id]?.offers.add(1, ordering: .relaxed) == nil else { return }
         let actor = try ActorAddress(kind: ActorKind(event.kind ?? ""), key: ActorKey(event.key ?? []))
+        if let reason = event.reason { connection.logger.info("task \(task) ended for \(actor): \(reason)") }
+        guard event.type == "offer", leases[id]?.offers.add(1, ordering: .relaxed) == nil else { return }
         let lease: JobLease = JobLease(id, actor, connection)
         leases[id] = lease
         waiting.append(lease)

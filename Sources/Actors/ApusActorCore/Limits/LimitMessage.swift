@@ -28,9 +28,8 @@ package enum LimitMessage: Hashable, Sendable {
     case queueJob(step: String, LimitDemand, secret: String)
     /// Reports that a worker has started a remote step.
     case startJob(number: UInt64, worker: String)
-    /// Releases a remote step that its worker has finished, or whose lease has expired. In contrast,
-    /// `release` cancels the job.
-    case endJob(number: UInt64, isWorkerLost: Bool)
+    /// Releases a remote step that its worker has finished, or whose attempt has expired.
+    case endJob(number: UInt64, JobEnd)
 
     /// The reply to `check` if the limit has no entry for the step. An empty reply means that the slot is
     /// granted.
@@ -75,10 +74,10 @@ package enum LimitMessage: Hashable, Sendable {
             writer.byte(8)
             writer.varint(number)
             writer.string(worker)
-        case .endJob(let number, let isWorkerLost):
+        case .endJob(let number, let end):
             writer.byte(9)
             writer.varint(number)
-            writer.bool(isWorkerLost)
+            writer.byte(end.rawValue)
         case .check(let number):
             writer.byte(3)
             writer.varint(number)
@@ -104,13 +103,16 @@ package enum LimitMessage: Hashable, Sendable {
             message = .queueJob(
                 step: try reader.string(), try LimitDemand(from: &reader), secret: try reader.string())
         case 8: message = .startJob(number: try reader.varint(), worker: try reader.string())
-        case 9: message = .endJob(number: try reader.varint(), isWorkerLost: try reader.bool())
+        case 9: message = .endJob(number: try reader.varint(), try reader.tag("job end"))
         case let tag: throw .unknown(what: "limit message", value: UInt64(tag))
         }
         try reader.finish()
         return message
     }
 }
+
+/// The reason that a job has ended. Workers receive the case's name in a `cancel` event.
+package enum JobEnd: UInt8, Sendable { case finished, workerLost, timedOut, cancelled }
 
 extension ByteReader {
     /// Reads and returns a version byte. Throws unless it is between 1 and `version`.

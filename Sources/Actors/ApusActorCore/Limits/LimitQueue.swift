@@ -221,22 +221,22 @@ package struct LimitQueue: Sendable {
         pool?.add(entry)
     }
 
-    /// Releases a remote step without cancelling its job, unless the worker is lost. A lost worker is also
+    /// Releases a remote step, and cancels its job unless it has finished. A lost worker is also
     /// disconnected, so that the step's next attempt is not offered to it.
-    package mutating func endJob(_ id: LimitEntry.ID, isWorkerLost: Bool, at now: UInt64) throws {
+    package mutating func endJob(_ id: LimitEntry.ID, as end: JobEnd, at now: UInt64) throws {
         let worker: String? = holders[id]?.worker
-        try release(id, pauseMicros: 0, cancelsJob: isWorkerLost, at: now)
-        if isWorkerLost, let worker { pool?.drop(worker) }
+        try release(id, pauseMicros: 0, as: end, at: now)
+        if end == .workerLost, let worker { pool?.drop(worker) }
     }
 
     /// Removes a holder or waiter, and pauses the key for `pauseMicros` if it is nonzero. Does nothing if the
     /// entry was already removed.
     package mutating func release(
-        _ id: LimitEntry.ID, pauseMicros: UInt64, cancelsJob: Bool = true, at now: UInt64
+        _ id: LimitEntry.ID, pauseMicros: UInt64, as end: JobEnd = .cancelled, at now: UInt64
     ) throws {
         guard let entry = try holders.removeValue(forKey: id) ?? waiter(id) else { return }
         if entry.isHolder { reservedCosts.remove(entry) } else { try dequeue(entry) }
-        if let worker = pool?.remove(entry), cancelsJob { pool?.events.append((worker, .cancel(entry))) }
+        pool?.remove(entry, as: end)
         adjustDeclarationCounts(entry, -1)
         dirtyIDs.append(id)
         header.pausedUntil = max(

@@ -8,7 +8,7 @@ package struct WorkerPool: Sendable {
     /// An instruction for the stream of a worker.
     package enum Event: Hashable, Sendable {
         case offer(LimitEntry)
-        case cancel(LimitEntry)
+        case cancel(LimitEntry, JobEnd)
         /// Ends the stream of an unresponsive worker. It receives no offers until it connects again.
         case disconnect
     }
@@ -56,15 +56,16 @@ package struct WorkerPool: Sendable {
     mutating func add(_ holder: LimitEntry) {
         guard let worker = holder.worker else { return returned.append(holder.id) }
         // The first `start` wins, even if its offer had expired and went to another worker.
-        if let other = withdrawOffer(holder.id), other != worker { events.append((other, .cancel(holder))) }
+        let other: String? = withdrawOffer(holder.id)
+        if let other, other != worker { events.append((other, .cancel(holder, .cancelled))) }
         update(worker) { $0.running.insert(holder.id) }
     }
 
-    /// Frees a holder's slot, and returns the worker that had it.
-    mutating func remove(_ holder: LimitEntry) -> String? {
-        guard let worker = holder.worker else { return withdrawOffer(holder.id) }
+    /// Frees a holder's slot, and cancels its job or offer unless the worker has finished it.
+    mutating func remove(_ holder: LimitEntry, as end: JobEnd) {
+        guard let worker = holder.worker ?? withdrawOffer(holder.id) else { return }
         update(worker) { $0.running.remove(holder.id) }
-        return worker
+        if end != .finished { events.append((worker, .cancel(holder, end))) }
     }
 
     /// Offers a holder to the next worker with a free slot.

@@ -24,10 +24,6 @@ final class Leases {
         var needsStep: Bool { isOverdue || !requests.isEmpty }
     }
 
-    enum Expiry {
-        case workerLost, timedOut
-    }
-
     /// The minimum time between two scans of the leases.
     private static let scanMicros: UInt64 = 100_000
 
@@ -98,7 +94,7 @@ final class Leases {
         (claim.jobState, state.renewedAt, state.progressedAt) = (state, now, now)
     }
 
-    private func deadline(of claim: StepClaim) -> (time: UInt64, expiry: Expiry) {
+    private func deadline(of claim: StepClaim) -> (time: UInt64, expiry: JobEnd) {
         guard let job = claim.record.job, let state = claim.jobState else { return (.max, .workerLost) }
         func time(_ millis: UInt64, after start: UInt64) -> UInt64 { start + min(millis, 1 << 44) * 1_000 }
         let lost: UInt64 = time(job.leaseMillis, after: state.renewedAt)
@@ -112,7 +108,7 @@ final class Leases {
     }
 
     /// Returns the reason to end an overdue attempt, or nil if its worker has renewed the lease meanwhile.
-    func takeExpiry(of claim: StepClaim) -> Expiry? {
+    func takeExpiry(of claim: StepClaim) -> JobEnd? {
         claim.jobState?.isOverdue = false
         let (time, expiry) = deadline(of: claim)
         guard time > now else { return expiry }

@@ -124,7 +124,7 @@ struct RemoteSteps {
     /// Removes the claim and then records the outcome, so that no other request of the lease is accepted.
     private func finish(_ claim: StepClaim, _ step: StepExecution, _ outcome: JobRequest.Outcome) {
         step.span = claim.jobState?.span.take()
-        host.claims?.remove(claim, as: .endJob(isWorkerLost: false))
+        host.claims?.remove(claim, as: .endJob(.finished))
         switch outcome {
         case .output(let output):
             do {
@@ -147,17 +147,15 @@ struct RemoteSteps {
     }
 
     private func expire(_ claim: StepClaim, _ step: StepExecution) {
-        let expiry: Leases.Expiry? = claim.partition.leases.takeExpiry(of: claim)
+        let expiry: JobEnd? = claim.partition.leases.takeExpiry(of: claim)
         guard let expiry, let job = claim.record.job else { return }
         step.span = claim.jobState?.span.take()
-        switch expiry {
-        case .workerLost:
-            host.claims?.remove(claim, as: .endJob(isWorkerLost: true))
+        host.claims?.remove(claim, as: .endJob(expiry))
+        if expiry == .workerLost {
             let reason: String = "worker \"\(job.worker)\" stopped responding during attempt \(step.attempt)"
             lose(step, FailureRecord.workerLost, reason)
-        case .timedOut:
+        } else {
             let limit: Duration = .milliseconds(job.timeoutMillis)
-            host.claims?.remove(claim)
             let message: String = "the attempt timed out after \(limit) without progress"
             fail(step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
         }

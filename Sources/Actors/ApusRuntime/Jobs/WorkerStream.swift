@@ -14,19 +14,19 @@ final class WorkerStream: @unchecked Sendable {
     init(_ request: ShardRequest) { self.request = request }
 
     func send(_ event: WorkerPool.Event, to worker: String) {
-        func add(_ type: String, _ entry: LimitEntry, at address: ActorAddress?) {
+        func add(_ type: String, _ entry: LimitEntry, reason: String? = nil) {
             let task: String = request.request.target.taskName ?? ""
             let lease: Lease = Lease(task: task, secret: entry.secret ?? "", worker: worker)
             let value: WorkEvent = WorkEvent {
-                ($0.type, $0.lease) = (type, lease.description)
-                ($0.kind, $0.key) = (address?.kind.name, address?.key.parts)
+                ($0.type, $0.lease, $0.reason) = (type, lease.description, reason)
+                ($0.kind, $0.key) = (entry.address.kind.name, entry.address.key.parts)
             }
             backlog.append(Payload(encoding: value))
             flush()
         }
         switch event {
-        case .offer(let entry): add("offer", entry, at: entry.address)
-        case .cancel(let entry): add("cancel", entry, at: nil)
+        case .offer(let entry): add("offer", entry)
+        case .cancel(let entry, let end): add("cancel", entry, reason: "\(end)")
         case .disconnect: request.reply(.success(.output(.null)))
         }
     }

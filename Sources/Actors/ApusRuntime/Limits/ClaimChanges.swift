@@ -19,7 +19,7 @@ struct ClaimChanges {
         case start
         case check
         case startJob
-        case endJob(isWorkerLost: Bool)
+        case endJob(JobEnd)
         case remove(pause: Pause?)
     }
 
@@ -66,8 +66,8 @@ struct ClaimChanges {
         case .store: break
         case .start: for slot in held { send(.start(number: slot.number), to: slot.key) }
         case .startJob: send(.startJob(number: number, worker: claim.record.job?.worker ?? ""), to: key)
-        case .endJob(let isWorkerLost):
-            send(.endJob(number: number, isWorkerLost: isWorkerLost), to: key)
+        case .endJob(let end):
+            send(.endJob(number: number, end), to: key)
             return store(claim, exists: false, in: &body)
         case .check:
             send(.check(number: number), to: key)

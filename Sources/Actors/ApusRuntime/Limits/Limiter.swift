@@ -59,7 +59,7 @@ final class Limiter {
             case .queueJob(let step, let demand, let secret):
                 try acquire(step, demand.rule, cost: 1, demand, secret: secret)
             case .startJob(let number, let worker): queue.startJob(id(number), on: worker, at: now)
-            case .endJob(let number, let isLost): try queue.endJob(id(number), isWorkerLost: isLost, at: now)
+            case .endJob(let number, let end): try queue.endJob(id(number), as: end, at: now)
             case .redeclare(let number, let demand): try queue.redeclare(id(number), demand, at: now)
             case .release(let number, let pause): try queue.release(id(number), pauseMicros: pause, at: now)
             case .start(let number): queue.start(id(number), at: now)

@@ -6,7 +6,8 @@ import ApusWorkflowCore
 struct ActorView {
     /// The actor's identifier; 0 if the actor does not exist.
     var actorID: UInt64 = 0
-    var lastCommandTime: UInt64 = 0
+    var run: RunRecord?
+    var lastCommandTime: UInt64 { run?.recentCommands.last?.time ?? 0 }
     /// The time of the snapshot, in partition time.
     var now: UInt64 = 0
     /// Whether the actor has pending operations, which cannot be reported until they are recorded.
@@ -15,7 +16,8 @@ struct ActorView {
     var document = Payload.null.bytes
     /// The run's globally unique name.
     var runName: [UInt8] = []
-    var lineage = RunLineage()
+    var lineage: RunLineage { run?.lineage ?? RunLineage() }
+    var runStatus: StoredRunStatus { run?.statusOfEntries ?? .pending }
     /// Reads the whole history.
     var history: () throws -> [HistoryEntry] = { [] }
 }
@@ -103,7 +105,7 @@ struct ChangeReport {
 
     private func encode(_ entry: HistoryEntry) -> Payload.Verbatim {
         let name = view.lineage.stepKeySeed(view.runName, entry.sequence)
-        return Payload(encoding: EntryDocument(entry, run: name, cancelled: cancelledBranches), depth: 2)
-            .verbatim
+        let shown = EntryDocument(entry, run: name, cancelled: cancelledBranches, runStatus: view.runStatus)
+        return Payload(encoding: shown, depth: 2).verbatim
     }
 }

@@ -201,7 +201,6 @@ final class Observers {
 
     private func view(of address: ActorAddress) throws -> ActorView {
         var view = ActorView(now: partition.now(shard.reading).rawValue)
-        let run: RunRecord?
         let actor = partition.actors[address]
         if let actor {
             guard actor.run.record.status != .destroyed else { return view }
@@ -209,7 +208,7 @@ final class Observers {
             if actor.lifecycle.isActive, actor.turnSite == nil, !actor.isParked, !actor.commit.isEmpty {
                 actor.record([]) {}
             }
-            (view.actorID, view.hasPendingOperations, run) = (
+            (view.actorID, view.hasPendingOperations, view.run) = (
                 actor.id.rawValue, !actor.commit.isEmpty, actor.run.record
             )
             view.document = Payload(encoding: ActorDocument(actor)).bytes
@@ -218,12 +217,11 @@ final class Observers {
             else {
                 return view
             }
-            (view.actorID, run) = (stored.id.rawValue, try stored.runRecord())
+            (view.actorID, view.run) = (stored.id.rawValue, try stored.runRecord())
             view.document =
                 Payload(encoding: try DescribedActor.stored(stored, partition).description()).bytes
         }
-        let (id, lineage) = (ActorID(rawValue: view.actorID), run?.lineage ?? RunLineage())
-        (view.lastCommandTime, view.lineage) = (run?.recentCommands.last?.time ?? 0, lineage)
+        let (id, lineage) = (ActorID(rawValue: view.actorID), view.lineage)
         view.runName = LiveActor.runName(shard.store.identity, address, id, lineage)
         view.history = { [self] in
             // The history is not in memory if the run has ended or the actor is still loading.

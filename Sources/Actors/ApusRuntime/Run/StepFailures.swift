@@ -1,5 +1,4 @@
 import Apus
-import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
@@ -83,7 +82,8 @@ struct StepFailures {
             failure.value = nil
             state = .uncommitted(value: result.bytes, failure)
         }
-        guard let progress = run.state.core.steps[step.ticket], let entry = run.steps.end(step, state) else { return }
+        guard let progress = run.state.core.steps[step.ticket] else { return }
+        guard let entry = run.steps.end(step, state) else { return }
         let value = result?.value ?? step.unstoredResult
         let compensation =
             value != nil || step.request.rollsBackFailure ? run.compensations.add(step, value) : []
@@ -91,7 +91,8 @@ struct StepFailures {
         let subject: RunFailure.Subject =
             step.request.isRollback
             ? .rollback(of: "\(HistoryPath(path.components.dropLast()))") : .step("\(path)")
-        let error = run.steps.error(at: step.node, failure, timedOut: timedOut, progress.attempts, progress.failures)
+        let error = run.steps.error(
+            at: step.node, failure, timedOut: timedOut, progress.attempts, progress.failures)
         let hook = run.execution.runFailureHook(subject, failure)
         run.host.record(hook, also: [run.put(entry, at: step.node)] + compensation) {
             step.call.resume(.failure(error))

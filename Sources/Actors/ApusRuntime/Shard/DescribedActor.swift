@@ -95,10 +95,13 @@ enum DescribedActor {
         let lineage = isPrevious ? current.previousLineage : current
         let name = LiveActor.runName(store.identity, address, id, lineage)
         let cancelled = BranchCancellation.cancelledBranches(entries)
+        var status: StoredRunStatus = run?.statusOfEntries ?? .pending
+        if isPrevious, let last = current.previous?.status { status = last.hasEnded ? last : .cancelled }
         return HistoryDocument {
             ($0.kind, $0.key, $0.steering) = (address.kind.name, address.key.parts, run?.commandDocuments)
             $0.entries = entries.filter { !$0.operation.kind.isHidden }.map {
-                EntryDocument($0, run: lineage.stepKeySeed(name, $0.sequence), cancelled: cancelled)
+                EntryDocument(
+                    $0, run: lineage.stepKeySeed(name, $0.sequence), cancelled: cancelled, runStatus: status)
             }
         }
     }

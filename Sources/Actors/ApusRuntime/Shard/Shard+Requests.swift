@@ -258,9 +258,8 @@ extension RunRecord {
         guard let failure, status == .failed else {
             return .failure(ActorError(.runCancelled, "the run was cancelled"))
         }
-        return .failure(
-            ActorError(
-                .runFailed, "\(failure.type): \(failure.message)",
-                metadata: ["type": failure.type]))
+        var metadata: [String: String] = ["type": failure.type]
+        (metadata["step"], metadata["stepErrorType"]) = (diagnosis.step.nonEmpty, diagnosis.error?.type)
+        return .failure(ActorError(.runFailed, "\(failure.type): \(failure.message)", metadata: metadata))
     }
 }

@@ -29,8 +29,10 @@ package struct WorkEvent: WireDocument {
     /// `offer` or `cancel`.
     package var type: String = ""
     package var lease: String = ""
-    /// For an offer, the kind and key of the actor that receives the job's requests.
+    /// The kind and key of the actor that receives the job's requests.
     package var kind: String?
     package var key: [String]?
+    /// For `cancel`: `cancelled`, `timedOut` or `workerLost`.
+    package var reason: String?
     package init() {}
 }

@@ -47,7 +47,7 @@ struct WorkerPoolTests {
                 if number % 2 == 0 {
                     try queue.release(id, pauseMicros: 0, at: now)
                 } else {
-                    try queue.endJob(id, isWorkerLost: false, at: now)
+                    try queue.endJob(id, as: .finished, at: now)
                 }
                 (offered[step], running[step], open) = (nil, nil, open.filter { $0 != step })
             case 10 where number % 3 == 0:
@@ -93,7 +93,7 @@ struct WorkerPoolTests {
         let messages: [(LimitMessage, [UInt8])] = [
             (.queueJob(step: "s", LimitDemand(), secret: "x"), [1, 7, 1, 115] + demand + [1, 120]),
             (.startJob(number: 9, worker: "w"), [1, 8, 9, 1, 119]),
-            (.endJob(number: 9, isWorkerLost: true), [1, 9, 9, 1]),
+            (.endJob(number: 9, .workerLost), [1, 9, 9, 1]), (.endJob(number: 9, .timedOut), [1, 9, 9, 2]),
         ]
         for (message, bytes) in messages {
             #expect(try message.encoded() == bytes && LimitMessage.decode(bytes) == message)

@@ -87,6 +87,7 @@ struct RemoteStepTests {
             #expect(frozen.cancelled.isEmpty)
             try await node.advance(seconds: 1)
             #expect(frozen.cancelled == [old.lease] && frozen.hasEnded && frozen.offers == [old])
+            #expect(frozen.reasons == ["workerLost"])
             let (_, job, second) = try await node.take(as: "healthy")
             #expect(second["attempt"]?.integer == 2 && second["checkpoint"]?.text == #"{"page":3}"#)
             #expect(second["idempotencyKey"] == first["idempotencyKey"])
@@ -128,7 +129,7 @@ struct RemoteStepTests {
                 #expect(try await node.send("beat", job, members).text == "{}")
             }
             try await node.advance(seconds: 6)
-            #expect(worker.cancelled == [job.lease] && !worker.hasEnded)
+            #expect(worker.cancelled == [job.lease] && worker.reasons == ["timedOut"] && !worker.hasEnded)
             #expect(try await node.describe("lab", "a").failure.contains("timed out"))
         }
     }
@@ -208,14 +209,43 @@ struct RemoteStepTests {
                 input: Payload(command == "rollback" ? #"{"rollback":true}"# : "{}"))
             _ = try await node.perform("lab", "a", command == "destroy" ? .destroy : operation)
             try await node.idle()
-            #expect(worker.cancelled == [job.lease])
+            #expect(worker.cancelled == [job.lease] && worker.reasons == ["cancelled"])
             #expect(try await node.send("finish", job, #""output":1"#).text == Self.lost)
+            if let status = ["cancel": "cancelled", "rollback": "cancelled", "pause": "retrying"][command] {
+                let step = try await Payload(node.history("lab", "a"))["entries"]?.elements?.first
+                #expect(step?["status"]?.string == status && step?["outcome"]?.string == "unknown")
+            }
             if command == "pause" { _ = try await node.manage("lab", "a", .resume) }
             try await node.idle()
             let next = try await node.send("start", #require(worker.offers.last))
             let expected =
                 ["pause": #"{"attempt":2,"checkpoint":5}"#, "restart": #"{"attempt":1}"#][command] ?? "{}"
             #expect(Payload.object(next.members(["attempt", "checkpoint"])).text == expected)
+        }
+    }
+
+    @Test("The history of an ended run has no unfinished entries", arguments: ["cancel", "restart", "fail"])
+    func endedRunsHaveNoOpenEntries(end: String) async throws {
+        try await runLive { workflow, _ in
+            try await workflow.loop("jobs") { loop in
+                try await loop.step(
+                    "local", retry: RetryPolicy(retries: end == "fail" ? 0 : 1, initial: .hours(1))
+                ) {
+                    throw ActorError("no", "not now")
+                }
+            }
+        } _: { node in
+            try await node.create()
+            try await node.expect("a", end == "fail" ? "failed" : "retrying")
+            if end != "fail" {
+                _ = try await node.perform("lab", "a", .init(calling: "apus:" + end, input: Payload("{}")))
+            }
+            let reply = try await node.perform(
+                "lab", "a", end == "restart" ? .read(ReadPreviousHistory()) : .history)
+            guard case .document(let history) = reply else { return false }
+            let statuses = history["entries"]?.elements?.compactMap { $0["status"]?.string }
+            #expect(statuses == Array(repeating: end == "fail" ? "failed" : "cancelled", count: 2))
+            return true
         }
     }
 

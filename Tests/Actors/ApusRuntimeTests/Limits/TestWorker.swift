@@ -39,6 +39,7 @@ final class TestWorker: Sendable {
     var hasEnded: Bool { log.hasEnded.load(ordering: .relaxed) }
     var offers: [TestJob] { jobs("offer") }
     var cancelled: [Lease] { jobs("cancel").map(\.lease) }
+    var reasons: [String] { log.events.withLock { $0 }.compactMap { $0["reason"]?.string } }
 
     func close() { channel.close() }
 

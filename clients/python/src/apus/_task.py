@@ -23,6 +23,11 @@ from ._streams import server_events
 EXIT_SECONDS: float = 0.5
 FIRST_PAUSE_SECONDS: float = 0.05
 LONGEST_PAUSE_SECONDS: float = 2
+CANCEL_REASONS: dict[str, str] = {
+    "cancelled": "its run or branch has stopped, or another worker started the job first",
+    "timedOut": "the handler reported no progress within the step's timeout",
+    "workerLost": "this worker did not renew the lease in time",
+}
 
 
 @dataclass(frozen=True)
@@ -120,8 +125,13 @@ class Subscription:
 
     def _received(self, event: dict[str, Any]) -> None:
         name = event.get("lease", "")
-        if event["type"] == "cancel" and name in self._leases:
-            self._leases.pop(name).lose()
+        if event["type"] == "cancel":
+            # A request of the job can discover the loss first, but only this event has the reason.
+            actor = f"{event.get('kind')} {'/'.join(event.get('key', ()))}"
+            reason = CANCEL_REASONS.get(event.get("reason", ""), "see `apus runs show`")
+            logger.warning("the job of task %s for %s was cancelled: %s", self._task, actor, reason)
+            if lease := self._leases.pop(name, None):
+                lease.lose()
         elif event["type"] == "offer" and name in self._leases:
             self._leases[name].offers += 1
         elif event["type"] == "offer" and not self._is_draining:
