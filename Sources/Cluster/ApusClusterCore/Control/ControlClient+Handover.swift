@@ -77,7 +77,7 @@ extension ControlClient {
         if case .proposed = progress.state { return }
         handovers[partition]?.state = .proposed
         handovers[partition]?.elapsedTicks = 0
-        sendRequest(.handover(partition), .commands([progress.handover.command]), &effects)
+        requests.send(.handover(partition), .commands([progress.handover.command]), &effects)
     }
 
     mutating func tickHandovers(_ effects: inout [Effect]) {

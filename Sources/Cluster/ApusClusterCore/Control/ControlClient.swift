@@ -63,19 +63,6 @@ package struct ControlClient: Sendable {
         case stopped
     }
 
-    enum Purpose: Hashable {
-        case register, confirm, map
-        case command(UInt64)
-        /// An empty request that verifies that this node can receive replies from the leader. Holds the token
-        /// and commands to propose after the reply arrives.
-        case leaderCheck(UInt64, [Command])
-        case voters(UInt64)
-        case handover(PartitionID)
-    }
-
-    /// The ticks after which a request times out and the client switches to another voter.
-    static let replyTimeoutTicks = 30
-    static let mapTimeoutTicks = 60
     /// The number of ticks without a successful reply after which this node considers itself isolated. This
     /// allows for an election and for timeouts at several voters.
     static let isolationTicks = 200
@@ -84,15 +71,11 @@ package struct ControlClient: Sendable {
     static let heartbeatTicks: UInt64 = 5
     static let largeClusterHeartbeatTicks: UInt64 = 20
     static let largeClusterThreshold = 64
-    /// The maximum number of pending requests.
-    static let queueMax = 4_096
 
     package private(set) var registration: Registration
     package private(set) var follower = MapFollower()
-    private var voterSelector: VoterSelector
     package private(set) var phase = Phase.registering
-    private var nextID: UInt64
-    private var pendingRequests: [UInt64: PendingRequest] = [:]
+    var requests: ControlRequests
 
     /// The health and shutdown status that heartbeats report. Setting `isLeaving` triggers a heartbeat at the
     /// next tick.
@@ -115,21 +98,11 @@ package struct ControlClient: Sendable {
     /// The disconnected nodes, with the tick at which each disconnection was first observed.
     var disconnectedSince: [NodeID: UInt64] = [:]
 
-    private struct PendingRequest {
-        var purpose: Purpose
-        var request: ControlRequest
-        var ticksLeft: Int
-        /// The recipient, or nil if the request waits to be sent to another voter at the next tick.
-        var peer: ControlPeer?
-        var wasRedirected = false
-    }
-
     /// Creates an unregistered client. `seed` distinguishes this process's request IDs from those of earlier
     /// processes.
     package init(registration: Registration, voters: [ControlPeer], seed: UInt64) {
         self.registration = registration
-        voterSelector = VoterSelector(voters)
-        nextID = seed << 24
+        requests = ControlRequests(voters: voters, firstID: seed << 24)
     }
 
     /// Whether this node has had no successful reply from the control plane for `isolationTicks`.
@@ -140,17 +113,10 @@ package struct ControlClient: Sendable {
     package var map: ClusterMap? { follower.map }
 
     /// Whether any proposed commands still await their outcome.
-    package var isProposing: Bool {
-        pendingRequests.values.contains {
-            switch $0.purpose {
-            case .command, .leaderCheck: true
-            default: false
-            }
-        }
-    }
+    package var isProposing: Bool { requests.isProposing }
 
     /// Sets the voters that receive requests and heartbeats.
-    package mutating func setVoters(_ peers: [ControlPeer]) { voterSelector.replace(with: peers) }
+    package mutating func setVoters(_ peers: [ControlPeer]) { requests.voterSelector.replace(with: peers) }
 
     package mutating func handle(_ event: Event) -> [Effect] {
         var effects: [Effect] = []
@@ -158,17 +124,17 @@ package struct ControlClient: Sendable {
         case .tick: tick(&effects)
         case .reply(let reply, let peer): receive(reply, peer, &effects)
         case .applied(let map): applyUpdates([.snapshot(map)], &effects)
-        case .elected(let leader): voterSelector.setLeader(leader)
+        case .elected(let leader): requests.voterSelector.setLeader(leader)
         case .incarnationPersisted:
             guard case .persisting(let instance, let version) = phase else { break }
             phase = .confirming(instance, version)
-            sendRequest(.confirm, .commands([.confirm(instance)]), &effects)
+            requests.send(.confirm, .commands([.confirm(instance)]), &effects)
         case .propose(let token, let commands): propose(token, commands, &effects)
-        case .changeVoters(let token, let change): sendRequest(.voters(token), .voters(change), &effects)
+        case .changeVoters(let token, let change): requests.send(.voters(token), .voters(change), &effects)
         case .handOver(let wanted): beginHandovers(wanted, &effects)
         case .readyToHandOver(let partition, let epoch): finishHandover(partition, epoch, &effects)
         case .delayHandover(let partition, let epoch, let ticks): delayHandover(partition, epoch, ticks)
-        case .gone(let peer): abandonRequests(at: peer, &effects)
+        case .gone(let peer): requests.abandonAll(at: peer, &effects)
         }
         return effects
     }
@@ -177,23 +143,15 @@ package struct ControlClient: Sendable {
         silentTicks += 1
         sendHeartbeat(&effects)
         tickHandovers(&effects)
-        for id in pendingRequests.keys.sorted() {
-            pendingRequests[id]?.ticksLeft -= 1
-            guard let request = pendingRequests[id] else { continue }
-            if request.ticksLeft <= 0 {
-                abandonRequest(id, &effects)
-            } else if request.peer == nil {
-                send(id, &effects)
-            }
+        requests.tick(&effects)
+        if !requests.isWaiting(for: .register), phase == .registering {
+            requests.send(.register, .commands([.register(registration)]), &effects)
         }
-        if !isWaiting(for: .register), phase == .registering {
-            sendRequest(.register, .commands([.register(registration)]), &effects)
+        if case .confirming(let instance, _) = phase, !requests.isWaiting(for: .confirm) {
+            requests.send(.confirm, .commands([.confirm(instance)]), &effects)
         }
-        if case .confirming(let instance, _) = phase, !isWaiting(for: .confirm) {
-            sendRequest(.confirm, .commands([.confirm(instance)]), &effects)
-        }
-        if !isWaiting(for: .map), phase != .stopped {
-            sendRequest(.map, .map(after: follower.version), &effects)
+        if !requests.isWaiting(for: .map), phase != .stopped {
+            requests.send(.map, .map(after: follower.version), &effects)
         }
     }
 
@@ -217,7 +175,7 @@ package struct ControlClient: Sendable {
             complaints: unreachableNodes.sorted { $0.node < $1.node },
             silences: overdueNodes)
         let request = ControlRequest(id: 0, body: .heartbeat(heartbeat))
-        for voter in voterSelector.voters { effects.append(.send(request, to: voter)) }
+        for voter in requests.voterSelector.voters { effects.append(.send(request, to: voter)) }
     }
 
     /// Submits commands. A removal from an in-sync set first requires a round trip to the leader.
@@ -229,138 +187,50 @@ package struct ControlClient: Sendable {
             if case .changeInSync(_, _, _, .drop) = $0 { true } else { false }
         }
         if drops {
-            sendRequest(.leaderCheck(token, commands), .commands([]), &effects)
+            requests.send(.leaderCheck(token, commands), .commands([]), &effects)
         } else {
-            sendRequest(.command(token), .commands(commands), &effects)
-        }
-    }
-
-    private func isWaiting(for purpose: Purpose) -> Bool {
-        pendingRequests.values.contains { $0.purpose == purpose }
-    }
-
-    mutating func sendRequest(
-        _ purpose: Purpose, _ body: ControlRequest.Body, _ effects: inout [Effect]
-    ) {
-        guard pendingRequests.count < Self.queueMax, voterSelector.current != nil else {
-            return fail(purpose, &effects)
-        }
-        let request = ControlRequest(id: nextID, body: body)
-        nextID += 1
-        // A map request is a long poll, so it has a longer timeout.
-        let ticks = purpose == .map ? Self.mapTimeoutTicks : Self.replyTimeoutTicks
-        pendingRequests[request.id] = PendingRequest(purpose: purpose, request: request, ticksLeft: ticks)
-        send(request.id, &effects)
-    }
-
-    private mutating func send(_ id: UInt64, _ effects: inout [Effect]) {
-        guard let request = pendingRequests[id]?.request, let peer = voterSelector.current else { return }
-        pendingRequests[id]?.peer = peer
-        effects.append(.send(request, to: peer))
-    }
-
-    /// Resends a request after a `notLeader` reply, which guarantees that the request was not executed.
-    ///
-    /// If the reply names a leader, sends the request there immediately. Otherwise tries the next voter at
-    /// the next tick. Only the first redirect is followed, because removed voters with outdated information
-    /// could cause a redirect loop.
-    private mutating func redirect(_ id: UInt64, to leader: NodeID?, _ effects: inout [Effect]) {
-        let isFirst = pendingRequests[id]?.wasRedirected == false
-        let followsHint = isFirst && leader.map { voterSelector.choose($0) } == true
-        if !followsHint { voterSelector.switchVoter(from: pendingRequests[id]?.peer) }
-        pendingRequests[id]?.wasRedirected = true
-        pendingRequests[id]?.peer = nil
-        if followsHint { send(id, &effects) }
-    }
-
-    /// Abandons a request that got no reply, and switches to another voter. The outcome of a proposal is
-    /// reported as unknown. `tick` resends registration and map requests later.
-    private mutating func abandonRequest(_ id: UInt64, _ effects: inout [Effect]) {
-        guard let request = pendingRequests.removeValue(forKey: id) else { return }
-        voterSelector.switchVoter(from: request.peer)
-        fail(request.purpose, &effects)
-    }
-
-    private mutating func abandonRequests(at peer: ControlPeer, _ effects: inout [Effect]) {
-        for id in pendingRequests.keys.sorted() where pendingRequests[id]?.peer == peer {
-            abandonRequest(id, &effects)
+            requests.send(.command(token), .commands(commands), &effects)
         }
     }
 
     /// The voters that the map shows as down. Excludes the Raft leader, which can still process requests
     /// after it is declared down.
     private var downVoters: [ControlPeer] {
-        voterSelector.voters.filter {
-            $0 != voterSelector.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down
-        }
-    }
-
-    private func fail(_ purpose: Purpose, _ effects: inout [Effect]) {
-        switch purpose {
-        case .command(let token), .leaderCheck(let token, _), .voters(let token):
-            effects.append(.unknown(token: token))
-        // There is no caller to notify. `tick` repeats registration, confirmation and map requests, and a
-        // handover ends with a map change or a timeout.
-        case .register, .confirm, .map, .handover: break
+        requests.voterSelector.voters.filter {
+            $0 != requests.voterSelector.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down
         }
     }
 
     private mutating func receive(_ reply: ControlReply, _ peer: ControlPeer, _ effects: inout [Effect]) {
-        guard let request = pendingRequests[reply.id] else { return }
-        switch reply.body {
-        case .map, .outcomes, .votersChanged: silentTicks = 0
-        case .notLeader, .unavailable: break
-        }
-        switch reply.body {
-        case .notLeader(let leader):
-            // Ignore a late reply from an earlier recipient of this request.
-            if request.peer == peer { redirect(reply.id, to: leader, &effects) }
-        case .unavailable:
-            pendingRequests[reply.id] = nil
-            voterSelector.switchVoter(from: peer)
-            fail(request.purpose, &effects)
-        case .map(let updates):
-            pendingRequests[reply.id] = nil
-            applyUpdates(updates, &effects)
-        case .votersChanged:
-            pendingRequests[reply.id] = nil
-            if case .voters(let token) = request.purpose { effects.append(.votersChanged(token: token)) }
-        case .outcomes(let outcomes, let version):
-            pendingRequests[reply.id] = nil
-            handleOutcomes(outcomes, version, request.purpose, &effects)
+        guard let purpose = requests.receive(reply, peer, &effects) else { return }
+        silentTicks = 0
+        switch (reply.body, purpose) {
+        case (.map(let updates), _): applyUpdates(updates, &effects)
+        case (.votersChanged, .voters(let token)): effects.append(.votersChanged(token: token))
+        case (.outcomes(let outcomes, let version), _): handleOutcomes(outcomes, version, purpose, &effects)
+        default: break
         }
     }
 
     private mutating func handleOutcomes(
-        _ outcomes: [Outcome], _ version: MapVersion, _ purpose: Purpose, _ effects: inout [Effect]
+        _ outcomes: [Outcome], _ version: MapVersion, _ purpose: ControlRequests.Purpose,
+        _ effects: inout [Effect]
     ) {
-        switch (purpose, phase) {
-        case (.register, .registering):
-            switch outcomes.first {
-            case .registered(let instance):
-                phase = .persisting(instance, version)
-                effects.append(.persistIncarnation(instance))
-            case .refused(.notInitialized): break
-            case .refused(let refusal):
-                phase = .stopped
-                effects.append(.refused(refusal))
-            default: break
-            }
-        case (.confirm, .confirming(let instance, _)):
-            switch outcomes.first {
-            case .accepted:
-                phase = .waiting(instance, version)
-                completeRegistration(&effects)
-            case .refused(let refusal):
-                phase = .stopped
-                effects.append(.refused(refusal))
-            default: break
-            }
-        case (.leaderCheck(let token, let commands), _):
-            sendRequest(.command(token), .commands(commands), &effects)
-        case (.command(let token), _): effects.append(.outcomes(token: token, outcomes))
-        case (.handover(let partition), _):
-            if case .refused = outcomes.first { cancelHandover(partition, &effects) }
+        switch (purpose, phase, outcomes.first) {
+        case (.register, .registering, .registered(let instance)):
+            phase = .persisting(instance, version)
+            effects.append(.persistIncarnation(instance))
+        case (.confirm, .confirming(let instance, _), .accepted):
+            phase = .waiting(instance, version)
+            completeRegistration(&effects)
+        case (.register, .registering, .refused(.notInitialized)): break
+        case (.register, .registering, .refused(let refusal)), (.confirm, .confirming, .refused(let refusal)):
+            phase = .stopped
+            effects.append(.refused(refusal))
+        case (.leaderCheck(let token, let commands), _, _):
+            requests.send(.command(token), .commands(commands), &effects)
+        case (.command(let token), _, _): effects.append(.outcomes(token: token, outcomes))
+        case (.handover(let partition), _, .refused): cancelHandover(partition, &effects)
         default: break
         }
     }
@@ -378,8 +248,8 @@ package struct ControlClient: Sendable {
         // Switch away only from voters that this update declared down. The map may be outdated, so voters
         // that were already down must still be tried.
         for voter in downVoters where !downBefore.contains(voter) {
-            voterSelector.switchVoter(from: voter)
-            abandonRequests(at: voter, &effects)
+            requests.voterSelector.switchVoter(from: voter)
+            requests.abandonAll(at: voter, &effects)
         }
         updateHandovers(&effects)
         completeRegistration(&effects)
