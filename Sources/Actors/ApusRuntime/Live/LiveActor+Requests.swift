@@ -23,9 +23,9 @@ extension LiveActor {
         case .http: parts.streaming.start("onRequest", .null, request, self)
         case .action(let name, let input): parts.actions.perform(name, input, request, self)
         case .send(let queue, let body, let options):
-            parts.queues.send(body, to: queue, options, waits: false, nil, request, self)
+            parts.queues.intake.send(body, to: queue, options, waits: false, nil, request, self)
         case .request(let queue, let body, let timeout, let options):
-            parts.queues.send(body, to: queue, options, waits: true, timeout, request, self)
+            parts.queues.intake.send(body, to: queue, options, waits: true, timeout, request, self)
         case .destroy:
             parts.actions.respond(to: request, .hook("onDestroy"), self) {
                 (.destroyed, try instance.destroy(now: now, caller: request.request.context))
@@ -90,9 +90,9 @@ extension LiveActor {
         case .action(let name, let input):
             try turns.validate { try kind.validate(input: input.bytes, of: name) }
         case .send(let queue, let body, let options):
-            try parts.queues.validate(body.bytes, for: queue, options, self)
+            try parts.queues.intake.validate(body.bytes, for: queue, options, self)
         case .request(let queue, let body, _, let options):
-            try parts.queues.validate(body.bytes, for: queue, options, isAwaited: true, self)
+            try parts.queues.intake.validate(body.bytes, for: queue, options, isAwaited: true, self)
         case .connection(let use):
             try turns.validate {
                 try kind.connectionRules?.validateParameters(ConnectionInput(use.document).parameters.bytes)

@@ -196,7 +196,7 @@ final class Inbox {
         case .send(let queue, let body, let delivery):
             actor.run.add(caller: message.sender)
             if missing != nil { actor.commit.awaitsDeploy = true }
-            return try actor.parts.queues.receive(
+            return try actor.parts.queues.intake.receive(
                 body, to: kind.storedNames.queue(queue), delivery, in: message.trace,
                 position: { markApplied(place) },
                 actor)

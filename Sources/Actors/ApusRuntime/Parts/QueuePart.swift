@@ -30,25 +30,22 @@ extension QueueHost {
     func offerLateEvent(_ message: QueuedMessage) {}
 }
 
-/// The queues of an actor. Messages come from clients, from other actors, and from the actor's own turns.
+/// The queues of an actor. Its own turns add messages here, and all other senders use `MessageIntake`.
 ///
 /// `@unchecked Sendable`: user code reads `mailbox` only in a turn, while all other work of the actor waits.
 final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     static let messagesPerRecordMax = QueuedMessage.numbersPerRecord
-    /// How many messages from other actors a parked actor's queue accepts beyond its capacity. A full queue
-    /// would block all later messages from the sender's partition.
-    static let parkedMessagesMax = 10_000
-    /// The approximate total size, in bytes, of the webhook events that a full queue still accepts.
-    static let webhookBytesMax: Int = 256 << 20
 
     private(set) var mailbox = MailboxCore()
-    private let deduplication: DeduplicationPart
+    let deduplication: DeduplicationPart
     private let outbox: OutboxPart
-    private let blobs: BlobPart
+    let blobs: BlobPart
 
     init(_ deduplication: DeduplicationPart, _ outbox: OutboxPart, _ blobs: BlobPart) {
         (self.deduplication, self.outbox, self.blobs) = (deduplication, outbox, blobs)
     }
+
+    var intake: MessageIntake { MessageIntake(queues: self) }
 
     func restore(_ host: any PartHost) throws {
         for item in try host.storage.items(in: .message) {
@@ -61,7 +58,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// Adds a message to the mailbox and returns it. Returns nil if the queue is full.
     /// - Parameter identity: The sending request, whose idempotency key distinguishes messages with equal
     ///   bodies.
-    private func enqueue(
+    func enqueue(
         _ message: OutgoingMessage, requester: [UInt8]? = nil, identity: RequestIdentityID? = nil,
         origin: UInt64? = nil, _ host: any TurnHost
     ) -> QueuedMessage? {
@@ -78,9 +75,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             origin: host.admission.version >= .v3 ? origin : nil)
     }
 
-    private func storeKey(
-        _ key: String?, of message: QueuedMessage, _ host: any PartHost
-    ) -> [TurnOperation] {
+    func storeKey(_ key: String?, of message: QueuedMessage, _ host: any PartHost) -> [TurnOperation] {
         guard let key else { return [] }
         return deduplication.storeOutcome(
             .message(queue: message.queue, key: key, isAwaited: false),
@@ -143,160 +138,6 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             time: host.now.rawValue, target: host.address, queue: message.queue, body: message.body,
             error: ReplyRecord.encode(.failure(.runEnded)))
         return outbox.storeUndelivered(undelivered, host)
-    }
-
-    // MARK: Messages from clients and other actors
-
-    /// Checks a message against its queue's declaration, and returns the queue's rules.
-    /// - Parameter decodes: whether to decode the body, which runs user code.
-    @discardableResult
-    func validate(
-        _ body: [UInt8], for queue: String, _ options: MessageOptions, isAwaited: Bool = false,
-        decodes: Bool = true, _ host: any TurnHost
-    ) throws(ActorError) -> QueueRules {
-        guard let declaration = host.kind.queues[queue] else {
-            throw .queueUnknown(queue, kind: host.address.kind, known: Array(host.kind.queues.keys))
-        }
-        let rules = declaration.rules
-        try ActorError.checkSize(body.count, "the message", limit: rules.messageBytesMax)
-        if decodes { try host.turns.validate { try declaration.validate(body: body) } }
-        try options.validate()
-        guard !isAwaited || declaration.isCompletable else {
-            throw .badRequest("queue \"\(queue)\" does not support replies; send the message without waiting")
-        }
-        return rules
-    }
-
-    /// Queues a client's message.
-    /// - Parameter waits: whether to reply when the message is completed, instead of when it is stored.
-    func send(
-        _ body: Payload, to queue: String, _ options: MessageOptions, waits: Bool, _ timeout: UInt64?,
-        _ request: ShardRequest, _ host: any QueueHost
-    ) {
-        var rules: QueueRules
-        let isRefused: Bool
-        let blobHolder: String?
-        do throws(ActorError) {
-            rules = try validate(body.bytes, for: queue, options, isAwaited: waits, host)
-            if waits, host.waiterCount >= host.settings.waitersMax { throw .overloaded }
-            blobHolder = try blobs.holder(of: request.request)
-            isRefused = waits ? host.hasRunEnded : try host.rejectsMessages
-        } catch { return request.reply(.failure(error)) }
-        if request.request.isWebhookEvent {
-            // Accept the event even if the queue is full or the run has ended, because some providers never
-            // retry.
-            if mailbox.count(in: queue) == rules.capacity {
-                logWaitingEvents(in: queue, "the queue is full", host)
-            }
-            rules.capacity += min(.max - rules.capacity, Self.webhookBytesMax / (256 + body.bytes.count))
-        } else if isRefused {
-            // Reply after the commit, so that the client never sees an uncommitted end of the run (A12).
-            return host.whenCommitted { request.reply(.failure(.runEnded)) }
-        }
-        expire(in: [queue], host)
-        let outgoing = OutgoingMessage(
-            queue: queue, body: body.bytes, rules: rules,
-            delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
-            sender: request.request.encodedOrigin)
-        let identity = request.request.identityInActor
-        guard
-            let message = enqueue(
-                outgoing, requester: waits ? identity?.encoded : nil, identity: identity, host)
-        else {
-            let full = ActorError.queueFull(queue, capacity: rules.capacity)
-            // Store the error for a session request, because a delayed duplicate must fail too (A13). Do not
-            // store it for an idempotency key, so that a retry can succeed once the queue has room.
-            guard case .session = identity else { return request.reply(.failure(full)) }
-            return deduplication.respond(to: request, with: .failure(full), host)
-        }
-        let accepted = ActorReply.accepted(message.number)
-        let memory = deduplication.storeOutcome(
-            request.request, waits ? .message(message.number) : .result(.success(accepted)), host)
-        let published = blobHolder.map { blobs.release(heldBy: $0, publishing: true, host) } ?? []
-        store(message, published + memory, host) { if !waits { request.reply(.success(accepted)) } }
-        if waits { host.wait(for: message.number, timeout, request) }
-        if !isRefused { warnIfNeverRead(queue, host) }
-        guard isRefused else { return }
-        host.offerLateEvent(message)
-        if mailbox.count(in: queue) == 1 { logWaitingEvents(in: queue, "the run has ended", host) }
-    }
-
-    /// Warns about the first message for an actor whose run completed before its kind had a workflow.
-    private func warnIfNeverRead(_ queue: String, _ host: any QueueHost) {
-        guard host.hasRunEnded, mailbox.count(in: queue) == 1 else { return }
-        host.logger.warning(
-            """
-            no run reads queue "\(queue)" of \(host.address); if its kind has a workflow now, start it with \
-            `apus runs restart`
-            """
-        )
-    }
-
-    private func logWaitingEvents(in queue: String, _ cause: String, _ host: any PartHost) {
-        host.logger.warning("webhook events wait in queue \"\(queue)\" of \(host.address); \(cause)")
-    }
-
-    /// Queues a message from another actor.
-    /// - Parameter position: advances the partition's inbox; called only if the message is accepted.
-    /// - Returns: false if the queue is full, in which case the message stays with its sender.
-    func receive(
-        _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, in trace: TraceContext? = nil,
-        position: () -> TurnOperation,
-        _ host: any QueueHost
-    ) throws(ActorError) -> Bool {
-        let options = MessageOptions(priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
-        // Accept messages for an undeclared queue, because the sender may be running a newer deployment.
-        var rules =
-            host.kind.queues[queue] == nil
-            ? Queue<NoInput>(capacity: Self.parkedMessagesMax).rules
-            : try validate(body, for: queue, options, decodes: false, host)
-        if !host.isQuarantined, let declaration = host.kind.queues[queue] {
-            do throws(ActorError) { try host.turns.validate { try declaration.validate(body: body) } } catch {
-                // Queue the message despite a type mismatch. The run stalls on it until compatible code is
-                // deployed.
-                guard error.isTypeMismatch else { throw error }
-            }
-        }
-        host.touch()
-        if deduplication.isKnown(messageKey: delivery.deduplicationKey, in: queue) {
-            host.record([position()]) {}
-            return true
-        }
-        guard try !host.rejectsMessages else { throw ActorError.runEnded }
-        expire(in: [queue], host)
-        if host.isParked { rules.capacity += Self.parkedMessagesMax }
-        let outgoing = OutgoingMessage(
-            queue: queue, body: body, rules: rules,
-            delay: .microseconds(Int64(clamping: delivery.delayMicros)),
-            options: options, sender: RequestOrigin(trace: trace).encoded())
-        guard let message = enqueue(outgoing, host) else {
-            // Reject instead of waiting if no run can drain the queue.
-            if host.hasRunEnded || host.isParked || host.kind.queues[queue] == nil {
-                throw .queueFull(queue, capacity: rules.capacity)
-            }
-            return false
-        }
-        let memory = storeKey(delivery.deduplicationKey, of: message, host)
-        store(message, [position()] + memory, host) {}
-        warnIfNeverRead(queue, host)
-        return true
-    }
-
-    /// Records a new message. If the run is already waiting for it, the message is accepted and consumed in a
-    /// single record.
-    private func store(
-        _ message: QueuedMessage, _ extra: [TurnOperation], _ host: any QueueHost,
-        _ then: @escaping () -> Void
-    ) {
-        guard message.visibleAt == 0, mailbox.count(in: message.queue) == 1,
-            host.isRunWaiting(on: message.queue)
-        else {
-            host.record([.put(message)] + extra, then)
-            return host.messagesArrived()
-        }
-        _ = mailbox.take(from: [message.queue], upTo: 1, at: host.now.rawValue)
-        host.addToCommit(extra)
-        host.deliverDirectly(message, then)
     }
 
     // MARK: Taking, completion and redelivery
@@ -404,9 +245,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         let outgoing = OutgoingMessage(
             queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
             sender: message.sender)
-        guard let queued = enqueue(outgoing, origin: message.firstNumber, host) else {
-            return nil
-        }
+        guard let queued = enqueue(outgoing, origin: message.firstNumber, host) else { return nil }
         mailbox.remove(message)
         return .put(queued)
     }

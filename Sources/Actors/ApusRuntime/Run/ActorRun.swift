@@ -17,7 +17,7 @@ struct ActorRun {
     var entriesIfInterrupted: [HistoryEntry] { run.state.core.entriesIfInterrupted(at: run.now) }
     var input: [UInt8]? { run.state.input }
     /// The history of the previous run, if the run was restarted in this activation.
-    var previousEntries: [HistoryEntry]? { run.state.commands.previousEntries }
+    var previousEntries: [HistoryEntry]? { run.state.previousEntries }
     /// Whether `record` has changed and must be written with the actor's next log record.
     var isChanged: Bool { run.state.core.isChanged }
     var isClosed: Bool { run.state.core.isClosed }

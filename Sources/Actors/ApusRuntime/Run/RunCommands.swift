@@ -8,10 +8,6 @@ import ApusWorkflowCore
 ///
 /// Each command method returns nil if it changed the run, or a message that explains why nothing changed.
 struct RunCommands {
-    struct State {
-        fileprivate(set) var previousEntries: [HistoryEntry]?
-    }
-
     /// The command, its origin, and the callbacks that complete it.
     struct Request {
         var steering: Steering
@@ -304,98 +300,8 @@ struct RunCommands {
     }
 }
 
-/// Changes a run's history, queues and status for a recovery, a rewind or a restart.
-struct RunReset {
-    let run: RunContext
-
-    /// Performs a rewind or restart that was postponed until the interrupted steps were compensated.
-    func perform(_ command: PendingCommand) {
-        do { run.execution.recordAndReplay(RunChange(operations: try apply(command.action))) } catch {
-            let reason = run.host.turns.publicError(error, of: command.name).message
-            run.stall("the \(command.name) cannot be completed: \(reason)")
-        }
-    }
-
-    fileprivate func plan(rewindTo step: String, in entries: [HistoryEntry]) throws -> RunRewind {
-        // Rebuild the history from the entries, because the live history also contains unrecorded operations.
-        var history = run.state.core.record.emptyHistory
-        history.restore(all: entries)
-        do throws(RewindRejection) {
-            return try history.planRewind(
-                to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.containsMessage)
-        } catch { throw ActorError.notRecoverable(error.description) }
-    }
-
-    /// Closes the current execution, and rewinds or restarts the run.
-    fileprivate func apply(_ action: PendingCommand.Action) throws -> [TurnOperation] {
-        switch action {
-        case .rewind(let step):
-            let rewind = try plan(rewindTo: step, in: run.state.core.history.entries)
-            let recovery = recallingDeadLetters(for: rewind.recovery)
-            try resumeStreams(for: recovery)
-            run.execution.close()
-            run.state.core.recordRewind()
-            return apply(recovery) + rewind.messagesToRequeue.map { run.messages.reinsert($0) }
-        case .restart(let input):
-            run.execution.close()
-            // The previous run ends here, and the new run may give its children other keys.
-            var operations: [TurnOperation] = ChildRuns(run: run).cancelAll()
-            // Delete the history of older runs, because only the most recent previous run is kept.
-            if case let first = run.state.core.record.lineage.firstSequence, first > 1 {
-                let (from, through) = (TurnOperation.itemID(0), TurnOperation.itemID(first - 1))
-                operations.append(.deleteRange(.history, from: from, through: through))
-            }
-            run.state.commands.previousEntries = run.state.core.restart(at: run.now)
-            if let input {
-                run.state.input = input
-                operations.append(.set(.input, input))
-            }
-            run.execution.digestInput()
-            run.host.streams.runReplaced(run.host)
-            run.host.report(.restarted)
-            return operations
-        }
-    }
-
-    /// Extends `recovery` to delete the dead letters and completion entries of the messages that will be
-    /// reprocessed. A message that fails again is dead-lettered again.
-    fileprivate func recallingDeadLetters(for recovery: RunRecovery) -> RunRecovery {
-        let letters = Dictionary(grouping: run.host.queues.mailbox.movedMessages, by: \.origin)
-        guard !letters.isEmpty else { return recovery }
-        func letter(of message: TakenMessage) -> UInt64? {
-            letters[message.firstNumber]?.first { $0.number > message.number }?.number
-        }
-        var extended = recovery
-        let reopened = ReopenedMessages(in: run.state.core.history, by: recovery)
-        for (message, completion) in reopened.all(where: { letter(of: $0) != nil }) {
-            if let number = letter(of: message) { extended.reclaimedMessages.insert(number) }
-            extended.deletedSequences.insert(completion.sequence)
-        }
-        return extended
-    }
-
-    /// Reopens the streams that closed when the run ended, and marks the output of the steps that will run
-    /// again as abandoned.
-    fileprivate func resumeStreams(for recovery: RunRecovery) throws {
-        try run.host.streams.runResumed(
-            discarding: Set(recovery.discardedPaths(in: run.state.core.history.entries).map(\.description)),
-            run.host)
-    }
-
-    fileprivate func apply(_ recovery: RunRecovery) -> [TurnOperation] {
-        run.state.core.apply(recovery, at: run.now)
-        run.host.report(.unstalled)
-        run.host.queues.remove(numbers: recovery.reclaimedMessages)
-        return recovery.changedEntries.map(TurnOperation.init)
-            + recovery.deletedSequences.sorted().map(TurnOperation.deleteEntry)
-            + recovery.reclaimedMessages.sorted().map(TurnOperation.deleteMessage)
-    }
-}
-
 extension ActorError {
     static let runEnded = ActorError(.runEnded, "the run that reads this queue has ended")
 
-    fileprivate static func notRecoverable(_ reason: String) -> ActorError {
-        ActorError(.notRecoverable, reason)
-    }
+    static func notRecoverable(_ reason: String) -> ActorError { ActorError(.notRecoverable, reason) }
 }

@@ -29,7 +29,7 @@ final class RunState: @unchecked Sendable {
     var waits = RunWaits.State()
     var traces = RunTraces.State()
     var catchUp: CatchUp.State?
-    var commands = RunCommands.State()
+    var previousEntries: [HistoryEntry]?
     let positions = BranchPositions()
 
     init(_ core: consuming RunCore, input: [UInt8]?) {

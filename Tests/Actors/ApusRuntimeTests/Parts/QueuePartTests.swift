@@ -26,7 +26,7 @@ struct QueuePartTests {
             : .send(queue: queue, body: body, options: options)
         let request = host.request(operation, key: key)
         if host.lookUp(request) == .new {
-            queues.send(body, to: queue, options, waits: waits, nil, request.shardRequest, host)
+            queues.intake.send(body, to: queue, options, waits: waits, nil, request.shardRequest, host)
         }
         host.commit()
         return request
@@ -34,7 +34,8 @@ struct QueuePartTests {
 
     private func receive(key: String? = nil) throws -> Bool {
         let delivery = MessageDelivery(delayMicros: 0, priority: 0, deduplicationKey: key)
-        return try queues.receive(Array("1".utf8), to: "jobs", delivery, position: { .wake(at: 0) }, host)
+        return try queues.intake.receive(
+            Array("1".utf8), to: "jobs", delivery, position: { .wake(at: 0) }, host)
     }
 
     private func take(from host: FakeHost) -> [QueuedMessage] {
@@ -103,7 +104,9 @@ struct QueuePartTests {
     @Test("Retention counts from the end of the delay")
     func retentionCountsFromTheEndOfTheDelay() throws {
         let delivery = MessageDelivery(delayMicros: 120_000_000, priority: 0, deduplicationKey: nil)
-        #expect(try queues.receive(Array("1".utf8), to: "quotes", delivery, position: { .wake(at: 0) }, host))
+        #expect(
+            try queues.intake.receive(
+                Array("1".utf8), to: "quotes", delivery, position: { .wake(at: 0) }, host))
         let counts = [100, 70, 20].map { seconds in
             host.now = host.now + .seconds(seconds)
             queues.promoteDue(in: "quotes", at: host.now.rawValue)

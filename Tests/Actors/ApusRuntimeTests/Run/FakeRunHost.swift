@@ -88,7 +88,8 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     /// Queues a message as if another actor had sent it.
     func deliver(_ body: String, to queue: String) throws {
         let delivery = MessageDelivery(delayMicros: 0, priority: 0, deduplicationKey: nil)
-        _ = try queues.receive(Array(body.utf8), to: queue, delivery, position: { .wake(at: nil) }, self)
+        _ = try queues.intake.receive(
+            Array(body.utf8), to: queue, delivery, position: { .wake(at: nil) }, self)
         settle()
     }
 
