@@ -4,14 +4,9 @@ import NIOCore
 
 /// Passes one HTTP request to an actor, and converts the reply. Used on the connection's event loop.
 struct ActorCall {
-    private let exchange: HTTPExchange
-    private let connection: HTTPConnectionHandler
+    let exchange: HTTPExchange
+    let connection: HTTPConnectionHandler
     private var gateway: GatewayContext { connection.gateway }
-    private var inbox: LoopWorkQueue { connection.inbox }
-
-    init(_ exchange: HTTPExchange, on connection: HTTPConnectionHandler) {
-        (self.exchange, self.connection) = (exchange, connection)
-    }
 
     func submit(_ definition: OperationDefinition, to address: ActorAddress, _ values: [String: String] = [:])
     {
@@ -29,7 +24,7 @@ struct ActorCall {
         default: break
         }
         if let timeout {
-            exchange.timer = inbox.loop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
+            exchange.timer = connection.inbox.loop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
                 [weak connection, weak exchange] in
                 guard let connection, let exchange, connection.isPending(exchange) else { return }
                 exchange.abandon(at: connection.gateway.service)
@@ -38,29 +33,26 @@ struct ActorCall {
         }
         let isAuthorizing = gateway.access.authorizeKind(
             of: request.target, about: .init(request.operation), http: .init(request.operation),
-            exchange.credentials, reply: inbox.authCallback(for: connection) { submit(request, $0) })
+            exchange.credentials, reply: connection.authCallback { submit(request, $0) })
         if !isAuthorizing { submit(request, KindDecision.notEvaluated) }
     }
 
     private func submit(_ request: ActorRequest, _ verdict: KindDecision) {
         guard connection.isPending(exchange) else { return }
-        let receiver = NIOLoopBound<any DeliveryReceiver>(connection, eventLoop: inbox.loop)
-        let number = exchange.number
+        let (port, number) = (connection.port, exchange.number)
         var request = request
         request.context = RequestContext(trace: request.context?.trace ?? exchange.trace)
         if case let reply = request.operation.definition.reply,
             reply == .streamed || reply == .singleOrStreamed
         {
-            exchange.channel = ReplyChannel(StreamStart(position: exchange.streamPosition)) { [inbox] part in
-                inbox.post(.part(id: number, part), to: receiver)
-            }
+            exchange.channel = port.replyChannel(id: number, StreamStart(position: exchange.streamPosition))
             request.stream = exchange.channel
         }
         do throws(ActorError) {
             exchange.token = try gateway.submit(
                 request, authenticatedBy: exchange.credentials, from: connection.clientAddress,
                 verdict: verdict
-            ) { [inbox] result in inbox.post(.reply(id: number, result), to: receiver) }
+            ) { port.post(.reply(id: number, $0)) }
         } catch { retryAsDatabaseRequest(orFailWith: error) }
     }
 
@@ -87,7 +79,7 @@ struct ActorCall {
     func subscribe(_ asked: SubscriptionTable.SubscriptionRequest, unlessActor other: ActorAddress?) {
         let isAuthorizing = gateway.access.authorizeKind(
             of: asked.actor, about: .init(event: asked.event), exchange.credentials,
-            reply: inbox.authCallback(for: connection) { subscribe(asked, other, $0) })
+            reply: connection.authCallback { subscribe(asked, other, $0) })
         if !isAuthorizing { subscribe(asked, other, .notEvaluated) }
     }
 
@@ -95,10 +87,8 @@ struct ActorCall {
         _ asked: SubscriptionTable.SubscriptionRequest, _ other: ActorAddress?, _ verdict: KindDecision
     ) {
         guard connection.isPending(exchange) else { return }
-        guard !connection.isStopping else { return connection.respond(GatewayResponse(.stopping)) }
-        let receiver = NIOLoopBound<any DeliveryReceiver>(connection, eventLoop: inbox.loop)
-        let stream = EventStream(
-            gateway, inbox, authenticatedBy: exchange.credentials, deliveringTo: receiver)
+        guard !connection.state.isStopping else { return connection.respond(GatewayResponse(.stopping)) }
+        let stream = EventStream(gateway, authenticatedBy: exchange.credentials, port: connection.port)
         do throws(ActorError) {
             try gateway.access.admit(
                 exchange.credentials, toEvents: asked.event, of: asked.actor, verdict: verdict)

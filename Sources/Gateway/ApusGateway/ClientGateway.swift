@@ -23,12 +23,11 @@ package final class ClientGateway: Sendable {
     private let connections: ConnectionRegistry
     private let context: GatewayContext
     private var drainTracker: DrainTracker { context.drainTracker }
-    private let logger: Logger
     private let stopTask = Mutex<Task<Void, Never>?>(nil)
 
     private init(
         servers: [any Channel], group: MultiThreadedEventLoopGroup, inboxes: [LoopWorkQueue],
-        connections: ConnectionRegistry, context: GatewayContext, logger: Logger
+        connections: ConnectionRegistry, context: GatewayContext
     ) {
         port = servers[0].localAddress?.port ?? 0
         securePort = context.configuration.tlsListener == nil ? nil : servers.last?.localAddress?.port
@@ -37,7 +36,6 @@ package final class ClientGateway: Sendable {
         self.inboxes = inboxes
         self.connections = connections
         self.context = context
-        self.logger = logger
     }
 
     /// The number of open connections.
@@ -77,10 +75,9 @@ package final class ClientGateway: Sendable {
                 .childChannelOption(.writeBufferWaterMark, value: .init(low: 32 << 10, high: 64 << 10))
                 .childChannelInitializer { [inboxes] channel in
                     channel.eventLoop.makeCompletedFuture {
-                        guard connections.add(channel) else { throw ConnectionLimitReached() }
-                        guard let inbox = inboxes[ObjectIdentifier(channel.eventLoop)] else {
-                            throw ConnectionLimitReached()
-                        }
+                        guard connections.add(channel),
+                            let inbox = inboxes[ObjectIdentifier(channel.eventLoop)]
+                        else { throw ConnectionLimitReached() }
                         try certificate?.secure(channel, within: configuration.deadlines.handshake)
                         try Self.addHandlers(to: channel, context: context, inbox: inbox)
                     }.flatMapError { error in
@@ -89,7 +86,7 @@ package final class ClientGateway: Sendable {
                         guard error is ConnectionLimitReached, certificate == nil else {
                             return channel.eventLoop.makeFailedFuture(error)
                         }
-                        return Self.reject(channel, linger: configuration.linger)
+                        return Self.reject(channel)
                     }
                 }
         }
@@ -114,7 +111,7 @@ package final class ClientGateway: Sendable {
         }
         let gateway = ClientGateway(
             servers: servers, group: group, inboxes: Array(inboxes.values), connections: connections,
-            context: context, logger: logger)
+            context: context)
         logger.info("serving clients", metadata: ["host": "\(host)", "port": "\(gateway.port)"])
         return gateway
     }
@@ -152,7 +149,7 @@ package final class ClientGateway: Sendable {
         timer.cancel()
         for inbox in inboxes { await inbox.close() }
         try? await group.shutdownGracefully()
-        logger.info("no longer serving clients")
+        context.logger.info("no longer serving clients")
     }
 
     private static func cannotListen(on address: String, _ error: any Error) -> SetupError {
@@ -163,16 +160,15 @@ package final class ClientGateway: Sendable {
     private struct ConnectionLimitReached: Error {}
 
     /// Rejects a connection over the limit with an HTTP 503 response, and closes it.
-    private static func reject(_ channel: any Channel, linger: Duration) -> EventLoopFuture<Void> {
+    private static func reject(_ channel: any Channel) -> EventLoopFuture<Void> {
         let body: [UInt8] = GatewayResponse(.overloaded).body
         var answer = ByteBuffer(
             string: "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\n"
                 + "connection: close\r\ncontent-length: \(body.count)\r\n\r\n")
         answer.writeBytes(body)
         // Defer the write, because the channel becomes active only after the returned future completes.
-        let bytes = answer
-        channel.eventLoop.execute {
-            channel.writeAndFlush(bytes).whenComplete { _ in channel.close(promise: nil) }
+        channel.eventLoop.execute { [answer] in
+            channel.writeAndFlush(answer).whenComplete { _ in channel.close(promise: nil) }
         }
         return channel.eventLoop.makeSucceededFuture(())
     }
@@ -195,10 +191,8 @@ package final class ClientGateway: Sendable {
         let handler = HTTPConnectionHandler(
             gateway: context, inbox: inbox, activity: activity, sequencer: sequencer)
         let activityBound = NIOLoopBound(activity, eventLoop: channel.eventLoop)
-        let upgrader = WebSocketUpgrader(
-            path: ClientWire.path, subprotocols: [ClientWire.subprotocol, ClientWire.subprotocolCBOR],
-            configuration: context.configuration
-        ) { channel, subprotocol, token in
+        let upgrader = WebSocketUpgrader(configuration: context.configuration) {
+            channel, subprotocol, token in
             let decoder = BoundaryFrameDecoder(frameBytesMax: context.configuration.session.messageBytesMax)
             let handler = WebSocketConnectionHandler(
                 gateway: context, inbox: inbox, activity: activityBound.value, decoder: decoder,
@@ -247,9 +241,7 @@ final class ConnectionRegistry: Sendable {
     private func remove(_ id: ObjectIdentifier) {
         let promise = state.withLock { state -> EventLoopPromise<Void>? in
             state.channels[id] = nil
-            guard state.channels.isEmpty else { return nil }
-            defer { state.emptyPromise = nil }
-            return state.emptyPromise
+            return state.channels.isEmpty ? state.emptyPromise.take() : nil
         }
         promise?.succeed()
     }

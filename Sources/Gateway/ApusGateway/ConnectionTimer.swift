@@ -137,3 +137,9 @@ final class ActivityHandler: ChannelInboundHandler {
         context.fireChannelInactive()
     }
 }
+
+extension Channel {
+    func close(after delay: Duration) {
+        eventLoop.scheduleTask(in: TimeAmount(delay)) { self.close(promise: nil) }
+    }
+}

@@ -5,40 +5,26 @@ import NIOCore
 ///
 /// An `HTTPConnectionHandler` owns the stream and writes its buffered output, on the connection's event loop.
 final class EventStream: StreamedBody {
-    /// The reason why the stream ends.
-    enum EndReason {
-        /// The actor host ended the subscription. If the cause persists, the client receives an error when it
-        /// reconnects.
-        case over
-        /// The client does not read fast enough.
-        case tooSlow
-    }
-
     /// An empty server-sent events comment line, which keeps proxies from closing an idle connection.
     static let keepAliveComment = ByteBuffer(string: ":\n\n")
 
     private let gateway: GatewayContext
-    private let inbox: LoopWorkQueue
     let credentials: ClientAuth
-    private let receiver: NIOLoopBound<any DeliveryReceiver>
+    private let port: DeliveryPort
     private var subscriptions = SubscriptionTable()
     private var outbound: OutboundBudget
     private var output = ByteBuffer()
     private var outputEventCount = 0
 
-    init(
-        _ gateway: GatewayContext, _ inbox: LoopWorkQueue, authenticatedBy credentials: ClientAuth,
-        deliveringTo receiver: NIOLoopBound<any DeliveryReceiver>
-    ) {
+    init(_ gateway: GatewayContext, authenticatedBy credentials: ClientAuth, port: DeliveryPort) {
         self.gateway = gateway
-        self.inbox = inbox
         self.credentials = credentials
-        self.receiver = receiver
+        self.port = port
         outbound = OutboundBudget(limits: gateway.configuration.session)
     }
 
     func subscribe(_ asked: SubscriptionTable.SubscriptionRequest) throws(ActorError) {
-        subscriptions.add(asked, as: try inbox.subscribe(asked, at: gateway.service, for: receiver))
+        subscriptions.add(asked, as: try port.subscribe(asked, at: gateway.service))
     }
 
     var acceptsComment: Bool { true }
@@ -55,17 +41,18 @@ final class EventStream: StreamedBody {
         subscriptions = SubscriptionTable()
     }
 
-    /// Buffers an event for the client, subject to backpressure. `pauses` is the `pauseCount` with which the
-    /// subscription was made, and is used to discard events from before a pause.
-    /// - Returns: The reason to end the stream, or `nil` if the stream continues.
-    func handle(_ event: EventDelivery, id: UInt64, pauses: Int) -> EndReason? {
-        if event.ending != nil { return subscriptions.removeEnded(id: id, pauses: pauses) ? .over : nil }
+    /// Buffers an event for the client, subject to backpressure. If the actor host has ended the subscription
+    /// and the cause persists, the client receives an error when it reconnects.
+    func receive(_ delivery: Delivery) -> BodyEnd? {
+        guard case .event(let id, let pauses, let event) = delivery else { return nil }
+        guard let event = gateway.access.visiblePart(of: event, to: credentials) else { return .over(nil) }
         switch subscriptions.handleEvent(event, id: id, pauses: pauses, outbound) {
         case .send: append(event)
         case .pause(let token, let sends):
             gateway.service.abandon(token)
             if sends { append(event) }
         case .drop: break
+        case .end: return .over(nil)
         case .close: return .tooSlow
         }
         return nil

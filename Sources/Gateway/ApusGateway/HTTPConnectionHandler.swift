@@ -4,12 +4,13 @@ import NIOHTTP1
 
 /// Serves the HTTP requests of one connection on its event loop, by performing the I/O that
 /// `HTTPConnectionState` requests. The preceding `RequestSequencer` buffers pipelined requests.
+/// `HTTPAdmission` checks each request, and `HTTPRouter` performs it.
 final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandler, DeliveryReceiver,
     TokenHolder
 {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
-    private typealias State = HTTPConnectionState<HTTPExchange, any StreamedBody>
+    typealias State = HTTPConnectionState<HTTPExchange, any StreamedBody>
 
     private static let chunkBytes: Int = 256 << 10
 
@@ -20,7 +21,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     /// Called after each response, before the next request is received.
     var onResponseEnd: (ChannelHandlerContext) -> Void = { _ in }
     private(set) var context: ChannelHandlerContext?
-    private var state: State = State()
+    private(set) var state: State = State()
     private var exchangeCount: UInt64 = 0
     /// Credentials with only the client's address. Each request adds its token to a copy.
     private var peer = ClientAuth(from: nil, token: nil)
@@ -41,8 +42,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         self.sequencer = sequencer
     }
 
-    var isStopping: Bool { state.isStopping }
-
     /// The fully received request that is waiting for its response, if any.
     var pendingExchange: HTTPExchange? {
         if case .answering(let exchange) = state.phase { exchange } else { nil }
@@ -56,7 +55,13 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if case .streaming(let body, _) = state.phase { body } else { nil }
     }
 
+    var clientAddress: String { context?.remoteAddress?.ipAddress ?? "" }
+
     func isPending(_ exchange: HTTPExchange) -> Bool { pendingExchange === exchange }
+    func admission(_ exchange: HTTPExchange) -> HTTPAdmission { .init(exchange: exchange, connection: self) }
+    private func router(_ exchange: HTTPExchange) -> HTTPRouter {
+        .init(exchange: exchange, connection: self)
+    }
 
     // MARK: Life cycle
 
@@ -114,20 +119,14 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case .linger:
             sequencer.discardInput()
             context.close(mode: .output, promise: nil)
-            closeAfterLinger(context.channel)
+            context.channel.close(after: gateway.configuration.linger)
         case .endStream: endStream(.moved)
         case .rejectSlowRequest:
             respond(GatewayResponse(ActorError(.requestTimeout, CloseReason.partialMessage.text)))
-            closeAfterLinger(context.channel)
+            context.channel.close(after: gateway.configuration.linger)
         case .abort:
             releaseResources()
             context.close(promise: nil)
-        }
-    }
-
-    private func closeAfterLinger(_ channel: any Channel) {
-        channel.eventLoop.scheduleTask(in: TimeAmount(gateway.configuration.linger)) {
-            channel.close(promise: nil)
         }
     }
 
@@ -150,7 +149,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     func checkToken() {
-        if let exchange = pendingExchange { return checkToken(of: exchange) }
+        if let exchange = pendingExchange { return admission(exchange).checkToken() }
         if let stream, gateway.access.rejects(stream.credentials) { endStream(.tokenUnknown) }
     }
 
@@ -160,12 +159,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         switch (unwrapInboundIn(data), state.phase) {
         case (.head(let head), .idle): begin(head)
         case (.body(let part), .receiving(let exchange)):
-            let (before, after) = (
-                exchange.body.readableBytes, exchange.body.readableBytes + part.readableBytes
-            )
-            guard admit(bodyBytes: after, after: before, of: exchange) else { return }
-            guard exchange.reserve(bodyBytes: after, in: gateway.buffers) else {
-                return respond(GatewayResponse(.buffersFull))
+            if let rejection = admission(exchange).admitPart(bytes: part.readableBytes) {
+                return respond(rejection)
             }
             exchange.body.writeImmutableBuffer(part)
             exchange.upload?.sendNextPart(exchange, self)
@@ -173,7 +168,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             activity.messageEnded()
             sequencer.pause()
             state.endRequest()
-            perform(exchange)
+            router(exchange).perform()
             activity.timer.record(state.activity(hasUnfinishedBytes: false))
         default:
             // Discard input while draining, or after an early response.
@@ -198,53 +193,22 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         let exchange = HTTPExchange(number: exchangeCount, head: head, from: peer, gateway: gateway)
         state.beginRequest(exchange)
         input = BufferReservation()
-        guard admit(bodyBytes: exchange.declaredBytes ?? 0, after: 0, of: exchange) else { return }
-        guard exchange.reserveForHead(in: gateway.buffers) else {
-            return respond(GatewayResponse(.buffersFull))
-        }
+        if let rejection = admission(exchange).admitHead() { return respond(rejection) }
         guard exchange.expectsContinue else { return }
-        // The client is waiting for `100 Continue`, so reject an invalid request before it sends the body.
-        if case .failure(let rejection) = exchange.route { return respond(GatewayResponse(rejection)) }
         let head = HTTPResponseHead(version: .http1_1, status: .continue)
         context?.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
-    }
-
-    /// Checks a body that is declared to have, or has grown to, `bodyBytes`. Responds if it is rejected. Only
-    /// an authenticated request with a valid route may have more than a small body.
-    private func admit(bodyBytes: Int, after before: Int, of exchange: HTTPExchange) -> Bool {
-        let becomesLarge: Bool =
-            before <= BufferBudget.smallBytesMax && bodyBytes > BufferBudget.smallBytesMax
-        guard becomesLarge || bodyBytes > exchange.bodyBytesMax else { return true }
-        if case .failure(let rejection) = exchange.route {
-            respond(GatewayResponse(rejection))
-        } else if let error = authenticationError(for: exchange) {
-            respond(GatewayResponse(error))
-        } else if bodyBytes > exchange.bodyBytesMax {
-            respond(GatewayResponse(.tooLarge("the body", limit: exchange.bodyBytesMax)))
-        }
-        return currentExchange != nil
     }
 
     // MARK: Responses
 
     func receive(_ delivery: Delivery) {
-        if case .event(let id, let pauses, let event) = delivery { return receive(event, id, pauses) }
         if case .verdict(let verdict, let then) = delivery { return then.value(verdict) }
         if case .result(let result, let then) = delivery { return then.value(result) }
-        guard let exchange = pendingExchange else {
-            if let body = stream as? ReplyBody { receive(delivery, for: body) }
-            return
-        }
-        switch delivery {
-        case .part(exchange.number, let part):
-            if gateway.drainTracker.hasBegun || !state.isReusable { exchange.keepAlive = false }
-            let body = ReplyBody(exchange, startingWith: part, service: gateway.service)
-            begin(body, head: body.head, exchange)
-        case .reply(exchange.number, let result): ActorCall(exchange, on: self).receive(result)
-        case .document(.success(let payload)): respond(exchange.response(for: payload, gateway.configuration))
-        case .document(.failure(let error)): respond(GatewayResponse(error))
-        case .response(let response): respond(response)
-        case .part, .reply, .event, .map, .verdict, .result: break
+        if let exchange = pendingExchange { return router(exchange).receive(delivery) }
+        switch stream?.receive(delivery) {
+        case nil: break
+        case .over(let error): endStream(error)
+        case .tooSlow: apply(.abort)
         }
     }
 
@@ -317,33 +281,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         activity.timer.setHeartbeat(exchange.heartbeatMillis.map { .milliseconds($0) })
         // Write a keep-alive comment, because some clients report the headers only once body data arrives.
         write(body.acceptsComment ? EventStream.keepAliveComment : ByteBuffer(), units: 0)
-    }
-
-    private func receive(_ delivery: Delivery, for body: ReplyBody) {
-        switch delivery {
-        case .part(body.exchange.number, let part): body.append(part)
-        case .reply(body.exchange.number, let result):
-            body.exchange.token = nil
-            switch result {
-            case .success(let reply):
-                body.finish(with: reply)
-                endStream()
-            case .failure(let error): endStream(error)
-            }
-        default: break
-        }
-    }
-
-    private func receive(_ event: EventDelivery, _ id: UInt64, _ pauses: Int) {
-        guard let stream = stream as? EventStream else { return }
-        guard let event = gateway.access.visiblePart(of: event, to: stream.credentials) else {
-            return endStream()
-        }
-        switch stream.handle(event, id: id, pauses: pauses) {
-        case nil: break
-        case .over: endStream()
-        case .tooSlow: apply(.abort)
-        }
     }
 
     func batchEnded() { if let output = stream?.takeOutput() { write(output.bytes, units: output.units) } }

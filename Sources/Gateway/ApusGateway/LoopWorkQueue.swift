@@ -19,12 +19,52 @@ enum Delivery: Sendable {
 
 /// A connection handler that receives deliveries on its event loop.
 protocol DeliveryReceiver: AnyObject {
+    var inbox: LoopWorkQueue { get }
     func receive(_ delivery: Delivery)
     /// Called after the receiver's last delivery of a batch, so that it can flush its output once.
     func batchEnded()
     /// The number of deliveries that remain for this receiver in the current batch. Maintained by
     /// `LoopWorkQueue`.
     var pendingDeliveries: Int { get set }
+}
+
+extension DeliveryReceiver {
+    var port: DeliveryPort { DeliveryPort(inbox: inbox, receiver: NIOLoopBound(self, eventLoop: inbox.loop)) }
+
+    /// Returns a closure that any thread can call to run `then` on the event loop with an authorization
+    /// decision. Call this method on the event loop.
+    func authCallback(_ then: @escaping (KindDecision) -> Void) -> @Sendable (KindDecision) -> Void {
+        { [port, then = NIOLoopBound(then, eventLoop: inbox.loop)] in port.post(.verdict($0, then: then)) }
+    }
+
+    /// Returns a closure that any thread can call to run `then` on the event loop with an actor's reply. Used
+    /// for intermediate requests, such as the parts of an upload.
+    func replyCallback(
+        _ then: @escaping (Result<ActorReply, ActorError>) -> Void
+    ) -> @Sendable (Result<ActorReply, ActorError>) -> Void {
+        { [port, then = NIOLoopBound(then, eventLoop: inbox.loop)] in port.post(.result($0, then: then)) }
+    }
+}
+
+/// Sends deliveries to one connection from any thread.
+struct DeliveryPort: Sendable {
+    fileprivate let inbox: LoopWorkQueue
+    fileprivate let receiver: NIOLoopBound<any DeliveryReceiver>
+
+    func post(_ delivery: Delivery) { inbox.post(delivery, to: receiver) }
+
+    /// Returns a channel that delivers the parts of the streamed reply to request `id`.
+    func replyChannel(id: UInt64, _ start: StreamStart) -> ReplyChannel {
+        ReplyChannel(start) { post(.part(id: id, $0)) }
+    }
+
+    func subscribe(
+        _ asked: SubscriptionTable.SubscriptionRequest, at service: any ActorService
+    ) throws(ActorError) -> RequestToken {
+        try service.subscribe(to: asked.event, of: asked.actor, after: asked.lastPosition) {
+            post(.event(id: asked.id, pauses: asked.pauseCount, $0))
+        }
+    }
 }
 
 /// Passes deliveries from any thread to the connections of one event loop.
@@ -48,41 +88,13 @@ final class LoopWorkQueue: Sendable {
 
     init(loop: any EventLoop) { (self.loop, tokenWatch) = (loop, TokenWatch(loop: loop)) }
 
-    func post(_ delivery: Delivery, to receiver: NIOLoopBound<any DeliveryReceiver>) {
+    fileprivate func post(_ delivery: Delivery, to receiver: NIOLoopBound<any DeliveryReceiver>) {
         let isFirst = state.withLock { state in
             guard !state.isClosed else { return false }
             state.entries.append(Entry(receiver: receiver, delivery: delivery))
             return state.entries.count == 1
         }
         if isFirst { loop.execute { self.drain() } }
-    }
-
-    /// Returns a closure that any thread can call to run `then` on the event loop with an authorization
-    /// decision. Call this method on the event loop.
-    func authCallback(
-        for receiver: any DeliveryReceiver, _ then: @escaping (KindDecision) -> Void
-    ) -> @Sendable (KindDecision) -> Void {
-        let (receiver, then) = (NIOLoopBound(receiver, eventLoop: loop), NIOLoopBound(then, eventLoop: loop))
-        return { self.post(.verdict($0, then: then), to: receiver) }
-    }
-
-    /// Returns a closure that any thread can call to run `then` on the event loop with an actor's reply. Used
-    /// for intermediate requests, such as the parts of an upload.
-    func replyCallback(
-        for receiver: any DeliveryReceiver, _ then: @escaping (Result<ActorReply, ActorError>) -> Void
-    ) -> @Sendable (Result<ActorReply, ActorError>) -> Void {
-        let (receiver, then) = (NIOLoopBound(receiver, eventLoop: loop), NIOLoopBound(then, eventLoop: loop))
-        return { self.post(.result($0, then: then), to: receiver) }
-    }
-
-    /// Subscribes to an event, and posts its deliveries to `receiver`.
-    func subscribe(
-        _ asked: SubscriptionTable.SubscriptionRequest, at service: any ActorService,
-        for receiver: NIOLoopBound<any DeliveryReceiver>
-    ) throws(ActorError) -> RequestToken {
-        try service.subscribe(to: asked.event, of: asked.actor, after: asked.lastPosition) {
-            self.post(.event(id: asked.id, pauses: asked.pauseCount, $0), to: receiver)
-        }
     }
 
     /// Drops all further deliveries. Called after the connections have closed, before the loop shuts down.

@@ -3,6 +3,13 @@ import ApusProtocol
 import NIOCore
 import NIOHTTP1
 
+/// The reason why a streamed response ends.
+enum BodyEnd {
+    case over(ActorError?)
+    /// The client does not read fast enough.
+    case tooSlow
+}
+
 /// An HTTP response body that is written incrementally. Used only on the connection's event loop.
 protocol StreamedBody: AnyObject {
     /// The client's credentials, which are rechecked periodically until the response ends.
@@ -19,6 +26,8 @@ protocol StreamedBody: AnyObject {
     /// Removes and returns the buffered output, or `nil` if there is none. Pass `units` to `didWrite` after
     /// the write, for flow control.
     func takeOutput() -> (bytes: ByteBuffer, units: Int)?
+    /// Buffers the output of a delivery. Returns `nil` if the body continues.
+    func receive(_ delivery: Delivery) -> BodyEnd?
     /// Records that output has reached the socket.
     /// - Returns: `false` if the body cannot continue.
     func didWrite(bytes: Int, units: Int) -> Bool
@@ -50,7 +59,7 @@ extension ByteBuffer {
 ///
 /// Flow control credit is returned to the producer after the output has been written to the socket.
 final class ReplyBody: StreamedBody {
-    let exchange: HTTPExchange
+    private let exchange: HTTPExchange
     let head: HTTPResponseHead
     let credentials: ClientAuth
     let hasKnownLength: Bool
@@ -94,7 +103,15 @@ final class ReplyBody: StreamedBody {
     var acceptsComment: Bool { isEventStream && tail == [0x0A, 0x0A] && output.readableBytes == 0 }
     var isWritten: Bool { unwrittenCost == 0 }
 
-    func append(_ part: ReplyPart) {
+    func receive(_ delivery: Delivery) -> BodyEnd? {
+        if case .part(exchange.number, let part) = delivery { append(part) }
+        guard case .reply(exchange.number, let result) = delivery else { return nil }
+        exchange.token = nil
+        do { finish(with: try result.get()) } catch { return .over(error) }
+        return .over(nil)
+    }
+
+    private func append(_ part: ReplyPart) {
         switch part {
         case .value(let value, let position): output.writeEvent(json: value.bytes, id: position)
         case .bytes(let bytes):
@@ -106,7 +123,7 @@ final class ReplyBody: StreamedBody {
     }
 
     /// Appends the `end` event, by which the client distinguishes a completed stream from a lost connection.
-    func finish(with reply: ActorReply) {
+    private func finish(with reply: ActorReply) {
         guard !isRaw else { return }
         let json = if case .output(let output) = reply { output } else { Payload.null }
         output.writeEvent(json: json.bytes, name: "end")

@@ -12,20 +12,17 @@ package struct BlobDownload: Hashable, Sendable {
     let forcesDownload: Bool
 
     func start(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
-        handler.admit(.download, at: address, exchange) { result in
+        handler.admission(exchange).authorize(.download, at: address) { result in
             guard handler.isPending(exchange), let head = exchange.raw?.head else { return }
             if case .failure(let error) = result { return handler.respond(GatewayResponse(error)) }
-            let (inbox, number, gateway) = (handler.inbox, exchange.number, handler.gateway)
-            let receiver = NIOLoopBound<any DeliveryReceiver>(handler, eventLoop: inbox.loop)
-            let channel = ReplyChannel(StreamStart(credit: BlobRecord.chunkBytes)) {
-                inbox.post(.part(id: number, $0), to: receiver)
-            }
+            let (port, number, gateway) = (handler.port, exchange.number, handler.gateway)
+            let channel = port.replyChannel(id: number, StreamStart(credit: BlobRecord.chunkBytes))
             exchange.channel = channel
             Task {
                 do throws(ActorError) {
                     try await respond(to: head, on: channel, gateway)
-                    inbox.post(.reply(id: number, .success(.output(.null))), to: receiver)
-                } catch { inbox.post(.reply(id: number, .failure(error)), to: receiver) }
+                    port.post(.reply(id: number, .success(.output(.null))))
+                } catch { port.post(.reply(id: number, .failure(error))) }
             }
         }
     }

@@ -52,7 +52,7 @@ final class BlobUpload {
         }
         var request = ActorRequest(target: address, operation: .blob(.write(part)))
         request.context = context
-        let reply = handler.inbox.replyCallback(for: handler) { [self] result in
+        let reply = handler.replyCallback { [self] result in
             switch result {
             case .failure(let error): finish(GatewayResponse(error), exchange, handler)
             case .success(let reply) where part.isLast:
@@ -69,7 +69,7 @@ final class BlobUpload {
     }
 
     private func authorize(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
-        handler.admit(.upload, at: address, exchange) { [self] result in
+        handler.admission(exchange).authorize(.upload, at: address) { [self] result in
             do throws(ActorError) {
                 let caller = try result.get()
                 if case .key(let key)? = try exchange.identity {
@@ -87,41 +87,12 @@ final class BlobUpload {
     private func finish(_ answer: GatewayResponse, _ exchange: HTTPExchange, _ handler: HTTPConnectionHandler)
     {
         setPaused(false, handler)
-        if handler.currentExchange === exchange {
-            handler.respond(answer)
-        }
+        if handler.currentExchange === exchange { handler.respond(answer) }
     }
 
     private func setPaused(_ pauses: Bool, _ handler: HTTPConnectionHandler) {
         guard pauses != isPaused else { return }
         isPaused = pauses
         try? handler.context?.channel.syncOptions?.setOption(.autoRead, value: !pauses)
-    }
-}
-
-extension HTTPConnectionHandler {
-    /// Authorizes a blob upload or download as a whole, and passes the result to `then`. The actor requests
-    /// for its individual chunks are not checked again.
-    func admit(
-        _ operation: AccessRequest.Operation, at address: ActorAddress, _ exchange: HTTPExchange,
-        then: @escaping (Result<Caller, ActorError>) -> Void
-    ) {
-        let (access, credentials) = (gateway.access, exchange.credentials)
-        let admit = { (verdict: KindDecision) in
-            then(
-                Result { () throws(ActorError) in
-                    try access.admit(
-                        credentials, for: .call, at: address, operation: operation, verdict: verdict)
-                })
-        }
-        let authorize = { [self] (_: KindDecision) in
-            let reply = inbox.authCallback(for: self, admit)
-            if !access.authorizeKind(of: address, about: operation, credentials, reply: reply) {
-                admit(.notEvaluated)
-            }
-        }
-        if !access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, authorize)) {
-            authorize(.notEvaluated)
-        }
     }
 }

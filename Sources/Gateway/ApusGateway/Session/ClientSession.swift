@@ -4,10 +4,10 @@ import ApusProtocol
 /// The protocol state machine of one WebSocket connection. It validates the order of frames, tracks pending
 /// requests and applies backpressure.
 ///
-/// It performs no I/O. `WebSocketConnectionHandler` passes it each frame on the connection's event loop, and
+/// It performs no I/O. `WebSocketDispatcher` passes it each frame on the connection's event loop, and
 /// executes the returned directive.
 package struct ClientSession: Sendable {
-    /// The action that the handler must take for a frame.
+    /// The action that the dispatcher must take for a frame.
     package enum Directive: Sendable {
         case nothing
         case send(ServerFrame)
@@ -42,7 +42,6 @@ package struct ClientSession: Sendable {
     }
 
     package var hasReceivedHello: Bool { session != nil }
-    package var inFlightCount: Int { inFlight.count }
 
     /// Handles one client frame. `bytes` is the size of the message that carried it.
     package mutating func receive(_ frame: ClientFrame, bytes: Int = 0) -> Directive {
@@ -60,7 +59,7 @@ package struct ClientSession: Sendable {
         case .hello: return .close(.violation("duplicate hello"))
         case .request(let id, let request):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
-            guard !mapRequests.contains(id), !inFlight.contains(id) else {
+            guard !inFlight.contains(id), !mapRequests.contains(id) else {
                 return .close(.violation("request id \(id) is already in use"))
             }
             if let refusal = rejectionError(ofStream: request) { return .send(.error(id: id, refusal)) }

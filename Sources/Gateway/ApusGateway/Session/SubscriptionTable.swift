@@ -26,6 +26,8 @@ package struct SubscriptionTable: Sendable {
         /// event only if `sends` is `true`.
         case pause(RequestToken, sends: Bool)
         case close(CloseReason)
+        /// The `ActorService` has ended the subscription, which is now removed.
+        case end(ActorError)
     }
 
     private var subscriptions: [UInt64: Subscription] = [:]
@@ -49,7 +51,12 @@ package struct SubscriptionTable: Sendable {
     package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: OutboundBudget
     ) -> EventDecision {
-        guard let token = token(of: id, pauses: pauses) else { return .drop }
+        guard let current = subscriptions[id], current.request.pauseCount == pauses, let token = current.token
+        else { return .drop }
+        if let ending = event.ending {
+            _ = remove(id)
+            return .end(ending)
+        }
         guard event.event == ClientWire.changesEvent else {
             return outbound.isFull ? .close(.slowReader) : .send
         }
@@ -70,16 +77,6 @@ package struct SubscriptionTable: Sendable {
             subscriptions[id]?.request.pauseCount += 1
             return subscriptions[id]?.request
         }
-    }
-
-    /// Removes a subscription that the `ActorService` has ended.
-    /// - Returns: `false` if the subscription has since been removed or paused.
-    package mutating func removeEnded(id: UInt64, pauses: Int) -> Bool {
-        token(of: id, pauses: pauses) != nil && remove(id) != nil
-    }
-
-    private func token(of id: UInt64, pauses: Int) -> RequestToken? {
-        subscriptions[id].flatMap { $0.request.pauseCount == pauses ? $0.token : nil }
     }
 
     /// Removes a subscription. Returns the token to abandon, or `nil` if it is unknown or paused.

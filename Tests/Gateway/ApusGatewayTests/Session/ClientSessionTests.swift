@@ -44,6 +44,12 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         if case .close = directive { true } else { false }
     }
 
+    private static var ending: EventDelivery {
+        var event = Self.event("e")
+        event.ending = .overloaded
+        return event
+    }
+
     @Test("A61: hello must be the first frame, occurs once, and negotiates the lower version")
     func helloComesFirstAndOnce() {
         var session = ClientSession(limits: .init(), node: "n")
@@ -111,7 +117,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         subscribe(&session, id: 1, as: 1)
         #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
         #expect(session.handleEvent(Self.event("e"), id: 2, pauses: 0) == .drop)
-        expect(!session.subscriptions.removeEnded(id: 2, pauses: 0))
+        #expect(session.handleEvent(Self.ending, id: 2, pauses: 0) == .drop)
         session.outbound.recordWrite(bytes: 100)
         #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
         expect(!session.mayRead())
@@ -158,12 +164,12 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         #expect(renewals.map(\.lastPosition) == ["1.5"] && renewals.map(\.event) == ["@changes"])
         session.subscriptions.add(renewals[0], as: RequestToken(rawValue: 8))
         // Late callbacks from before the pause (`pauses: 0`) must not affect the resumed subscription.
-        expect(!session.subscriptions.removeEnded(id: 1, pauses: 0))
+        #expect(session.handleEvent(Self.ending, id: 1, pauses: 0) == .drop)
         #expect(session.handleEvent(part, id: 1, pauses: 0) == .drop)
         #expect(session.handleEvent(Self.event("@changes", at: "2"), id: 1, pauses: 1) == .send)
         #expect(session.subscriptions.tokens == [RequestToken(rawValue: 8)])
-        expect(session.subscriptions.removeEnded(id: 1, pauses: 1))
-        expect(session.takeResumable().isEmpty)
+        #expect(session.handleEvent(Self.ending, id: 1, pauses: 1) == .end(.overloaded))
+        expect(session.takeResumable().isEmpty && session.subscriptions.tokens.isEmpty)
     }
 
     @Test("A71: subscriptions are limited, and the error includes the limit")

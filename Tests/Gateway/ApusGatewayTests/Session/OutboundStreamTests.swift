@@ -52,7 +52,8 @@ import Testing
         _ = session.receive(.credit(id: 1, .max))
         _ = session.receive(.credit(id: 1, .max))
         #expect(drain(&session) == ["1:9", "1:end"])
-        #expect(session.streams.openCount == 0 && session.inFlightCount == 0)
+        session.stop()
+        #expect(session.streams.openCount == 0 && session.isDrained)
     }
 
     @Test("A value skips the buffer only within its credit and behind no other value")

@@ -1,3 +1,4 @@
+import ApusProtocol
 import NIOCore
 import NIOHTTP1
 import NIOWebSocket
@@ -90,24 +91,21 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
     let requiredUpgradeHeaders: [String] = []
     private let handshake: NIOWebSocketServerUpgrader
     private let start: @Sendable (any Channel, _ subprotocol: String, _ token: String?) throws -> Void
-    private let subprotocols: [String]
 
-    /// Creates an upgrader that supports `subprotocols`, in order of preference. `start` is called on the
-    /// event loop of an upgraded connection to add its handlers.
+    /// `start` is called on the event loop of an upgraded connection to add its handlers.
     init(
-        path: String, subprotocols: [String], configuration: GatewayConfiguration,
+        configuration: GatewayConfiguration,
         start: @escaping @Sendable (any Channel, _ subprotocol: String, _ token: String?) throws -> Void
     ) {
         self.start = start
-        self.subprotocols = subprotocols
         handshake = NIOWebSocketServerUpgrader(
             shouldUpgrade: { channel, head in
                 let head = head.inOriginForm
                 let received = RequestHeaders(head.headers)
-                let isPath = head.uri == path || head.uri.hasPrefix(path + "?")
+                let isPath = head.uri == ClientWire.path || head.uri.hasPrefix(ClientWire.path + "?")
                 guard head.method == .GET, isPath, !configuration.origins.rejects(received),
                     configuration.hostRejection(of: received) == nil,
-                    let spoken = Self.selectSubprotocol(head.headers, subprotocols)
+                    let spoken = Self.selectSubprotocol(head.headers)
                 else { return channel.eventLoop.makeSucceededFuture(nil) }
                 var headers = HTTPHeaders()
                 if head.headers.contains(name: "sec-websocket-protocol") {
@@ -118,9 +116,10 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
             upgradePipelineHandler: { channel, _ in channel.eventLoop.makeSucceededFuture(()) })
     }
 
-    /// Returns the first of the supported subprotocols in `spoken` that the client offers, or `nil` if there
-    /// is no match. If the client offers none, returns the first supported subprotocol.
-    private static func selectSubprotocol(_ headers: HTTPHeaders, _ spoken: [String]) -> String? {
+    /// Returns the supported subprotocol that the client offers, preferring JSON, or `nil` if there is no
+    /// match. If the client offers none, returns JSON.
+    private static func selectSubprotocol(_ headers: HTTPHeaders) -> String? {
+        let spoken: [String] = [ClientWire.subprotocol, ClientWire.subprotocolCBOR]
         let offered = headers[canonicalForm: "sec-websocket-protocol"]
         return offered.isEmpty ? spoken.first : spoken.first { offered.contains($0[...]) }
     }
@@ -134,7 +133,7 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
 
     func upgrade(context: ChannelHandlerContext, upgradeRequest: HTTPRequestHead) -> EventLoopFuture<Void> {
         let channel = context.channel
-        let spoken = Self.selectSubprotocol(upgradeRequest.headers, subprotocols) ?? ""
+        let spoken = Self.selectSubprotocol(upgradeRequest.headers) ?? ""
         return context.eventLoop.makeCompletedFuture {
             let headers = RequestHeaders(upgradeRequest.headers)
             try start(channel, spoken, HTTPExchange.accessToken(upgradeRequest, headers))

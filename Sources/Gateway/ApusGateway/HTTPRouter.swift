@@ -3,35 +3,41 @@ import ApusProtocol
 import NIOCore
 import NIOHTTP1
 
-/// The route handlers.
-extension HTTPConnectionHandler {
-    /// Returns the authentication error of a request, or `nil` if it may proceed.
-    func authenticationError(for exchange: HTTPExchange) -> ActorError? {
-        guard gateway.access.policy.requiresTokens, !gateway.access.lacksKey(for: exchange.credentials) else {
-            return nil
-        }
-        switch exchange.route {
-        case .failure, .success(.page), .success(.connect): return nil
-        case .success(let route) where route.isPublic: return nil
-        default: break
-        }
-        do throws(ActorError) { _ = try gateway.access.authenticate(exchange.credentials) } catch {
-            return error
-        }
-        return nil
-    }
+/// Performs one complete HTTP request according to its route. Used on the connection's event loop.
+struct HTTPRouter {
+    let exchange: HTTPExchange
+    let connection: HTTPConnectionHandler
+    private var gateway: GatewayContext { connection.gateway }
+    private var call: ActorCall { ActorCall(exchange: exchange, connection: connection) }
 
-    func perform(_ exchange: HTTPExchange) {
+    private func respond(_ response: GatewayResponse) { connection.respond(response) }
+
+    func perform() {
         if exchange.isPreflight { return respond(.preflight) }
         let awaitsKey = gateway.access.awaitKey(
             for: exchange.credentials,
-            reply: inbox.authCallback(for: self) { _ in if self.isPending(exchange) { self.route(exchange) } }
-        )
-        if !awaitsKey { route(exchange) }
+            reply: connection.authCallback { _ in if connection.isPending(exchange) { route() } })
+        if !awaitsKey { route() }
     }
 
-    private func route(_ exchange: HTTPExchange) {
-        if let refusal = authenticationError(for: exchange) { return respond(GatewayResponse(refusal)) }
+    /// Begins the response if the delivery belongs to this request.
+    func receive(_ delivery: Delivery) {
+        switch delivery {
+        case .part(exchange.number, let part):
+            if gateway.drainTracker.hasBegun || !connection.state.isReusable { exchange.keepAlive = false }
+            let body = ReplyBody(exchange, startingWith: part, service: gateway.service)
+            connection.begin(body, head: body.head, exchange)
+        case .reply(exchange.number, let result): call.receive(result)
+        case .document(.success(let payload)): respond(exchange.response(for: payload, gateway.configuration))
+        case .document(.failure(let error)): respond(GatewayResponse(error))
+        case .response(let response): respond(response)
+        case .part, .reply, .event, .map, .verdict, .result: break
+        }
+    }
+
+    private func route() {
+        let refusal: ActorError? = connection.admission(exchange).authenticationError
+        if let refusal { return respond(GatewayResponse(refusal)) }
         switch exchange.route {
         // Do not count health, metrics or cluster requests as traffic. They would delay a graceful shutdown.
         case .success(.health), .success(.readiness), .success(.status), .success(.metrics),
@@ -58,13 +64,12 @@ extension HTTPConnectionHandler {
             }
             respondInTask { _ in Payload(await document.makeBody()) }
         case .success(.actor(let address, let definition, let values)):
-            ActorCall(exchange, on: self).submit(definition, to: address, values)
-        case .success(.upload): exchange.upload?.sendNextPart(exchange, self)
-        case .success(.download(let download)): download.start(exchange, self)
-        case .success(.databaseUnlessActor(_, let actor)):
-            ActorCall(exchange, on: self).submit(.describe, to: actor)
+            call.submit(definition, to: address, values)
+        case .success(.upload): exchange.upload?.sendNextPart(exchange, connection)
+        case .success(.download(let download)): download.start(exchange, connection)
+        case .success(.databaseUnlessActor(_, let actor)): call.submit(.describe, to: actor)
         case .success(.events(let actor, let event, let position, let other)):
-            ActorCall(exchange, on: self).subscribe(
+            call.subscribe(
                 .init(
                     id: exchange.number, actor: actor, event: event,
                     lastPosition: exchange.lastEventID ?? position),
@@ -75,55 +80,47 @@ extension HTTPConnectionHandler {
             }
         case .success(.busiest(let limit)):
             respondInTask(needing: .read) { Payload(encoding: await $0.busiest(limit: limit)) }
-        case .success(.health), .success(.readiness), .success(.status): reportHealth(exchange)
+        case .success(.health), .success(.readiness), .success(.status): reportHealth()
         case .success(.whoami):
             respondInTask { [gateway, credentials = exchange.credentials] (_) throws(ActorError) in
                 try gateway.describeCaller(credentials)
             }
-        case .success(.webhook(let kind, let name)): receiveWebhook(name, of: kind, exchange)
+        case .success(.webhook(let kind, let name)): receiveWebhook(name, of: kind)
         case .success(.cluster(.describe)):
-            respondInTask {
-                [gateway, credentials = exchange.hasForeignHost ? nil : exchange.credentials] (
-                    _
-                ) throws(ActorError) in
+            let credentials: ClientAuth? = exchange.hasForeignHost ? nil : exchange.credentials
+            respondInTask { [gateway] (_) throws(ActorError) in
                 try await gateway.describeCluster(to: credentials)
             }
         case .success(.cluster(let operation)):
-            let cluster = gateway.cluster
-            administer(
-                exchange, "cluster \(operation.name)", isChange: operation.isAudited, needs: operation.scope
-            ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
-        case .success(.access), .success(.backup), .success(.limits), .success(.audit):
-            serveAdminRoute(exchange)
-        case .success(.search), .success(.attributes): search(exchange)
-        case .success(.bulkCommand): serveBulkCommand(exchange)
-        case .success(.mcp): do { try serveMCP(exchange) } catch { respond(GatewayResponse(error)) }
+            administer("cluster \(operation.name)", isChange: operation.isAudited, needs: operation.scope) {
+                [gateway] (body) throws(ActorError) in try await gateway.cluster.perform(operation, body)
+            }
+        case .success(.access), .success(.backup), .success(.limits), .success(.audit): serveAdminRoute()
+        case .success(.search), .success(.attributes): search()
+        case .success(.bulkCommand): do { try serveBulkCommand() } catch { respond(GatewayResponse(error)) }
+        case .success(.mcp): do { try serveMCP() } catch { respond(GatewayResponse(error)) }
         }
     }
 
     /// Runs `body` in a task and responds with its result. If `scope` is not empty, the caller must have that
     /// scope for all actors, or the request is rejected.
-    func respondInTask(
+    private func respondInTask(
         needing scope: AccessScopes = [],
         _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload
     ) {
-        let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-        guard let exchange = pendingExchange else { return }
-        Task {
-            [inbox, service = gateway.service, access = gateway.access, credentials = exchange.credentials] in
-            let result: Result<Payload, ActorError>
+        Task { [gateway, port = connection.port, credentials = exchange.credentials] in
             do throws(ActorError) {
-                if !scope.isEmpty { try access.admit(credentials, for: scope) }
-                result = .success(try await body(service))
-            } catch { result = .failure(error) }
-            inbox.post(.document(result), to: receiver)
+                if !scope.isEmpty { try gateway.access.admit(credentials, for: scope) }
+                port.post(.document(.success(try await body(gateway.service))))
+            } catch { port.post(.document(.failure(error))) }
         }
     }
 
-    private func reportHealth(_ exchange: HTTPExchange) {
+    private func reportHealth() {
         let isKnown =
             !exchange.hasForeignHost && (try? gateway.access.authenticate(exchange.credentials)) != nil
-        let isLeaving = isStopping || exchange.route != .success(.status) && gateway.drainTracker.hasBegun
+        let isDraining: Bool = exchange.route != .success(.status) && gateway.drainTracker.hasBegun
+        let isLeaving: Bool = connection.state.isStopping || isDraining
         if exchange.route == .success(.readiness), !isLeaving, gateway.service.healthProblem == nil,
             !gateway.service.hasCaughtUp
         {
@@ -136,7 +133,7 @@ extension HTTPConnectionHandler {
         }
     }
 
-    private func receiveWebhook(_ name: String, of kind: String, _ exchange: HTTPExchange) {
+    private func receiveWebhook(_ name: String, of kind: String) {
         guard let webhook = gateway.configuration.webhook(name, of: kind), let raw = exchange.raw else {
             return respond(GatewayResponse(HTTPRoute.notFoundRejection))
         }
@@ -146,32 +143,18 @@ extension HTTPConnectionHandler {
         }
         let query = raw.head.uri.drop { $0 != "?" }
         let request = raw.request(target: webhook.path + query, body: exchange.body)
-        let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         exchange.body = ByteBuffer()
-        Task { [gateway, inbox, reservation = exchange.reservation] in
+        Task { [gateway, port = connection.port, reservation = exchange.reservation] in
             // The task keeps the body in memory even if the client disconnects.
             defer { withExtendedLifetime(reservation) {} }
             do throws(ActorError) {
                 let response = try await webhook.deliver(request, submit: gateway.requestMonitor.submit)
-                inbox.post(.response(GatewayResponse(response)), to: receiver)
-            } catch { inbox.post(.response(GatewayResponse(error)), to: receiver) }
+                port.post(.response(GatewayResponse(response)))
+            } catch { port.post(.response(GatewayResponse(error))) }
         }
     }
 
-    /// Fails a pending request whose token has expired or been revoked. The request fails on the second
-    /// periodic check that rejects the token, so that a short request can still finish.
-    func checkToken(of exchange: HTTPExchange) {
-        guard authenticationError(for: exchange)?.is(.unauthenticated) == true else { return }
-        guard exchange.hasOutlivedToken else {
-            exchange.hasOutlivedToken = true
-            return
-        }
-        exchange.abandon(at: gateway.service)
-        // Close the connection, so that a late reply cannot be mistaken for the reply to the next request.
-        respond(GatewayResponse(.tokenInvalidated), closing: true)
-    }
-
-    private func serveMCP(_ exchange: HTTPExchange) throws(ActorError) {
+    private func serveMCP() throws(ActorError) {
         guard let server = gateway.configuration.mcp else {
             throw ActorError(.routeNotFound, "MCP is disabled; start the node with --mcp KIND")
         }
@@ -187,16 +170,16 @@ extension HTTPConnectionHandler {
             // Count this request toward the caller's rate limit. Tool calls are counted in `submit`.
             try gateway.access.admit(exchange.credentials, for: [])
             respond(response)
-        case .call(let call, var request, let timeout):
-            exchange.mcpCall = call
+        case .call(let mcpCall, var request, let timeout):
+            exchange.mcpCall = mcpCall
             if request.identity == nil, request.operation.definition.idempotency != .readOnly {
                 request.identity = try exchange.identity
             }
-            ActorCall(exchange, on: self).submit(request, timeout: timeout)
+            call.submit(request, timeout: timeout)
         }
     }
 
-    private func search(_ exchange: HTTPExchange) {
+    private func search() {
         respondInTask {
             [gateway, credentials = exchange.credentials, route = exchange.route] (_) throws(ActorError) in
             let access = try SearchAccess(gateway, credentials)
@@ -206,19 +189,15 @@ extension HTTPConnectionHandler {
         }
     }
 
-    private func serveBulkCommand(_ exchange: HTTPExchange) {
+    private func serveBulkCommand() throws(ActorError) {
         guard case .success(.bulkCommand(let name, var search)) = exchange.route else { return }
-        let (steering, identity): (Steering, RequestIdentity?)
-        do throws(ActorError) {
-            (steering, identity) = (try exchange.parseCommand(name), try exchange.identity)
-        } catch { return respond(GatewayResponse(error)) }
+        let (steering, identity) = (try exchange.parseCommand(name), try exchange.identity)
         guard steering.condition == CommandCondition() else {
-            return respond(
-                GatewayResponse(.badRequest("ifRun and ifMatch apply to one actor; use the actor's path")))
+            throw .badRequest("ifRun and ifMatch apply to one actor; use the actor's path")
         }
         if search.filter.statuses.isEmpty { search.filter.statuses = Set(steering.usualStatuses) }
         search.filter.fields = ["run"]
-        let (credentials, from) = (exchange.credentials, clientAddress)
+        let (credentials, from) = (exchange.credentials, connection.clientAddress)
         respondInTask { [gateway, search] (_) throws(ActorError) in
             let page = try await gateway.page(search, for: steering, authenticatedBy: credentials, from: from)
             return await gateway.applyCommand(
@@ -227,50 +206,44 @@ extension HTTPConnectionHandler {
         }
     }
 
-    private func serveAdminRoute(_ exchange: HTTPExchange) {
+    private func serveAdminRoute() {
         switch exchange.route {
         case .success(.access(let operation)):
-            let access = gateway.access
-            administer(exchange, "tokens \(operation.name)", isChange: operation != .list, needs: .cluster) {
-                (body) throws(ActorError) in try await access.perform(operation, body)
+            administer("tokens \(operation.name)", isChange: operation != .list, needs: .cluster) {
+                [gateway] (body) throws(ActorError) in try await gateway.access.perform(operation, body)
             }
         case .success(.backup(let operation)):
-            let backups = gateway.backups
-            administer(exchange, "backup", isChange: operation == .hold, needs: .cluster) {
-                (body) throws(ActorError) in try await backups.perform(operation, session: body)
+            administer("backup", isChange: operation == .hold, needs: .cluster) {
+                [gateway] (body) throws(ActorError) in
+                try await gateway.backups.perform(operation, session: body)
             }
         case .success(.limits(let route)):
             let service = gateway.service
             let identity = Result { () throws(ActorError) in try exchange.identity }
-            administer(
-                exchange, route.name, isChange: route.isMutating, needs: route.isMutating ? .operate : .read
-            ) {
+            administer(route.name, isChange: route.isMutating, needs: route.isMutating ? .operate : .read) {
                 (body) throws(ActorError) in try await route.perform(body, identity.get(), on: service)
             }
         case .success(.audit(let limit)):
-            let trail = gateway.configuration.audit
-            administer(exchange, "audit", isChange: false, needs: .operate) { _ in
-                trail?.lastEntries(limit) ?? Payload("{\"entries\":[]}")
+            administer("audit", isChange: false, needs: .operate) { [gateway] _ in
+                gateway.configuration.audit?.lastEntries(limit) ?? Payload("{\"entries\":[]}")
             }
         default: respond(GatewayResponse(HTTPRoute.notFoundRejection))
         }
     }
 
     private func administer(
-        _ exchange: HTTPExchange, _ command: String, isChange: Bool, needs scope: AccessScopes?,
+        _ command: String, isChange: Bool, needs scope: AccessScopes?,
         _ work: @escaping @Sendable (Payload) async throws(ActorError) -> Payload
     ) {
         let body: Payload
         do throws(ActorError) { body = try exchange.payload(field: "body") ?? .null } catch {
             return respond(GatewayResponse(error))
         }
-        let (credentials, from) = (exchange.credentials, clientAddress)
+        let (credentials, from) = (exchange.credentials, connection.clientAddress)
         respondInTask { [gateway] (_) throws(ActorError) in
             try await gateway.administer(
                 command, authenticatedBy: credentials, from: from, isChange: isChange, needs: scope
             ) { () throws(ActorError) in try await work(body) }
         }
     }
-
-    var clientAddress: String { context?.remoteAddress?.ipAddress ?? "" }
 }

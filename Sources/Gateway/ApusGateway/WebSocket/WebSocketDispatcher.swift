@@ -1,0 +1,63 @@
+import ApusProtocol
+import NIOCore
+
+/// Executes the directives of a WebSocket's `ClientSession` in the order of the client's frames. It handles
+/// the connection's token, and passes requests and subscriptions on.
+struct WebSocketDispatcher {
+    let connection: WebSocketConnectionHandler
+    private var access: AccessGate { connection.gateway.access }
+
+    /// Performs a frame, or holds it while an earlier frame awaits authorization.
+    func receive(_ frame: ClientFrame, bytes: Int) {
+        let frame: ClientFrame = connection.gateway.configuration.kindAliases.resolve(frame)
+        if !connection.state.hold(frame, bytes: bytes) { perform(frame, bytes: bytes) }
+    }
+
+    func receive(_ delivery: Delivery) {
+        switch delivery {
+        case .reply(let id, let result): connection.requests.receive(result, for: id)
+        case .part(let id, let part): connection.requests.receive(part, for: id)
+        case .map(let id, let result): connection.requests.receiveMap(result, for: id)
+        case .event(let id, let pauses, let event): connection.subscriptions.receive(event, id, pauses)
+        case .verdict(let verdict, let then):
+            connection.state.awaitsAuth = false
+            then.value(verdict)
+            while let held = connection.state.takeHeldFrame() { perform(held.frame, bytes: held.bytes) }
+            connection.reserveInput()
+        case .document, .response, .result: break
+        }
+    }
+
+    private func perform(_ frame: ClientFrame, bytes: Int) {
+        switch frame {
+        case .hello(_, _, let token) where !connection.session.hasReceivedHello:
+            connection.credentials.setToken(token)
+            // Validate the token now, so that its expiry closes the connection even if no request is sent.
+            awaitKey(for: connection.credentials) { connection.credentials.markAccepted(ifValidAt: access) }
+        case .renewToken(let id, let token) where connection.session.hasReceivedHello:
+            var renewed: ClientAuth = connection.credentials
+            renewed.setToken(token)
+            return awaitKey(for: renewed) {
+                connection.append(access.renew(&connection.credentials, as: renewed, id: id))
+            }
+        case .cancel(let id): connection.requests.release(id)
+        default: break
+        }
+        switch connection.session.receive(frame, bytes: bytes) {
+        case .nothing: break
+        case .send(let frame): connection.append(frame)
+        case .submit(let id, let request): connection.requests.submit(request, id: id, frame, bytes: bytes)
+        case .subscribe(let asked): connection.subscriptions.add(asked)
+        case .abandon(let token): connection.gateway.service.abandon(token)
+        case .map(let id, let after, let waitMillis):
+            connection.requests.requestMap(.map(after: after, waitMillis: waitMillis), id: id)
+        case .close(let reason): connection.close(reason)
+        }
+    }
+
+    private func awaitKey(for credentials: ClientAuth, then: @escaping () -> Void) {
+        connection.state.awaitsAuth = access.awaitKey(
+            for: credentials, reply: connection.authCallback { _ in then() })
+        if !connection.state.awaitsAuth { then() }
+    }
+}
