@@ -40,7 +40,7 @@ struct BackupOptions: ParsableArguments {
 
     func settings() throws -> ContinuousBackup.Settings? {
         guard let location else { return nil }
-        var settings = ContinuousBackup.Settings(destination: try storage.store(at: location))
+        var settings = ContinuousBackup.Settings(destination: try storage.folder(at: location).store)
         settings.retention = try retention ?? settings.retention
         settings.baseInterval = try baseInterval ?? settings.baseInterval
         return settings

@@ -186,7 +186,7 @@ package enum HTTPRoute: Hashable, Sendable {
     private static func parseBackup(
         _ segments: ArraySlice<String>, _ method: String
     ) throws(Rejection) -> BackupOperation {
-        if let step = segments.first.flatMap({ BackupOperation(step: $0[...]) }), segments.count == 1 {
+        if let step = segments.first.flatMap({ BackupOperation.steps[$0] }), segments.count == 1 {
             guard method == "POST" else { throw notAllowed(method, ["POST"]) }
             return step
         }

@@ -13,7 +13,6 @@ package struct BackupFolder: Sendable {
     package let store: any BackupStore
 
     package init(store: any BackupStore) { self.store = store }
-    package init(path: String) { store = LocalStore(location: path) }
 
     package var path: String { store.location }
     package var archive: PartitionArchive { PartitionArchive(store: store) }
@@ -44,7 +43,7 @@ package struct BackupFolder: Sendable {
     }
 
     /// The newest readable backup of a cluster.
-    package func newestManifest(of cluster: String) async throws(OperatorFailure) -> BackupManifest? {
+    func newestManifest(of cluster: String) async throws(OperatorFailure) -> BackupManifest? {
         for name in try await backupNames().reversed() {
             if let manifest = try? await manifest(name), manifest.cluster == cluster { return manifest }
         }
@@ -121,7 +120,7 @@ package struct BackupFolder: Sendable {
 
     /// Writes the manifest, which completes the backup. The partition files must already be stored.
     /// - Returns: The name of the backup.
-    package func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
+    func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
         try await store.sync(PartitionArchive.directory)
         // Check that all files still exist. Another command's `--keep`, or a bucket lifecycle rule, can
         // delete files during a backup.
@@ -140,7 +139,7 @@ package struct BackupFolder: Sendable {
 
     /// Returns a backup name derived from `time`. If another cluster's backup already has that name, advances
     /// the time by one second until the name is free.
-    package func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
+    func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
         let taken = Set(try await backupNames())
         var time = time
         while true {
@@ -153,7 +152,7 @@ package struct BackupFolder: Sendable {
 
     /// Deletes all but the newest `count` backups of a cluster, and then the files that no remaining backup
     /// uses.
-    package func pruneToNewest(_ count: Int, of cluster: String) async throws {
+    func pruneToNewest(_ count: Int, of cluster: String) async throws {
         var all: [(name: String, manifest: BackupManifest)] = []
         for entry in try await backups() {
             do { all.append((entry.name, try entry.manifest.get())) } catch {
@@ -183,7 +182,7 @@ package struct BackupFolder: Sendable {
 
     /// Deletes temporary files that interrupted backups left behind. `files` is the directory listing taken
     /// before the current backup started.
-    package func deleteAbandonedFiles(among files: [String: StoredFile]) async {
+    func deleteAbandonedFiles(among files: [String: StoredFile]) async {
         for (name, file) in files where name.hasSuffix(".new") && Self.isBackupFile(name) {
             if -file.modifiedAt.timeIntervalSinceNow > 4 {
                 try? await store.delete(PartitionArchive.directory + "/" + name)

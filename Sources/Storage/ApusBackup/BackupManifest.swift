@@ -16,16 +16,13 @@ package struct BackupManifest: Codable, Sendable {
         package var position: UInt64
         /// The hash chain's value at `position`, in hexadecimal.
         package var hash: String
+        /// The size of the state store file.
         package var bytes: Int
         /// The digest of the `PageIndex`. `nil` if the state store is one file, as in format 1.
         package var index: String?
         /// The digests of the pack files that contain the pages, in the order in which the `PageIndex` lists
         /// them.
         package var packs: [String]?
-
-        package init(partition: UInt32, position: UInt64, hash: String, bytes: Int) {
-            (self.partition, self.position, self.hash, self.bytes) = (partition, position, hash, bytes)
-        }
 
         /// The file name of the page index or, in format 1, of the whole state store. Files are immutable, so
         /// backups can share them.
@@ -64,14 +61,6 @@ package struct BackupManifest: Codable, Sendable {
     /// The partitions that were unavailable during a partial backup. Their entries in `parts` are copied from
     /// an earlier backup.
     package var unavailable: [UInt32]?
-
-    package init(
-        release: String, cluster: String, partitions: Int, seed: String, parts: [Part],
-        accessTokens: Data? = nil
-    ) {
-        (self.release, self.cluster, self.partitions, self.seed) = (release, cluster, partitions, seed)
-        (self.parts, self.accessTokens) = (parts, accessTokens)
-    }
 
     /// The files in `parts/` that the backup needs.
     package var files: [String] { parts.flatMap(\.files) }

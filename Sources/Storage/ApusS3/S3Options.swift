@@ -69,13 +69,13 @@ package struct S3Options: ParsableArguments {
     }
 
     /// Opens a backup folder.
-    package func store(
+    package func folder(
         at location: String, environment: [String: String] = ProcessInfo.processInfo.environment
-    ) throws(OperatorFailure) -> any BackupStore {
+    ) throws(OperatorFailure) -> BackupFolder {
         let store = try plainStore(at: location, environment: environment)
         let inherited = environment["APUS_BACKUP_KEY_FILE"].flatMap { $0.isEmpty ? nil : $0 }
-        guard let keyFile = keyFile ?? inherited else { return store }
-        return try EncryptedStore(store, keyFile: keyFile)
+        guard let keyFile = keyFile ?? inherited else { return BackupFolder(store: store) }
+        return BackupFolder(store: try EncryptedStore(store, keyFile: keyFile))
     }
 
     private func plainStore(

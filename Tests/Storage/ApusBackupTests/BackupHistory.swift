@@ -200,3 +200,7 @@ final class BackupHistory {
         return (records, try #require(point.continuousBackup).time, outcome.report)
     }
 }
+
+extension BackupFolder {
+    init(path: String) { self.init(store: LocalStore(location: path)) }
+}

@@ -2,7 +2,6 @@ import ApusBase
 import Testing
 
 @testable import ApusBackup
-@testable import ApusCLI
 
 @Suite("Pages of incremental backups")
 struct PackPlanTests {

@@ -6,6 +6,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import ApusBackup
 @testable import ApusS3
 
 /// A single local server mocks the S3 bucket, the STS endpoint and the container credentials endpoint.
@@ -73,7 +74,7 @@ final class S3RenewalTests: Sendable {
         ]
         let options = try S3Options.parse(["--s3-endpoint", server.url, "--s3-encryption", "aws:kms:k"])
         var store = try #require(
-            try options.store(at: "s3://bucket", environment: environments[source] ?? [:]) as? S3Store)
+            try options.folder(at: "s3://bucket", environment: environments[source] ?? [:]).store as? S3Store)
         store.sleep = { _ in }
         try await body(store)
         await server.stop()

@@ -1,5 +1,6 @@
 #if TLS
 import ApusHTTP
+import ApusTransport
 import ArgumentParser
 import Foundation
 import Synchronization
@@ -8,7 +9,6 @@ import Testing
 
 @testable import ApusS3
 @testable import ApusBackup
-@testable import ApusCLI
 
 /// These tests send requests only to local mocks.
 @Suite("S3 URLs, credentials and listings")
@@ -119,7 +119,7 @@ struct S3SettingsTests {
         try Data(text.utf8).write(to: URL(filePath: file))
         do {
             let environment = variables.merging(["AWS_CONFIG_FILE": file]) { $1 }
-            let store = try S3Options.parse([]).store(at: "s3://bucket", environment: environment) as? S3Store
+            let store = try S3Options.parse([]).folder(at: "s3://bucket", environment: environment).store as? S3Store
             let key = try await #require(store).credentials.current()
             return "\(store?.signer.request("GET", key: "f", as: key, at: Date()).url ?? "") \(key.keyID)"
         } catch { return "\(error)" }
@@ -183,7 +183,7 @@ struct S3SettingsTests {
         }
         let parsed = try S3Options.parse(["--s3-endpoint", server.url] + options)
         var store = try #require(
-            try parsed.store(at: "s3://bucket", environment: Self.credentialVariables) as? S3Store)
+            try parsed.folder(at: "s3://bucket", environment: Self.credentialVariables).store as? S3Store)
         store.sleep = { _ in }
         var text = ""
         do { try await store.write([1], to: "f") } catch { text = "\(error)" }

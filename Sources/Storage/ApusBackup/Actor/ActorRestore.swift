@@ -1,29 +1,32 @@
-import ApusBackup
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTransport
 import ApusWorkflowCore
 import Foundation
-import NIOHTTP1
 
 /// Restores one actor of a running cluster from an image, and saves the replaced image for `--undo`.
-struct ActorRestore {
+package struct ActorRestore: Sendable {
     /// The maximum chunk size, which fits the action input limit after base64 encoding.
     private static let chunkBytesMax = 3_000_000
     private static let parkingReason = "for a restore"
 
     let address: ActorAddress
-    let node: NodeConnection
+    let node: any NodeClient
     let folder: BackupFolder
     let operatorName: String
     /// The backup's state store file, set by `image(in:)`. It is kept so that the actor's blobs can be read
     /// from it later.
-    var backupFile: ScratchFile?
+    private var backupFile: ScratchFile?
+
+    package init(address: ActorAddress, node: any NodeClient, folder: BackupFolder, operatorName: String) {
+        (self.address, self.node, self.folder, self.operatorName) = (address, node, folder, operatorName)
+    }
 
     // MARK: Images
 
-    /// Extracts the actor's image from a backup.
-    mutating func image(in point: RestorePoint) async throws -> ActorImage {
+    /// Extracts the actor's image from a backup. `onLoad` receives the findings of reading the backup.
+    package mutating func image(in point: RestorePoint, onLoad: (RestoreReport) -> Void = { _ in }) async throws -> ActorImage {
         let (name, manifest) = (point.name, point.manifest)
         guard let partition = manifest.origin?.ring.partition(of: address) else {
             throw OperatorFailure.ended("\(name) is damaged")
@@ -36,12 +39,10 @@ struct ActorRestore {
                 "\(address) was unavailable during backup \(name); choose an earlier backup with --at")
         }
         let outcome = try await point.load(only: partition, into: NSTemporaryDirectory())
-        outcome.report.print()
-        let file: ScratchFile? = outcome.files[partition]
-        backupFile = file
-        defer { withExtendedLifetime(file) {} }
-        let image: ActorImage
-        do { image = try file.map { try ActorImage(of: address, inTables: $0.path) } ?? ActorImage() } catch {
+        onLoad(outcome.report)
+        backupFile = outcome.files[partition]
+        var image = ActorImage()
+        do { if let backupFile { image = try ActorImage(of: address, inTables: backupFile.path) } } catch {
             throw OperatorFailure.ended("\(error)")
         }
         guard image.head != nil, image.run?.status != .destroyed else {
@@ -56,14 +57,14 @@ struct ActorRestore {
     }
 
     /// Returns the image that the last restore replaced.
-    func replacedImage() async throws(OperatorFailure) -> ActorImage {
+    package func replacedImage() async throws(OperatorFailure) -> ActorImage {
         guard let image = try await replacedImages().imageToUndo() else {
             throw .ended("\(folder.path) has no record of a restore of \(address)")
         }
         return image
     }
 
-    func fetchClusterID() async throws(OperatorFailure) -> String {
+    package func fetchClusterID() async throws(OperatorFailure) -> String {
         try node.decode(StatusDocument.self, from: await node.get("/status")).cluster
     }
 
@@ -101,7 +102,7 @@ struct ActorRestore {
 
     /// Replaces the actor's data with `image`. `createdAt` is the time of the backup that contains the image.
     /// - Returns: True if the actor was already parked before the restore, and therefore remains parked.
-    func apply(
+    package func apply(
         _ image: ActorImage, from source: String, createdAt: Date? = nil, isUndo: Bool = false
     ) async throws(OperatorFailure) -> Bool {
         let (pieces, replaced) = (try Self.encodedChunks(of: image), try await replacedImages())
@@ -110,7 +111,7 @@ struct ActorRestore {
             if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt) }
         }
         if image.head == nil {
-            _ = try await node.send(.DELETE, address.requestPath)
+            _ = try await performOnce(.destroy)
         } else {
             for (number, piece) in pieces.enumerated() {
                 if number == pieces.count - 1 { try await restoreBlobs(of: image) }
@@ -144,7 +145,7 @@ struct ActorRestore {
                 repeat {
                     part.advance(
                         to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes))
-                    let reply = Payload(try await node.perform(.blob(.write(part)), on: address))
+                    let reply = Payload(try await node.perform(.blob(.write(part)), on: address, key: nil, onceWithin: nil))
                     if reply["output"].flatMap({ Blob($0) }) != nil { break }
                 } while !part.isLast
             }
@@ -222,58 +223,24 @@ struct ActorRestore {
     }
 
     private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
-        let steering = Steering(command, by: operatorName)
-        let json = try await node.perform(
-            .steer(steering), on: address, onceWithin: NodeConnection.responseTimeout)
+        let json = try await performOnce(.steer(Steering(command, by: operatorName)))
         // A command that has no HTTP route is sent as an action, which returns its result under the `output`
         // key.
-        return try node.decode(from: Payload(json)["output"]?.bytes ?? json)
+        return try node.decode(SteeringOutcome.self, from: Payload(json)["output"]?.bytes ?? json)
+    }
+
+    private func performOnce(_ operation: ActorRequest.Operation) async throws(OperatorFailure) -> [UInt8] {
+        try await node.perform(operation, on: address, key: nil, onceWithin: type(of: node).responseTimeout)
     }
 }
 
 extension ActorImage {
-    var run: RunRecord? { head.flatMap { try? RunRecord.decode($0.run) } }
-
-    /// A description of the restore, for the operator to confirm.
-    var summary: [String] {
-        guard let head else {
-            return ["  the actor did not exist", "it will be destroyed, with any messages in its queues"]
-        }
-        func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
-        let state = String(decoding: DateMarker.asText(head.state), as: UTF8.self)
-        var lines = [
-            "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
-            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "in progress")",
-            "  history   \(count(.history))", "  messages  \(count(.message))",
-            "  database  \(Phrases.bytes(UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)))",
-        ]
-        if run?.status.hasEnded != true {
-            lines.append(
-                """
-                the run will continue from this point: later steps, calls and messages to other actors \
-                will be repeated
-                """)
-            lines.append(
-                "steps and calls keep their idempotency keys until the run takes a different message")
-        }
-        lines += [
-            run?.status.hasEnded == true
-                ? "newer messages that are waiting or in progress will stay queued, but this run has ended"
-                : "newer messages that are waiting or in progress will be delivered to the restored run",
-            """
-            newer messages that the run has finished lose their effects and will not be delivered again; \
-            if you resend them with new keys, their steps get new idempotency keys too
-            """,
-            "newer actions lose their effects, including a chat's unanswered prompts; all streams end",
-        ]
-        return lines
-            + items.compactMap(\.pendingCallTarget).map { "its pending call to \($0) will be repeated" }
-    }
+    package var run: RunRecord? { head.flatMap { try? RunRecord.decode($0.run) } }
 }
 
 extension ActorImage.Item {
     /// The target of the call, if this item is the history entry of a pending call.
-    fileprivate var pendingCallTarget: String? {
+    package var pendingCallTarget: String? {
         guard space == .history, case .call(let sent, _, .waiting)? = try? HistoryEntry.decode(body).operation
         else { return nil }
         return sent.target

@@ -1,6 +1,6 @@
-import ApusBackup
 import ApusBase
 import ApusStorage
+import ApusTransport
 import Foundation
 
 /// Stores the data that each restore of one actor overwrote, so that `--undo` can revert the restore. The

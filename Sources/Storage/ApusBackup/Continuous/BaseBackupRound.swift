@@ -70,11 +70,7 @@ final class BaseBackupRound: Sendable {
             store.requestApply([partition])
             try await Task.sleep(for: .milliseconds(2))
         }
-        let reader: SnapshotReader = try await withCheckedThrowingContinuation { continuation in
-            store.exportSnapshot(of: partition, epoch: Epoch(rawValue: .max >> 2), epochs: []) {
-                continuation.resume(with: $0)
-            }
-        }
+        let (reader, part) = try await store.openSnapshot(of: partition)
         defer { reader.end() }
         let (header, time) = (reader.header, backup.clock().now)
         // Reject a snapshot that is behind the committed position. This can happen because the store reuses
@@ -89,14 +85,8 @@ final class BaseBackupRound: Sendable {
         }
         file.makeAnonymous(bytes: header.byteCount)
         for index in 0..<header.chunkCount {
-            let chunk: SnapshotChunk = try await withCheckedThrowingContinuation { continuation in
-                reader.read(index) { continuation.resume(with: $0) }
-            }
-            try file.write(chunk.bytes, at: index * header.chunkBytes)
+            try file.write(await reader.bytes(ofChunk: index), at: index * header.chunkBytes)
         }
-        let part = BackupManifest.Part(
-            partition: partition.rawValue, position: header.mark.position.rawValue,
-            hash: String(header.mark.hash, radix: 16), bytes: header.byteCount)
         return (part, max(time, header.time))
     }
 }

@@ -132,6 +132,11 @@ package struct Catalog: Sendable {
         }
     }
 
+    /// Returns the newest time of a restorable period that the uploads have reached.
+    package func end(of period: ClosedRange<UInt64>) -> UInt64 {
+        min(period.upperBound, max(lastUpload, period.lowerBound))
+    }
+
     /// Returns the generation that has the cluster's identity, access tokens and settings as of `time`. The
     /// map version decides, because a node with an outdated map can write the newest generation.
     func metadata(at time: UInt64) -> Generation? {

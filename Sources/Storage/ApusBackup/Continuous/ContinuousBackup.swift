@@ -218,12 +218,11 @@ package final class ContinuousBackup: Sendable {
             }
             return state.tokens.encoded
         }
-        var manifest = BackupManifest(
+        let manifest = BackupManifest(
             release: Release.version, cluster: "\(identity.cluster)",
             partitions: identity.ring.partitionCount,
             seed: "\(StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1))", parts: [],
-            accessTokens: tokens)
-        manifest.settings = replication
+            accessTokens: tokens, settings: replication)
         return (manifest, version)
     }
 

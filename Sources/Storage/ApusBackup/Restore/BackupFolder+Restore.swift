@@ -119,7 +119,7 @@ extension BackupFolder {
         of period: ClosedRange<UInt64>, among periods: [ClosedRange<UInt64>], in catalog: Catalog,
         for time: UInt64?, _ report: inout RestoreReport
     ) throws -> UInt64 {
-        let end = min(time ?? .max, period.upperBound, max(catalog.lastUpload, period.lowerBound))
+        let end = min(time ?? .max, catalog.end(of: period))
         if time ?? .max > period.upperBound {
             let next = periods.first { $0.lowerBound > period.upperBound }
             let gap =

@@ -63,6 +63,12 @@ package struct RestorePoint: Sendable {
         return (manifest.parts.count, try accepted(snapshotReport(for: nil)))
     }
 
+    /// Marks a data directory as a restore target. Call it before choosing a restore point: if the restore
+    /// then fails, a node refuses to start there instead of starting with no data.
+    package static func reserve(_ data: String) throws(OperatorFailure) {
+        do { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch { throw .ended("\(error)") }
+    }
+
     /// Verifies the data, and prepares an empty data directory from it.
     @discardableResult
     package func restore(into data: String) async throws -> RestoreReport {

@@ -1,12 +1,11 @@
-import ApusBackup
 import ApusBase
 import ApusProtocol
+import ApusTransport
 import Foundation
-import NIOHTTP1
 import Synchronization
 
 /// Creates one backup by copying the state stores of a cluster or a single node into a backup folder.
-final class BackupRun: Sendable {
+package final class BackupRun: Sendable {
     /// How long to wait for a failover, or for the lease of an interrupted backup to expire.
     private static let retryTimeout: Duration = .seconds(7)
 
@@ -15,7 +14,7 @@ final class BackupRun: Sendable {
     let bytesPerSecondMax: Double?
     /// Whether every page is stored again, even if the previous backup has it.
     let isFull: Bool
-    let nodes: [NodeConnection]
+    let nodes: [any NodeClient]
     /// Identifies this backup's leases on the nodes, as a JSON string.
     private let session: [UInt8] = Array("\"\(UUID())\"".utf8)
     private let settings: ClusterRequest.Settings?
@@ -24,10 +23,7 @@ final class BackupRun: Sendable {
     private let lockedNodes = Mutex<[Int]>([])
 
     /// A partition and the node that serves its snapshot.
-    private struct Source: Sendable {
-        var part: BackupManifest.Part
-        var node: NodeConnection
-    }
+    private typealias Source = (part: BackupManifest.Part, node: any NodeClient)
 
     private struct ClusterSnapshot: Sendable {
         var description: BackupNode
@@ -36,22 +32,21 @@ final class BackupRun: Sendable {
         var unavailablePartitions: [UInt32]
     }
 
-    struct Outcome {
-        var name: String
-        var cluster = ""
-        var hasAccessTokens = false
-        var bytes = 0
+    package struct Outcome: Sendable {
+        package var name: String
+        package var cluster: String
+        package var hasAccessTokens: Bool
+        package var bytes: Int
         /// The bytes that were written to the folder.
-        var copiedBytes = 0
-        var partitionCount = 0
-        var unavailablePartitions: [UInt32] = []
+        package var copiedBytes: Int
+        package var partitionCount: Int
+        var unavailablePartitions: [UInt32]
     }
 
-    init(from node: NodeConnection, to folder: BackupFolder, rate: Double?, isFull: Bool = false) async throws
-    {
+    package init(from node: some NodeClient, to folder: BackupFolder, rate: Double?, isFull: Bool = false) async throws {
         (self.folder, self.bytesPerSecondMax, self.isFull) = (folder, rate, isFull)
         nodes = try await node.members()
-        let cluster: ClusterDocument = try node.decode(from: await node.get("/cluster"))
+        let cluster = try node.decode(ClusterDocument.self, from: await node.get("/cluster"))
         settings = cluster.replicationFactor.map {
             .init(replicationFactor: $0, inSyncMin: cluster.inSyncMin, voters: cluster.voterTarget)
         }
@@ -59,41 +54,26 @@ final class BackupRun: Sendable {
 
     /// Runs the backup. If `isTemporary` is true, the caller will discard the result, so the nodes do not
     /// record it as a completed backup.
-    func run(isTemporary: Bool = false) async throws -> Outcome {
+    package func run(isTemporary: Bool = false) async throws -> Outcome {
         try await folder.store.create()
         // Access the backup storage first, so that a wrong bucket or key is reported before any node pauses
         // message delivery.
         let existing = try await folder.store.list(PartitionArchive.directory)
         try await folder.store.requireMatchingKey()
-        let renewals = nodes.map { node in
-            Task { [session] in
-                while (try? await Task.sleep(for: .seconds(1))) != nil {
-                    _ = try? await node.send(.POST, "/backup/renew", session)
-                }
-            }
-        }
+        let renewals = nodes.map { repeatRequest("renew", to: [$0], every: .seconds(1)) }
         defer { for task in renewals { task.cancel() } }
         do {
-            let consistentSnapshot = try await takeConsistentSnapshot()
-            guard consistentSnapshot.unavailablePartitions.isEmpty || !isTemporary else {
-                throw OperatorFailure.ended(
-                    """
-                    \(consistentSnapshot.unavailablePartitions.count) partitions \
-                    are unavailable at the moment
-                    """
-                )
+            let snapshot = try await takeConsistentSnapshot()
+            let missing = snapshot.unavailablePartitions.count
+            guard missing == 0 || !isTemporary else {
+                throw OperatorFailure.ended("\(missing) partitions are unavailable at the moment")
             }
             // Send a keep-alive request every 20 s. Nodes of earlier releases do not support leases, and
             // abort a backup that stays idle for too long.
-            let reminder = Task { [nodes, session] in
-                while (try? await Task.sleep(for: .seconds(20))) != nil {
-                    for node in nodes { _ = try? await node.send(.POST, "/backup/flow", session) }
-                }
-            }
+            let reminder = repeatRequest("flow", to: nodes, every: .seconds(20))
             defer { reminder.cancel() }
-            let outcome = try await copy(consistentSnapshot, existing: existing)
-            await releaseLocks(
-                isTemporary || !consistentSnapshot.unavailablePartitions.isEmpty ? "end" : "done")
+            let outcome = try await copy(snapshot, existing: existing)
+            await releaseLocks(isTemporary || missing > 0 ? "end" : "done")
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
@@ -102,11 +82,36 @@ final class BackupRun: Sendable {
         }
     }
 
-    /// Releases the backup locks on the nodes. `word` is the endpoint to call: `done` after a complete
-    /// backup, and `end` otherwise.
-    private func releaseLocks(_ word: String = "end") async {
+    /// Throws if the backup is partial. Otherwise, deletes all but the cluster's newest `count` backups.
+    package func finish(_ outcome: Outcome, keeping count: Int?) async throws {
+        guard outcome.unavailablePartitions.isEmpty else {
+            let numbers = outcome.unavailablePartitions.map { "\($0)" }.joined(separator: ", ")
+            throw OperatorFailure.ended(
+                """
+                backup \(outcome.name) is partial: it has older data or none for partitions \(numbers); \
+                see `apus cluster partitions --troubled`
+                """)
+        }
+        if let count { try await folder.pruneToNewest(count, of: outcome.cluster) }
+    }
+
+    /// Requests a step of this backup from a node. See `BackupOperation`.
+    private func request(_ step: String, from node: any NodeClient) async throws(OperatorFailure) -> [UInt8] {
+        try await node.post("/backup/\(step)", body: session)
+    }
+
+    private func repeatRequest(_ step: String, to nodes: [any NodeClient], every period: Duration) -> Task<Void, Never> {
+        Task {
+            while (try? await Task.sleep(for: period)) != nil {
+                for node in nodes { _ = try? await request(step, from: node) }
+            }
+        }
+    }
+
+    /// Releases the backup locks on the nodes. `step` is `done` after a complete backup, and `end` otherwise.
+    private func releaseLocks(_ step: String = "end") async {
         let held = lockedNodes.withLock { exchange(&$0, with: []) }
-        for index in held { _ = try? await nodes[index].send(.POST, "/backup/\(word)", session) }
+        for index in held { _ = try? await request(step, from: nodes[index]) }
     }
 
     // MARK: Consistent snapshot
@@ -122,10 +127,9 @@ final class BackupRun: Sendable {
                 try await Task.sleep(for: .seconds(1))
             }
             do {
-                if let consistentSnapshot = try await attemptSnapshot(&lastFailure),
-                    consistentSnapshot.unavailablePartitions.isEmpty || isLast
+                if let snapshot = try await attemptSnapshot(&lastFailure), snapshot.unavailablePartitions.isEmpty || isLast
                 {
-                    return consistentSnapshot
+                    return snapshot
                 }
             } catch let failure as OperatorFailure {
                 guard case .refused(let error) = failure, error.group == "node" || error.is(.backupBusy)
@@ -140,24 +144,24 @@ final class BackupRun: Sendable {
     private func attemptSnapshot(_ lastFailure: inout String) async throws -> ClusterSnapshot? {
         var description: BackupNode?
         for (index, node) in nodes.enumerated() {
-            let found: BackupNode = try node.decode(from: await node.send(.POST, "/backup/hold", session))
+            let found = try node.decode(BackupNode.self, from: await request("hold", from: node))
             lockedNodes.withLock { $0.append(index) }
             if let description, description.cluster != found.cluster {
                 throw OperatorFailure.ended("\(node.location) belongs to another cluster")
             }
             description = found
         }
-        let marks = try await withThrowingTaskGroup(of: (NodeConnection, BackupMarks).self) { group in
+        let marks = try await withThrowingTaskGroup(of: (any NodeClient, BackupMarks).self) { group in
             for node in nodes {
                 group.addTask {
-                    (node, try node.decode(from: await node.send(.POST, "/backup/mark", self.session)))
+                    (node, try node.decode(BackupMarks.self, from: await self.request("mark", from: node)))
                 }
             }
             return try await group.reduce(into: []) { $0.append($1) }
         }
         var isHeld = true
         for node in nodes {
-            let flow: BackupFlow = try node.decode(from: await node.send(.POST, "/backup/flow", session))
+            let flow = try node.decode(BackupFlow.self, from: await request("flow", from: node))
             isHeld = isHeld && flow.held
         }
         guard let description, isHeld else {
@@ -170,15 +174,7 @@ final class BackupRun: Sendable {
             lastFailure = served.isEmpty ? "no partition is available" : "partitions are changing owners"
             return nil
         }
-        let sources = marks.flatMap { node, marks in
-            marks.marks.map { mark in
-                Source(
-                    part: .init(
-                        partition: mark.partition, position: mark.position, hash: mark.hash, bytes: mark.bytes
-                    ),
-                    node: node)
-            }
-        }
+        let sources: [Source] = marks.flatMap { node, marks in marks.marks.map { ($0, node) } }
         return ClusterSnapshot(
             description: description, sources: sources.sorted { $0.part.partition < $1.part.partition },
             chunkBytes: marks.map(\.1.pieceBytes).max() ?? 0, unavailablePartitions: unavailable)
@@ -190,53 +186,48 @@ final class BackupRun: Sendable {
     /// export them.
     private func accessTokens() async throws(OperatorFailure) -> Data? {
         for node in nodes {
-            do { return Data(try await node.send(.POST, "/backup/tokens")) } catch {
+            do { return Data(try await node.post("/backup/tokens", body: [])) } catch {
                 guard case .refused(let refusal) = error, refusal.is(.routeNotFound) else { throw error }
             }
         }
         return nil
     }
 
-    private func copy(
-        _ consistentSnapshot: ClusterSnapshot, existing: [String: StoredFile]
-    ) async throws -> Outcome {
-        let (node, tokens) = (consistentSnapshot.description, try await accessTokens())
+    private func copy(_ snapshot: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
+        let (node, tokens) = (snapshot.description, try await accessTokens())
         let previous = try await folder.newestManifest(of: node.cluster)?.parts ?? []
         let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
-        let saved = try await consistentSnapshot.sources.mapConcurrently { [self] source in
+        let saved = try await snapshot.sources.mapConcurrently { [self] source in
             let base = isFull ? nil : bases[source.part.partition]
             if let base, base.hasSameContents(as: source.part), base.files.allSatisfy({ existing[$0] != nil })
             {
                 return (part: base, written: 0)
             }
-            let file = try await download(source, chunkBytes: consistentSnapshot.chunkBytes, since: start)
+            let file = try await download(source, chunkBytes: snapshot.chunkBytes, since: start)
             return try await folder.archive.save(source.part, from: file, after: base, existing: existing)
         }
         // Verify that this backup still holds every node's lock. If another backup has taken over, the
         // downloaded files could mix data from both snapshots.
         for node in nodes {
-            do throws(OperatorFailure) { _ = try await node.send(.POST, "/backup/flow", session) } catch {
+            do throws(OperatorFailure) { _ = try await request("flow", from: node) } catch {
                 if case .refused = error { throw error }
             }
         }
-        let earlier = consistentSnapshot.unavailablePartitions.compactMap { bases[$0] }.filter {
+        let earlier = snapshot.unavailablePartitions.compactMap { bases[$0] }.filter {
             $0.files.allSatisfy { existing[$0] != nil }
         }
         var manifest = BackupManifest(
             release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
-            parts: saved.map(\.part) + earlier, accessTokens: tokens)
-        manifest.settings = settings
-        if !consistentSnapshot.unavailablePartitions.isEmpty {
-            (manifest.format, manifest.unavailable) = (
-                BackupManifest.partialFormat, consistentSnapshot.unavailablePartitions
-            )
+            parts: saved.map(\.part) + earlier, accessTokens: tokens, settings: settings)
+        if !snapshot.unavailablePartitions.isEmpty {
+            (manifest.format, manifest.unavailable) = (BackupManifest.partialFormat, snapshot.unavailablePartitions)
         }
         let name = try await folder.save(manifest)
         return Outcome(
             name: name, cluster: node.cluster, hasAccessTokens: tokens != nil,
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copiedBytes: saved.reduce(0) { $0 + $1.written },
-            partitionCount: saved.count, unavailablePartitions: consistentSnapshot.unavailablePartitions)
+            partitionCount: saved.count, unavailablePartitions: snapshot.unavailablePartitions)
     }
 
     /// Downloads and verifies a state store. Verification needs the whole file, even if few pages changed.

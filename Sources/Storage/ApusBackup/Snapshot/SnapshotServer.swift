@@ -1,9 +1,6 @@
-import ApusBackup
 import ApusBase
-import ApusGateway
 import ApusProtocol
 import ApusReplicationCore
-import ApusRuntime
 import ApusStorage
 import Foundation
 import Synchronization
@@ -13,7 +10,10 @@ import Synchronization
 ///
 /// The backup client pauses message delivery on all nodes (`hold`), opens the snapshots (`mark`), resumes
 /// delivery (`flow`) and then downloads the snapshots (`read`).
-final class NodeBackups: BackupSource {
+package final class SnapshotServer: Sendable {
+    /// Pauses the node's incoming messages for a time, and returns the log end of each partition it serves.
+    package typealias Pause = @Sendable (Duration) async -> [PartitionID: LogPosition]
+
     /// The longest pause of message delivery, in case the client never resumes it.
     private static let deliveryPauseMax = Duration.seconds(20)
     /// The idle time after which a backup is considered abandoned and its snapshots are released.
@@ -32,31 +32,27 @@ final class NodeBackups: BackupSource {
         var expiryTask: Task<Void, Never>?
     }
 
-    private let host: ActorHost
     private let store: PartitionStore
+    /// The file that stores the time of the last complete backup.
+    private let timeFile: URL
+    private let tokens: @Sendable () -> AccessTable?
+    private let pauseMessages: Pause
     private let state = Mutex(State())
 
-    private let directory: String
-    private let access: any TokenRegistry
-    private let continuousBackup: ContinuousBackup?
-    /// Returns the expiry of the mesh certificate, in seconds since 1970.
-    private let meshExpiry: @Sendable () -> Double?
-
-    init(
-        _ host: ActorHost, _ store: PartitionStore, _ directory: String, access: any TokenRegistry,
-        continuous: ContinuousBackup? = nil,
-        meshExpiry: @escaping @Sendable () -> Double? = { nil }
+    package init(
+        store: PartitionStore, directory: String, tokens: @escaping @Sendable () -> AccessTable?,
+        pauseMessages: @escaping Pause
     ) {
-        (self.host, self.store, self.directory, self.meshExpiry) = (host, store, directory, meshExpiry)
-        (self.access, self.continuousBackup) = (access, continuous)
+        (self.store, self.tokens, self.pauseMessages) = (store, tokens, pauseMessages)
+        timeFile = URL(filePath: directory + "/backup-time")
     }
 
-    func metrics() -> [NodeMetric] {
-        StoreMetrics(store: store, directory: directory, continuousBackup: continuousBackup).collect()
-            + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
+    /// The time of the last complete backup, in seconds since 1970.
+    package var lastSuccess: Double? {
+        (try? Data(contentsOf: timeFile)).flatMap { Double(String(decoding: $0, as: UTF8.self)) }
     }
 
-    func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
+    package func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
         try state.withLock { (state) throws(ActorError) in
             guard operation != .hold else { return }
             guard operation.returnsBytes || state.session ?? .null == session else {
@@ -70,15 +66,16 @@ final class NodeBackups: BackupSource {
         case .mark: return try await openSnapshots()
         case .flow:
             let since = state.withLock { $0.pausedAt.take() }
-            _ = await host.pauseIncomingMessages(for: .zero)
-            return try Self.json(BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
+            _ = await pauseMessages(.zero)
+            return Payload(encoding: BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
         case .end, .done:
-            if operation == .done { BackupTimeFile(directory: directory).storeCurrentTime() }
+            // A failed write only makes the last backup appear older.
+            if operation == .done { try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: timeFile) }
             endBackup()
-            _ = await host.pauseIncomingMessages(for: .zero)
+            _ = await pauseMessages(.zero)
             return Payload("{}")
         case .tokens:
-            guard let table = access.table else { throw Self.backupError("the node is still starting") }
+            guard let table = tokens() else { throw Self.backupError("the node is still starting") }
             return Payload(table.encoded())
         case .read(let partition, let piece): return try await read(partition, piece)
         }
@@ -95,7 +92,7 @@ final class NodeBackups: BackupSource {
             }
             (state.session, state.pausedAt, state.lastUsedAt) = (session, since, since)
         }
-        _ = await host.pauseIncomingMessages(for: Self.deliveryPauseMax)
+        _ = await pauseMessages(Self.deliveryPauseMax)
         state.withLock { state in
             state.expiryTask = Task { [weak self] in
                 while !Task.isCancelled {
@@ -108,8 +105,8 @@ final class NodeBackups: BackupSource {
         }
         let identity = store.identity
         let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
-        return try Self.json(
-            BackupNode(
+        return Payload(
+            encoding: BackupNode(
                 cluster: "\(identity.cluster)", node: identity.node.rawValue,
                 partitions: identity.ring.partitionCount, seed: "\(seed)"))
     }
@@ -122,7 +119,7 @@ final class NodeBackups: BackupSource {
         guard let since = held else {
             throw Self.backupError("message delivery must be paused first")
         }
-        var ends = await host.pauseIncomingMessages(for: Self.deliveryPauseMax - (.now - since))
+        var ends = await pauseMessages(Self.deliveryPauseMax - (.now - since))
         store.requestApply(Array(ends.keys))
         while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
             // If the delivery pause is about to expire, skip the partitions whose logs are not fully applied,
@@ -132,19 +129,18 @@ final class NodeBackups: BackupSource {
             }
             try? await Task.sleep(for: .milliseconds(5))
         }
-        var marks = BackupMarks(marks: [], empty: [], pieceBytes: 0)
+        var marks = BackupMarks()
         for partition in ends.keys.sorted() {
             guard store.appliedPosition(of: partition) > .zero else {
                 marks.empty.append(partition.rawValue)
                 continue
             }
-            let reader = try await reader(of: partition)
-            let (header, mark) = (reader.header, reader.header.mark)
-            marks.pieceBytes = header.chunkBytes
-            marks.marks.append(
-                .init(
-                    partition: partition.rawValue, position: mark.position.rawValue,
-                    hash: String(mark.hash, radix: 16), bytes: header.byteCount))
+            let (reader, part): (SnapshotReader, BackupManifest.Part)
+            do { (reader, part) = try await store.openSnapshot(of: partition) } catch {
+                throw Self.backupError("\(error)")
+            }
+            marks.pieceBytes = reader.header.chunkBytes
+            marks.marks.append(part)
             let isWanted = state.withLock { state in
                 guard state.generation == number else { return false }
                 state.readers[partition] = reader
@@ -155,27 +151,14 @@ final class NodeBackups: BackupSource {
                 throw Self.backupError("the backup was abandoned")
             }
         }
-        return try Self.json(marks)
-    }
-
-    private func reader(of partition: PartitionID) async throws(ActorError) -> SnapshotReader {
-        let result = await withCheckedContinuation { continuation in
-            // The epoch is arbitrary, because a backup does not include the snapshot header.
-            store.exportSnapshot(of: partition, epoch: Epoch(rawValue: .max >> 2), epochs: []) {
-                continuation.resume(returning: $0)
-            }
-        }
-        do { return try result.get() } catch { throw Self.backupError("\(error)") }
+        return Payload(encoding: marks)
     }
 
     private func read(_ partition: PartitionID, _ piece: Int) async throws(ActorError) -> Payload {
         guard let reader = state.withLock({ $0.readers[partition] }) else {
             throw Self.backupError("this node has no replica of partition \(partition.rawValue)")
         }
-        let result = await withCheckedContinuation { continuation in
-            reader.read(piece) { continuation.resume(returning: $0) }
-        }
-        do { return Payload(try result.get().bytes) } catch {
+        do { return Payload(try await reader.bytes(ofChunk: piece)) } catch {
             throw Self.backupError(
                 error == .outgrown
                     ? """
@@ -204,22 +187,5 @@ final class NodeBackups: BackupSource {
 
     private static func backupError(_ sentence: String) -> ActorError {
         ActorError(.nodeUnavailable, "the backup failed: \(sentence)")
-    }
-
-    private static func json(_ document: some Encodable) throws(ActorError) -> Payload {
-        do { return Payload([UInt8](try JSONEncoder().encode(document))) } catch { throw .internalError }
-    }
-}
-
-/// Rejects backup requests until the node is a cluster member, and then forwards them.
-final class DeferredBackups: BackupSource {
-    private let source = Mutex<any BackupSource>(NoBackups())
-
-    func attach(_ source: any BackupSource) { self.source.withLock { $0 = source } }
-
-    func metrics() -> [NodeMetric] { source.withLock { $0 }.metrics() }
-
-    func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
-        try await source.withLock { $0 }.perform(operation, session: session)
     }
 }

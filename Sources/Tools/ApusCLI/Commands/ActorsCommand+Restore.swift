@@ -1,5 +1,9 @@
 import ApusBackup
+import ApusBase
+import ApusProtocol
 import ApusS3
+import ApusStorage
+import ApusWorkflowCore
 import ArgumentParser
 import Foundation
 
@@ -58,7 +62,7 @@ extension ActorsCommand {
             if let point { Console.print(point.summary) }
             let name = point?.name
             let image =
-                if let point { try await restore.image(in: point) } else { try await restore.replacedImage() }
+                if let point { try await restore.image(in: point) { $0.print() } } else { try await restore.replacedImage() }
             let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
             Console.print(["\(address) in \(source):"] + image.summary)
             guard yes else {
@@ -69,5 +73,43 @@ extension ActorsCommand {
             Console.print(
                 "\(address) was restored\(isParked ? " and is still parked" : ""); revert with --undo")
         }
+    }
+}
+
+extension ActorImage {
+    /// A description of the restore, for the operator to confirm.
+    var summary: [String] {
+        guard let head else {
+            return ["  the actor did not exist", "it will be destroyed, with any messages in its queues"]
+        }
+        func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
+        let state = String(decoding: DateMarker.asText(head.state), as: UTF8.self)
+        var lines = [
+            "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
+            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "in progress")",
+            "  history   \(count(.history))", "  messages  \(count(.message))",
+            "  database  \(Phrases.bytes(UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)))",
+        ]
+        if run?.status.hasEnded != true {
+            lines.append(
+                """
+                the run will continue from this point: later steps, calls and messages to other actors \
+                will be repeated
+                """)
+            lines.append(
+                "steps and calls keep their idempotency keys until the run takes a different message")
+        }
+        lines += [
+            run?.status.hasEnded == true
+                ? "newer messages that are waiting or in progress will stay queued, but this run has ended"
+                : "newer messages that are waiting or in progress will be delivered to the restored run",
+            """
+            newer messages that the run has finished lose their effects and will not be delivered again; \
+            if you resend them with new keys, their steps get new idempotency keys too
+            """,
+            "newer actions lose their effects, including a chat's unanswered prompts; all streams end",
+        ]
+        return lines
+            + items.compactMap(\.pendingCallTarget).map { "its pending call to \($0) will be repeated" }
     }
 }

@@ -1,7 +1,6 @@
 import ApusBackup
 import ApusProtocol
 import ApusS3
-import ApusStorage
 import ArgumentParser
 import Foundation
 
@@ -76,10 +75,9 @@ struct BackupCommand: AsyncParsableCommand {
         private func createBackup() async throws {
             try await common.perform { node in
                 let folder = try s3.folder(at: to)
-                let made = try await BackupRun(
-                    from: node, to: folder, rate: rate.map { $0 * 1_048_576 }, isFull: full
-                )
-                .run()
+                let backup = try await BackupRun(
+                    from: node, to: folder, rate: rate.map { $0 * 1_048_576 }, isFull: full)
+                let made = try await backup.run()
                 Console.print(
                     """
                     \(made.name): \(made.partitionCount) partitions, \(Phrases.bytes(UInt64(made.bytes))) \
@@ -97,15 +95,7 @@ struct BackupCommand: AsyncParsableCommand {
                         \(others.joined(separator: ", ")); --keep does not delete those
                         """)
                 }
-                guard made.unavailablePartitions.isEmpty else {
-                    let numbers = made.unavailablePartitions.map { "\($0)" }.joined(separator: ", ")
-                    throw OperatorFailure.ended(
-                        """
-                        backup \(made.name) is partial: it has older data or none for partitions \(numbers); \
-                        see `apus cluster partitions --troubled`
-                        """)
-                }
-                if let keep { try await folder.pruneToNewest(keep, of: made.cluster) }
+                try await backup.finish(made, keeping: keep)
             }
         }
     }
@@ -158,7 +148,7 @@ struct BackupCommand: AsyncParsableCommand {
                 let periods = catalog.restorablePeriods()
                 if periods.isEmpty { table.add(["(base backups are missing)", "", catalog.timeline.name]) }
                 for period in periods {
-                    let end = min(period.upperBound, max(catalog.lastUpload, period.lowerBound))
+                    let end = catalog.end(of: period)
                     let note = period.upperBound == .max ? "" : " (gap)"
                     table.add([
                         Timeline.formattedTime(period.lowerBound), Timeline.formattedTime(end) + note,
@@ -232,12 +222,7 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
-                // Mark the directory as a restore target first. If the restore then fails, a node refuses to
-                // start there instead of starting with no data.
-                do throws(StoreError) { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch
-                {
-                    throw OperatorFailure.ended("\(error)")
-                }
+                try RestorePoint.reserve(data)
                 try await folder.requireSingleCluster(matching: source.cluster)
                 var point = try await folder.restorePoint(at: time.at, of: source.cluster)
                 point.acceptsDataLoss = acceptDataLoss

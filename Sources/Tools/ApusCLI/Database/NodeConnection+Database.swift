@@ -22,7 +22,7 @@ extension NodeConnection {
     }
 
     /// Downloads a consistent snapshot of an actor's database.
-    func downloadDatabase(of address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
+    package func downloadDatabase(of address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
         var file: [UInt8] = []
         _ = try await exportDatabase(of: address) { (bytes, offset) throws(OperatorFailure) in
             if offset == 0 { file = [] }

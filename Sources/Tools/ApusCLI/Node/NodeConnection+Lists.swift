@@ -11,7 +11,7 @@ extension NodeConnection {
 
     /// Returns a connection to each cluster member that is up. For a single node, it returns only this
     /// connection.
-    func members() async throws -> [NodeConnection] {
+    package func members() async throws -> [NodeConnection] {
         let cluster: ClusterDocument = try decode(from: await get("/cluster"))
         guard cluster.member else { return [self] }
         guard cluster.isOutdated != true else { throw OperatorFailure.ended(ClusterText.unknownState) }

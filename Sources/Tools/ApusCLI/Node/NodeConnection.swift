@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusBase
 import ApusProtocol
 import ApusTransport
@@ -6,7 +7,7 @@ import NIOHTTP1
 import Synchronization
 
 /// The HTTP client through which commands access a node.
-package struct NodeConnection: Sendable {
+package struct NodeConnection: NodeClient {
     package let location: NodeLocation
     /// The time at which `sendWithRetries` stops retrying. The default is one minute after each call starts.
     var deadline: ContinuousClock.Instant?
@@ -65,7 +66,11 @@ package struct NodeConnection: Sendable {
         do { body = Array(try JSONEncoder().encode(document)) } catch {
             throw .refused(.badRequest("cannot encode the request as JSON"))
         }
-        return try await send(.POST, path, body)
+        return try await post(path, body: body)
+    }
+
+    package func post(_ path: String, body: [UInt8]) async throws(OperatorFailure) -> [UInt8] {
+        try await send(.POST, path, body)
     }
 
     package static let responseTimeout = Duration.seconds(30)

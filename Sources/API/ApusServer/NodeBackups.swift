@@ -1,15 +1,37 @@
 import ApusBackup
+import ApusBase
+import ApusGateway
 import ApusProtocol
+import ApusRuntime
 import ApusStorage
 import Foundation
+import Synchronization
 
-/// Collects a node's storage, disk and backup metrics.
-struct StoreMetrics: Sendable {
-    let store: PartitionStore
-    let directory: String
-    let continuousBackup: ContinuousBackup?
+/// Connects the gateway to a node's backups, and collects the storage, disk and backup metrics.
+struct NodeBackups: BackupSource {
+    private let snapshots: SnapshotServer
+    private let continuousBackup: ContinuousBackup?
+    private let store: PartitionStore
+    private let directory: String
+    /// Returns the expiry of the mesh certificate, in seconds since 1970.
+    private let meshExpiry: @Sendable () -> Double?
 
-    func collect() -> [NodeMetric] {
+    init(
+        _ host: ActorHost, _ store: PartitionStore, _ directory: String, access: any TokenRegistry,
+        continuous: ContinuousBackup?, meshExpiry: @escaping @Sendable () -> Double? = { nil }
+    ) {
+        (self.store, self.directory, self.meshExpiry) = (store, directory, meshExpiry)
+        continuousBackup = continuous
+        snapshots = SnapshotServer(store: store, directory: directory, tokens: { access.table }) {
+            await host.pauseIncomingMessages(for: $0)
+        }
+    }
+
+    func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
+        try await snapshots.perform(operation, session: session)
+    }
+
+    func metrics() -> [NodeMetric] {
         var metrics = [
             NodeMetric(
                 "apus_commits_total", .counter, "Journal group commits. Each commit syncs the disk once.",
@@ -43,8 +65,9 @@ struct StoreMetrics: Sendable {
             NodeMetric(
                 "apus_backup_last_success_timestamp_seconds", .gauge,
                 "Time of this node's last successful backup, as a Unix timestamp, or 0 if there was none.",
-                max(BackupTimeFile(directory: directory).time ?? 0, continuousBackup?.lastSuccess ?? 0)))
+                max(snapshots.lastSuccess ?? 0, continuousBackup?.lastSuccess ?? 0)))
         return metrics + (continuousBackup?.metrics() ?? [])
+            + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
     }
 
     private static func databaseSize(_ path: String) -> Int { size(path) + size(path + "-wal") }
@@ -55,19 +78,15 @@ struct StoreMetrics: Sendable {
     }
 }
 
-/// Persists the time of the node's last successful backup.
-struct BackupTimeFile: Sendable {
-    private let path: String
+/// Rejects backup requests until the node is a cluster member, and then forwards them.
+final class DeferredBackups: BackupSource {
+    private let source = Mutex<any BackupSource>(NoBackups())
 
-    init(directory: String) { path = directory + "/backup-time" }
+    func attach(_ source: any BackupSource) { self.source.withLock { $0 = source } }
 
-    /// The stored time in seconds since 1970, or nil if there is none.
-    var time: Double? {
-        FileManager.default.contents(atPath: path).flatMap { Double(String(decoding: $0, as: UTF8.self)) }
-    }
+    func metrics() -> [NodeMetric] { source.withLock { $0 }.metrics() }
 
-    /// Stores the current time. Errors are ignored, because they only make the last backup appear older.
-    func storeCurrentTime() {
-        try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: URL(filePath: path))
+    func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
+        try await source.withLock { $0 }.perform(operation, session: session)
     }
 }
