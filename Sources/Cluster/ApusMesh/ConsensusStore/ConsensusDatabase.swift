@@ -119,15 +119,11 @@ final class ConsensusDatabase {
     /// Verifies the file's structure, which the record checksums do not cover. For example, a corrupt free
     /// list would let new rows overwrite existing ones.
     func checkIntegrity() throws(ConsensusStoreError) {
-        let answer: String?
-        do {
-            answer = try connection.pragma("quick_check(1)")
-        } catch {
+        let problem: String?
+        do { problem = try connection.integrityProblem() } catch {
             throw ConsensusStoreError(error, path: path)
         }
-        guard answer == "ok" else {
-            throw corruptionError(answer ?? "SQLite's integrity check returned no result")
-        }
+        if let problem { throw corruptionError(problem) }
     }
 
     func readSeal() throws(ConsensusStoreError) -> Seal {

@@ -108,11 +108,7 @@ package final class ActorDatabase: SQLPerformer {
     /// Commits SQLite's own transaction, which writes its dirty pages to `CapturedPages`.
     /// - Returns: The pages, or nil if no statement has run.
     private func flush() throws(DatabaseError) -> CapturedPages? {
-        switch phase {
-        case .idle: throw DatabaseError(.ended, "no transaction is open")
-        case .ended(let error): throw Self.abortedTransactionError(for: error)
-        case .open: break
-        }
+        _ = try requireOpenTransaction()
         guard let connection, connection.isInTransaction || bulkOptions != nil else { return nil }
         if connection.isInTransaction { try connection.perform("COMMIT") }
         return connection.pages
@@ -256,16 +252,19 @@ package final class ActorDatabase: SQLPerformer {
             sql, limits: limits.forExternalRead, at: transactionContext)
     }
 
+    private func requireOpenTransaction() throws(DatabaseError) -> Access {
+        switch phase {
+        case .idle: throw DatabaseError(.ended, "no transaction is open")
+        case .ended(let error): throw Self.abortedTransactionError(for: error)
+        case .open(let access): return access
+        }
+    }
+
     /// Runs `body` inside the open transaction.
     func withConnection<Value>(
         _ body: (DatabaseConnection, Access) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
-        let access: Access
-        switch phase {
-        case .idle: throw DatabaseError(.ended, "no transaction is open")
-        case .ended(let error): throw Self.abortedTransactionError(for: error)
-        case .open(let asked): access = asked
-        }
+        let access = try requireOpenTransaction()
         let connection: DatabaseConnection
         if let open = self.connection, open.isInTransaction {
             connection = open

@@ -107,10 +107,8 @@ package struct StoreExamination: Sendable {
         let what = "partition \(partition.rawValue) (\(path))"
         do {
             let file = hasLog ? try Connection(path: copy, create: false) : try Connection(unchanging: path)
-            let answer = try file.pragma("quick_check(1)")
-            guard answer == "ok" else {
-                throw StoreError.damaged(
-                    what: what, detail: answer ?? "SQLite's integrity check returned no result")
+            if let problem = try file.integrityProblem() {
+                throw StoreError.damaged(what: what, detail: problem)
             }
             _ = try StateFile.version(of: file, what: what)
             let rows = try file.statement(

@@ -119,6 +119,19 @@ package final class Connection {
         return statement.text(at: 0)
     }
 
+    /// Runs a cached query, and returns the first column of its first row, if there is one.
+    func integer(_ sql: String) throws(SQLiteError) -> Int64? {
+        let row = try statement(sql)
+        defer { row.reset() }
+        return try row.step() ? row.integer(at: 0) : nil
+    }
+
+    /// Checks the file's structure, and returns the first problem, or nil if the file is intact.
+    package func integrityProblem() throws(SQLiteError) -> String? {
+        let result = try pragma("quick_check(1)") ?? "SQLite's integrity check returned no result"
+        return result == "ok" ? nil : result
+    }
+
     /// Runs `body` between BEGIN IMMEDIATE and COMMIT, or rolls everything back if it fails.
     package func transaction<Result>(
         _ body: () throws(SQLiteError) -> Result

@@ -63,16 +63,11 @@ final class JournalDatabase {
     /// Verifies the file's structure, which the row checksums do not cover: a corrupt freelist would let new
     /// rows overwrite old ones. Takes about 1 ms per MiB.
     func checkIntegrity() throws(StoreError) {
-        let answer: String?
-        do {
-            answer = try connection.pragma("quick_check(1)")
-        } catch {
+        let problem: String?
+        do { problem = try connection.integrityProblem() } catch {
             throw StoreError(error, what: Self.errorSubject, path: path)
         }
-        guard answer == "ok" else {
-            throw .damaged(
-                what: Self.errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
-        }
+        if let problem { throw .damaged(what: Self.errorSubject, detail: problem) }
     }
 
     /// Inserts a row and waits until it is durable. If `old` is set, the same transaction deletes all rows up

@@ -42,9 +42,7 @@ struct SearchTable {
     init(_ connection: Connection) { self.connection = connection }
 
     func exists() throws(SQLiteError) -> Bool {
-        let row = try connection.statement("SELECT 1 FROM sqlite_schema WHERE name = '\(Self.name)'")
-        defer { row.reset() }
-        return try row.step()
+        try connection.integer("SELECT 1 FROM sqlite_schema WHERE name = '\(Self.name)'") != nil
     }
 
     // MARK: Reading

@@ -50,9 +50,7 @@ extension StateFile {
 
     func hasDetachedChunks() throws(StoreError) -> Bool {
         try mappingErrors { () throws(SQLiteError) in
-            let row = try connection.statement("SELECT 1 FROM item WHERE actor = -1 LIMIT 1")
-            defer { row.reset() }
-            return try row.step()
+            try connection.integer("SELECT 1 FROM item WHERE actor = -1 LIMIT 1") != nil
         }
     }
 

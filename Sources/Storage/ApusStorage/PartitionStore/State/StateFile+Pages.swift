@@ -83,9 +83,8 @@ extension StateFile {
     /// Returns whether the `database` and `page` tables exist.
     func hasDatabases() throws(SQLiteError) -> Bool {
         if hasDatabaseTables { return true }
-        let row = try connection.statement("SELECT 1 FROM sqlite_schema WHERE name = 'database'")
-        defer { row.reset() }
-        hasDatabaseTables = try row.step()
+        hasDatabaseTables =
+            try connection.integer("SELECT 1 FROM sqlite_schema WHERE name = 'database'") != nil
         return hasDatabaseTables
     }
 

@@ -24,9 +24,7 @@ extension StateFile {
     /// Returns whether the file has any free pages. Faster than `usage()`, because its statement is cached.
     func hasFreePages() throws(StoreError) -> Bool {
         try mappingErrors { () throws(SQLiteError) in
-            let row = try connection.statement("PRAGMA freelist_count")
-            defer { row.reset() }
-            return try row.step() && row.integer(at: 0) > 0
+            try connection.integer("PRAGMA freelist_count") ?? 0 > 0
         }
     }
 
@@ -47,9 +45,7 @@ extension StateFile {
     func detachedDatabase() throws(StoreError) -> Int64? {
         try mappingErrors { () throws(SQLiteError) in
             guard try hasDatabases() else { return nil }
-            let row = try connection.statement("SELECT number FROM database WHERE actor < 0 LIMIT 1")
-            defer { row.reset() }
-            return try row.step() ? row.integer(at: 0) : nil
+            return try connection.integer("SELECT number FROM database WHERE actor < 0 LIMIT 1")
         }
     }
 

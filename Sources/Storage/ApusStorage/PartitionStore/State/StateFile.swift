@@ -159,11 +159,8 @@ final class StateFile {
 
     /// Verifies the file's structure, which takes about 1 ms per MiB.
     func checkIntegrity() throws(StoreError) {
-        let answer = try mappingErrors { () throws(SQLiteError) in try connection.pragma("quick_check(1)") }
-        guard answer == "ok" else {
-            throw .damaged(
-                what: errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
-        }
+        let problem = try mappingErrors { () throws(SQLiteError) in try connection.integrityProblem() }
+        if let problem { throw .damaged(what: errorSubject, detail: problem) }
     }
 
     /// The bytes in the write-ahead log that may not be checkpointed yet.
