@@ -120,7 +120,7 @@ struct GuaranteeTests {
             let stop = ActorRequest(
                 target: scenario.node.chat.address, operation: .action("stop", input: .null))
             let isArmed = Mutex(true)
-            instance.store.afterEachRecord { count in
+            instance.store.afterEachRecord { count, _ in
                 if count >= records, isArmed.withLock({ $0 }) { instance.host.submit(stop) { _ in } }
                 if count >= records { isArmed.withLock { $0 = false } }
             }

@@ -3,6 +3,7 @@ import ApusBase
 import ApusClient
 import ApusRuntime
 import Foundation
+import Synchronization
 import Testing
 
 @testable import ApusTesting
@@ -41,13 +42,13 @@ struct WriteCostTests {
     func theBytesOfAMessageDoNotGrowWithTheConversation() async throws {
         let node = try await TestNode(model: ScriptedModel { _ in .text("Yes.") })
         let count = ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init) ?? 300
-        let store = node.restartableHost.instance.store
-        _ = store.captureRecords()
+        let records = Mutex<[[UInt8]]>([])
+        node.restartableHost.instance.store.afterEachRecord { _, stored in records.withLock { $0 += stored } }
         var messages: [[String: Int]] = []
         for _ in 0..<max(30, count) {
             _ = try await node.chat.prompt(Prompt(String(repeating: "x", count: 200)))
             try await node.settle()
-            messages.append(try sizes(of: store.captureRecords()))
+            messages.append(try sizes(of: records.withLock { exchange(&$0, with: []) }))
         }
         let (early, late) = (medians(messages[4..<15]), medians(messages.suffix(11)))
         let report = late.keys.sorted().map { "\($0): \(early[$0] ?? 0) -> \(late[$0] ?? 0)" }

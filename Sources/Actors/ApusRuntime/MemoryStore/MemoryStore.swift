@@ -32,15 +32,13 @@ package final class MemoryStore: HostStore {
     struct MutableState {
         var tables = Tables()
         var recordCount = 0
-        var recordBytes = 0
         var crashAfter: Int?
         var isCrashed = false
         var formatVersion = FormatVersion.current
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
         var onCrash: [@Sendable () -> Void] = []
-        var afterRecords: (@Sendable (Int) -> Void)?
-        var capturedRecords: [[UInt8]]?
+        var afterRecords: (@Sendable (Int, [[UInt8]]) -> Void)?
     }
 
     let mutableState = Mutex(MutableState())
@@ -93,11 +91,6 @@ package final class MemoryStore: HostStore {
     package var isCrashed: Bool { mutableState.withLock { $0.isCrashed } }
     /// The number of turn records stored since the store was opened.
     package var recordCount: Int { mutableState.withLock { $0.recordCount } }
-    /// Returns the records stored since the previous call. The first call enables capturing and returns an
-    /// empty array.
-    package func captureRecords() -> [[UInt8]] {
-        mutableState.withLock { exchange(&$0.capturedRecords, with: []) ?? [] }
-    }
 
     /// Simulates a crash now. All later records are dropped.
     package func crash() {
@@ -109,8 +102,9 @@ package final class MemoryStore: HostStore {
         for body in crashed { body() }
     }
 
-    /// Calls `body` with ``recordCount`` after each append, before the host learns of the commit.
-    package func afterEachRecord(_ body: @escaping @Sendable (Int) -> Void) {
+    /// Calls `body` with ``recordCount`` and the stored records after each append, before the host learns of
+    /// the commit.
+    package func afterEachRecord(_ body: @escaping @Sendable (Int, [[UInt8]]) -> Void) {
         mutableState.withLock { $0.afterRecords = body }
     }
 
@@ -171,15 +165,13 @@ package final class MemoryStore: HostStore {
                 } else {
                     live.tables.apply(record)
                     if Self.isTurn(record) { live.recordCount += 1 }
-                    live.recordBytes += record.bytes.count
-                    live.capturedRecords?.append(record.bytes)
                     kept.append(DurableMark(partition: record.partition, position: record.position))
                 }
             }
             return (kept, live.onEvents, crashed)
         }
         if !kept.isEmpty {
-            mutableState.withLock { $0.afterRecords }?(recordCount)
+            mutableState.withLock { $0.afterRecords }?(recordCount, records.prefix(kept.count).map(\.bytes))
             notify?(kept.map { .committed($0.partition, $0.position) })
             mutableState.withLock { $0.onApplied }?(kept)
         }

@@ -57,8 +57,6 @@ package struct SnapshotSender: Hashable, Sendable {
         self.settings = settings
     }
 
-    package var acknowledgedBytes: Int { min(header.byteCount, acknowledgedChunks * header.chunkBytes) }
-
     package mutating func handle(_ event: Event) -> [Effect] {
         guard phase != .ended else { return [] }
         switch event {

@@ -1,5 +1,6 @@
 import Apus
 import ApusProtocol
+import Synchronization
 import Testing
 import WorkflowTrials
 
@@ -63,10 +64,11 @@ struct LargeStateTests {
     func turnWritesOnlyDelta() async throws {
         _ = try await WorkflowHarness { _ in Albums() }.run(.live) { node in
             _ = try await node.call("album", "a", "look", "1")
-            let before = node.store.recordBytes
+            let bytes = Mutex(0)
+            node.store.afterEachRecord { _, records in bytes.withLock { $0 += records.joined().count } }
             for round in 0..<20 { _ = try await node.call("album", "a", "look", "\(round * 20)") }
             // The average record must be much smaller than the full state, which is about 17,000 bytes.
-            #expect((node.store.recordBytes - before) / 20 < 700)
+            #expect((1..<700).contains(bytes.withLock { $0 } / 20))
             for round in 0..<600 { _ = try await node.call("album", "a", "look", "\(round % 400)") }
             let state = try await node.describe("album", "a").state
             try await node.restart()

@@ -30,9 +30,6 @@ extension MemoryStore {
         }
     }
 
-    /// The total size in bytes of the records stored since the store was opened.
-    var recordBytes: Int { mutableState.withLock { $0.recordBytes } }
-
     /// The actor-level item spaces that have been modified so far.
     var usedSpaces: Set<ItemSpace> { mutableState.withLock { $0.tables.usedSpaces } }
 }

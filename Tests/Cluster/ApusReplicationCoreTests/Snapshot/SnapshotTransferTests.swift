@@ -139,7 +139,7 @@ private struct Transfer {
             #expect(transfer.writtenChunks == transfer.chunks)
             #expect(transfer.sentCount == transfer.chunks.count, "nothing goes twice over one connection")
             #expect(transfer.inFlightMax <= Transfer.settings.windowChunks)
-            #expect(transfer.sender.acknowledgedBytes == transfer.header.byteCount)
+            #expect(transfer.sender.acknowledgedChunks == transfer.header.chunkCount)
         }
     }
 
