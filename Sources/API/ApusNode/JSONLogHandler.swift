@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusProtocol
 import ApusRuntime
 import Foundation
@@ -37,11 +38,7 @@ public struct JSONLogHandler: LogHandler {
         _ = line.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     }
 
-    private static var now: UInt64 {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return UInt64(time.tv_sec) * 1_000_000 + UInt64(time.tv_nsec / 1_000)
-    }
+    private static var now: UInt64 { SystemClock().reading().wall.rawValue }
 
     package func line(_ event: LogEvent, at time: UInt64) -> [UInt8] {
         var mergedMetadata = metadata

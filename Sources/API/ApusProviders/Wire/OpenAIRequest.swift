@@ -149,7 +149,7 @@ package struct OpenAIRequest {
         return ["type": "function", "function": function]
     }
 
-    private static func toolChoice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
+    static func toolChoice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
         switch choice {
         case .automatic: nil
         case .disabled: .string("none")

@@ -94,11 +94,7 @@ package struct ResponsesRequest {
     }
 
     private static func toolChoice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
-        switch choice {
-        case .automatic: nil
-        case .disabled: .string("none")
-        case .required: .string("required")
-        case .tool(let name): ["type": "function", "name": .string(name)]
-        }
+        guard case .tool(let name) = choice else { return OpenAIRequest.toolChoice(choice) }
+        return ["type": "function", "name": .string(name)]
     }
 }

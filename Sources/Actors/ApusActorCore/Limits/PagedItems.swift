@@ -59,12 +59,5 @@ package struct PagedItems: Sendable {
 
     private func change(of id: [UInt8]) -> [UInt8]? { recent[id] ?? earlier[id] }
 
-    private func index(of id: [UInt8]) -> Int {
-        var (low, high) = (0, changedIDs.count)
-        while low < high {
-            let middle: Int = (low + high) / 2
-            if changedIDs[middle].lexicographicallyPrecedes(id) { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    private func index(of id: [UInt8]) -> Int { changedIDs.prefixCount { $0.lexicographicallyPrecedes(id) } }
 }
