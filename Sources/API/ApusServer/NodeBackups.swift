@@ -1,5 +1,4 @@
 import ApusBackup
-import ApusBase
 import ApusGateway
 import ApusProtocol
 import ApusRuntime
@@ -22,9 +21,9 @@ struct NodeBackups: BackupSource {
     ) {
         (self.store, self.directory, self.meshExpiry) = (store, directory, meshExpiry)
         continuousBackup = continuous
-        snapshots = SnapshotServer(store: store, directory: directory, tokens: { access.table }) {
-            await host.pauseIncomingMessages(for: $0)
-        }
+        snapshots = SnapshotServer(
+            store: store, directory: directory, tokens: { access.table },
+            pauseMessages: { await host.pauseIncomingMessages(for: $0) })
     }
 
     func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {

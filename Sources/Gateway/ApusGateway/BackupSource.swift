@@ -1,4 +1,3 @@
-import ApusBase
 import ApusProtocol
 
 /// Implements the `/backup` routes for a gateway.

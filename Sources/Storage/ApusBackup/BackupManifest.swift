@@ -39,6 +39,9 @@ package struct BackupManifest: Codable, Sendable {
             (position, hash, bytes) == (other.position, other.hash, other.bytes)
         }
 
+        /// Returns whether all files of this part are in the listing of their directory.
+        func isStored(in listing: [String: StoredFile]) -> Bool { files.allSatisfy { listing[$0] != nil } }
+
         var isValid: Bool {
             let digests = [hash] + (index.map { [$0] } ?? []) + (packs ?? [])
             return 0..<1 << 48 ~= bytes

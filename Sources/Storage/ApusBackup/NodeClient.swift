@@ -13,7 +13,8 @@ package protocol NodeClient: Sendable {
     func post(_ path: String, body: [UInt8]) async throws(OperatorFailure) -> [UInt8]
     /// Performs an operation once within `time`, or with retries if `time` is nil.
     func perform(
-        _ operation: ActorRequest.Operation, on address: ActorAddress, key: String?, onceWithin time: Duration?
+        _ operation: ActorRequest.Operation, on address: ActorAddress, key: String?,
+        onceWithin time: Duration?
     ) async throws(OperatorFailure) -> [UInt8]
     func downloadDatabase(of address: ActorAddress) async throws(OperatorFailure) -> [UInt8]
     func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws(OperatorFailure) -> Value

@@ -119,7 +119,8 @@ struct S3SettingsTests {
         try Data(text.utf8).write(to: URL(filePath: file))
         do {
             let environment = variables.merging(["AWS_CONFIG_FILE": file]) { $1 }
-            let store = try S3Options.parse([]).folder(at: "s3://bucket", environment: environment).store as? S3Store
+            let store =
+                try S3Options.parse([]).folder(at: "s3://bucket", environment: environment).store as? S3Store
             let key = try await #require(store).credentials.current()
             return "\(store?.signer.request("GET", key: "f", as: key, at: Date()).url ?? "") \(key.keyID)"
         } catch { return "\(error)" }

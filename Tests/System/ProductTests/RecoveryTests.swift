@@ -56,9 +56,10 @@ struct RecoveryTests {
         for path in paths { #expect(try await send(.GET, path).status == 200) }
     }
 
-    private func recover(_ arguments: [String]) throws {
-        var command = try OperatorCommand.parseAsRoot(["cluster", "recover"] + arguments)
-        try command.run()
+    private func recover(_ arguments: [String]) async throws {
+        let parsed = try OperatorCommand.parseAsRoot(["cluster", "recover"] + arguments)
+        var command = try #require(parsed as? any AsyncParsableCommand)
+        try await command.run()
     }
 
     @Test("Surplus replicas are deleted and can be rebuilt, and the first node can be replaced")
@@ -75,7 +76,9 @@ struct RecoveryTests {
                 try Set(ClusterRecovery(directories: [first]).choices.map(\.condition)) == [
                     .complete, .missing,
                 ])
-            #expect(throws: ExitCode.self) { try recover([first, "--data", deployment.newPath()]) }
+            await #expect(throws: ExitCode.self) {
+                try await recover([first, "--data", deployment.newPath()])
+            }
             try await deployment.start(deployment.nodes)
             try await deployment.settle()
             let blocking = #"{"replicationFactor":3,"inSyncMin":2}"#
@@ -102,7 +105,7 @@ struct RecoveryTests {
             }
             #expect(try await send(.GET, "/metrics").text.contains("\napus_partitions_at_risk NaN"))
             let directory = deployment.newPath()
-            try recover([deployment.directories[2], "--data", directory])
+            try await recover([deployment.directories[2], "--data", directory])
             try await deployment.bootstrap(from: directory)
             try await expectActors()
         } catch { Issue.record(error) }

@@ -26,7 +26,9 @@ package struct ActorRestore: Sendable {
     // MARK: Images
 
     /// Extracts the actor's image from a backup. `onLoad` receives the findings of reading the backup.
-    package mutating func image(in point: RestorePoint, onLoad: (RestoreReport) -> Void = { _ in }) async throws -> ActorImage {
+    package mutating func image(
+        in point: RestorePoint, onLoad: (RestoreReport) -> Void = { _ in }
+    ) async throws -> ActorImage {
         let (name, manifest) = (point.name, point.manifest)
         guard let partition = manifest.origin?.ring.partition(of: address) else {
             throw OperatorFailure.ended("\(name) is damaged")
@@ -145,7 +147,8 @@ package struct ActorRestore: Sendable {
                 repeat {
                     part.advance(
                         to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes))
-                    let reply = Payload(try await node.perform(.blob(.write(part)), on: address, key: nil, onceWithin: nil))
+                    let reply = Payload(
+                        try await node.perform(.blob(.write(part)), on: address, key: nil, onceWithin: nil))
                     if reply["output"].flatMap({ Blob($0) }) != nil { break }
                 } while !part.isLast
             }

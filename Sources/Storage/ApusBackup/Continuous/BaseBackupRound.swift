@@ -49,9 +49,7 @@ final class BaseBackupRound: Sendable {
     ) async throws -> Generation.Base? {
         let (start, archive) = (backup.clock().now, backup.timeline.archive)
         guard let committed = backup.tap.ownership(of: partition)?.commitPosition else { return nil }
-        if committed.rawValue == previous?.position ?? 0,
-            previous?.part?.files.contains(where: { existing[$0] == nil }) != true
-        {
+        if committed.rawValue == previous?.position ?? 0, previous?.part?.isStored(in: existing) != false {
             return Generation.Base(time: max(start, previous?.time ?? 0), part: previous?.part)
         }
         let file = try ScratchFile(in: backup.directory)

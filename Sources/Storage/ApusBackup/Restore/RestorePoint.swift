@@ -66,7 +66,9 @@ package struct RestorePoint: Sendable {
     /// Marks a data directory as a restore target. Call it before choosing a restore point: if the restore
     /// then fails, a node refuses to start there instead of starting with no data.
     package static func reserve(_ data: String) throws(OperatorFailure) {
-        do { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch { throw .ended("\(error)") }
+        do { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch {
+            throw .ended("\(error)")
+        }
     }
 
     /// Verifies the data, and prepares an empty data directory from it.

@@ -43,7 +43,9 @@ package final class BackupRun: Sendable {
         var unavailablePartitions: [UInt32]
     }
 
-    package init(from node: some NodeClient, to folder: BackupFolder, rate: Double?, isFull: Bool = false) async throws {
+    package init(
+        from node: some NodeClient, to folder: BackupFolder, rate: Double?, isFull: Bool = false
+    ) async throws {
         (self.folder, self.bytesPerSecondMax, self.isFull) = (folder, rate, isFull)
         nodes = try await node.members()
         let cluster = try node.decode(ClusterDocument.self, from: await node.get("/cluster"))
@@ -100,7 +102,9 @@ package final class BackupRun: Sendable {
         try await node.post("/backup/\(step)", body: session)
     }
 
-    private func repeatRequest(_ step: String, to nodes: [any NodeClient], every period: Duration) -> Task<Void, Never> {
+    private func repeatRequest(
+        _ step: String, to nodes: [any NodeClient], every period: Duration
+    ) -> Task<Void, Never> {
         Task {
             while (try? await Task.sleep(for: period)) != nil {
                 for node in nodes { _ = try? await request(step, from: node) }
@@ -127,7 +131,8 @@ package final class BackupRun: Sendable {
                 try await Task.sleep(for: .seconds(1))
             }
             do {
-                if let snapshot = try await attemptSnapshot(&lastFailure), snapshot.unavailablePartitions.isEmpty || isLast
+                if let snapshot = try await attemptSnapshot(&lastFailure),
+                    snapshot.unavailablePartitions.isEmpty || isLast
                 {
                     return snapshot
                 }
@@ -200,8 +205,7 @@ package final class BackupRun: Sendable {
         let start = ContinuousClock.now
         let saved = try await snapshot.sources.mapConcurrently { [self] source in
             let base = isFull ? nil : bases[source.part.partition]
-            if let base, base.hasSameContents(as: source.part), base.files.allSatisfy({ existing[$0] != nil })
-            {
+            if let base, base.hasSameContents(as: source.part), base.isStored(in: existing) {
                 return (part: base, written: 0)
             }
             let file = try await download(source, chunkBytes: snapshot.chunkBytes, since: start)
@@ -215,13 +219,15 @@ package final class BackupRun: Sendable {
             }
         }
         let earlier = snapshot.unavailablePartitions.compactMap { bases[$0] }.filter {
-            $0.files.allSatisfy { existing[$0] != nil }
+            $0.isStored(in: existing)
         }
         var manifest = BackupManifest(
             release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
             parts: saved.map(\.part) + earlier, accessTokens: tokens, settings: settings)
         if !snapshot.unavailablePartitions.isEmpty {
-            (manifest.format, manifest.unavailable) = (BackupManifest.partialFormat, snapshot.unavailablePartitions)
+            (manifest.format, manifest.unavailable) = (
+                BackupManifest.partialFormat, snapshot.unavailablePartitions
+            )
         }
         let name = try await folder.save(manifest)
         return Outcome(

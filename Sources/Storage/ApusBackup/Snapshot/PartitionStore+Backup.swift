@@ -21,7 +21,7 @@ extension PartitionStore {
 
 extension SnapshotReader {
     func bytes(ofChunk index: Int) async throws(SnapshotError) -> [UInt8] {
-        try await withCheckedContinuation { continuation in read(index) { continuation.resume(returning: $0) } }
-            .get().bytes
+        let chunk = await withCheckedContinuation { waiter in read(index) { waiter.resume(returning: $0) } }
+        return try chunk.get().bytes
     }
 }

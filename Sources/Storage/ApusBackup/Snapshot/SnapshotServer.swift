@@ -67,10 +67,13 @@ package final class SnapshotServer: Sendable {
         case .flow:
             let since = state.withLock { $0.pausedAt.take() }
             _ = await pauseMessages(.zero)
-            return Payload(encoding: BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
+            return Payload(
+                encoding: BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
         case .end, .done:
             // A failed write only makes the last backup appear older.
-            if operation == .done { try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: timeFile) }
+            if operation == .done {
+                try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: timeFile)
+            }
             endBackup()
             _ = await pauseMessages(.zero)
             return Payload("{}")

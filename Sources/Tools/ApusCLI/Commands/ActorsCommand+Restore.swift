@@ -19,8 +19,7 @@ extension ActorsCommand {
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
-        @OptionGroup var time: BackupTime
-        @OptionGroup var backup: BackupCluster
+        @OptionGroup var selection: BackupSelection
 
         @Option(
             help: ArgumentHelp("The backup folder, or s3://BUCKET/PREFIX.", valueName: "folder"),
@@ -45,7 +44,7 @@ extension ActorsCommand {
 
         func validate() throws {
             try s3.validate(location: from)
-            if undo, time.at != nil { throw ValidationError("--at and --undo cannot be used together") }
+            if undo, selection.at != nil { throw ValidationError("--at and --undo cannot be used together") }
         }
 
         func run(on node: NodeConnection) async throws {
@@ -56,13 +55,16 @@ extension ActorsCommand {
             let folder = try s3.folder(at: from)
             var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
             let cluster =
-                if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
-            var point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
+                if let cluster = selection.cluster { cluster } else { try await restore.fetchClusterID() }
+            var point =
+                undo ? nil : try await folder.restorePoint(at: selection.at, of: cluster, for: address)
             point?.acceptsDataLoss = acceptDataLoss
             if let point { Console.print(point.summary) }
             let name = point?.name
             let image =
-                if let point { try await restore.image(in: point) { $0.print() } } else { try await restore.replacedImage() }
+                if let point { try await restore.image(in: point) { $0.print() } } else {
+                    try await restore.replacedImage()
+                }
             let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
             Console.print(["\(address) in \(source):"] + image.summary)
             guard yes else {

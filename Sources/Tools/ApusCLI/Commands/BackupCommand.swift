@@ -111,7 +111,7 @@ struct BackupCommand: AsyncParsableCommand {
         func validate() throws { try s3.validate(location: folder) }
 
         func run() async throws {
-            try await Self.performAsync {
+            try await Self.perform {
                 let folder = try s3.folder(at: folder)
                 try await folder.store.requireMatchingKey()
                 var table = TextTable(
@@ -166,18 +166,17 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
             String
-        @OptionGroup var time: BackupTime
-        @OptionGroup var source: BackupCluster
+        @OptionGroup var selection: BackupSelection
 
         @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws { try s3.validate(location: folder) }
 
         func run() async throws {
-            try await Self.performAsync {
+            try await Self.perform {
                 let folder = try s3.folder(at: folder)
-                try await folder.requireSingleCluster(matching: source.cluster)
-                let point = try await folder.restorePoint(at: time.at, of: source.cluster)
+                try await folder.requireSingleCluster(matching: selection.cluster)
+                let point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 Console.print(point.summary)
                 let (count, report) = try await point.verify()
                 report.print()
@@ -198,8 +197,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
             String
-        @OptionGroup var time: BackupTime
-        @OptionGroup var source: BackupCluster
+        @OptionGroup var selection: BackupSelection
 
         @Option(
             help: ArgumentHelp(
@@ -220,11 +218,11 @@ struct BackupCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            try await Self.performAsync {
+            try await Self.perform {
                 let folder = try s3.folder(at: folder)
                 try RestorePoint.reserve(data)
-                try await folder.requireSingleCluster(matching: source.cluster)
-                var point = try await folder.restorePoint(at: time.at, of: source.cluster)
+                try await folder.requireSingleCluster(matching: selection.cluster)
+                var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 point.acceptsDataLoss = acceptDataLoss
                 Console.print(point.summary)
                 let (name, tokens) = (point.name, try point.manifest.accessTable())
@@ -252,8 +250,8 @@ struct BackupCommand: AsyncParsableCommand {
     }
 }
 
-/// Selects a backup by time.
-struct BackupTime: ParsableArguments {
+/// Selects a backup by time, and by cluster if the folder contains backups of several clusters.
+struct BackupSelection: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
@@ -262,10 +260,7 @@ struct BackupTime: ParsableArguments {
             """,
             valueName: "time"))
     var at: String?
-}
 
-/// The `--cluster` option, which selects a cluster if a folder contains backups of several clusters.
-struct BackupCluster: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "Use a backup of this cluster, as shown by `apus backup list`. A prefix is enough.",
@@ -284,16 +279,10 @@ extension RestoreReport {
 
 extension ParsableCommand {
     /// Runs `work`, and converts an `OperatorFailure` into a message and an exit code.
-    static func perform(_ work: () throws -> Void) throws {
-        do { try work() } catch let failure as OperatorFailure { throw report(failure) }
-    }
-
-    static func performAsync(_ work: () async throws -> Void) async throws {
-        do { try await work() } catch let failure as OperatorFailure { throw report(failure) }
-    }
-
-    private static func report(_ failure: OperatorFailure) -> ExitCode {
-        Console.printError("apus: \(failure)")
-        return ExitCode(failure.exitCode)
+    static func perform(_ work: () async throws -> Void) async throws {
+        do { try await work() } catch let failure as OperatorFailure {
+            Console.printError("apus: \(failure)")
+            throw ExitCode(failure.exitCode)
+        }
     }
 }

@@ -6,7 +6,7 @@ import ArgumentParser
 import Foundation
 
 extension ClusterCommand {
-    struct Recover: ParsableCommand {
+    struct Recover: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Recover the data of a cluster that has permanently lost its majority.",
             discussion: """
@@ -41,8 +41,8 @@ extension ClusterCommand {
             }
         }
 
-        func run() throws {
-            try Self.perform {
+        func run() async throws {
+            try await Self.perform {
                 do { try recover() } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
             }
         }

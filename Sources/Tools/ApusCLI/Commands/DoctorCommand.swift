@@ -2,7 +2,7 @@ import ApusBase
 import ApusStorage
 import ArgumentParser
 
-struct DoctorCommand: ParsableCommand {
+struct DoctorCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "doctor",
         abstract: "Check the data directory of a stopped node and suggest what to do.",
@@ -10,8 +10,8 @@ struct DoctorCommand: ParsableCommand {
 
     @Argument(help: "The data directory.", completion: .directory) var directory: String
 
-    func run() throws {
-        try Self.perform {
+    func run() async throws {
+        try await Self.perform {
             let found: StoreExamination
             do throws(StoreError) { found = try StoreExamination(of: directory) } catch {
                 throw OperatorFailure.ended("\(error)")

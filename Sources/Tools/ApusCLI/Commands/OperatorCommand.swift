@@ -106,7 +106,7 @@ struct CommonOptions: ParsableArguments {
     /// Runs `work` with a connection, and converts an `OperatorFailure` into a message and an exit code.
     func perform(_ work: (NodeConnection) async throws -> Void) async throws {
         let connection = try connection
-        try await OperatorCommand.performAsync { try await work(connection) }
+        try await OperatorCommand.perform { try await work(connection) }
     }
 
     /// Fetches the document at `path`, and prints it as JSON or as the lines that `text` returns.

@@ -48,13 +48,12 @@ struct VerifyCommand: NodeCommand {
         completion: .directory)
     var from: String?
 
-    @OptionGroup var time: BackupTime
-    @OptionGroup var source: BackupCluster
+    @OptionGroup var selection: BackupSelection
     @OptionGroup(title: "Backup storage") var s3: S3Options
 
     func validate() throws {
         if let from { try s3.validate(location: from) }
-        if from == nil, time.at != nil || source.cluster != nil {
+        if from == nil, selection.at != nil || selection.cluster != nil {
             throw ValidationError("--at and --cluster select a backup, and require --from")
         }
     }
@@ -78,7 +77,7 @@ struct VerifyCommand: NodeCommand {
             Console.printError("copying the data of \(node.location)")
             _ = try await BackupRun(from: node, to: folder, rate: nil).run(isTemporary: true)
         }
-        var point = try await folder.restorePoint(at: time.at, of: source.cluster)
+        var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
         let manifest = point.manifest
         check.cluster = manifest.cluster
         if point.continuousBackup != nil {
