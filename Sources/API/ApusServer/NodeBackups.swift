@@ -1,213 +1,79 @@
 import ApusBackup
-import ApusBase
 import ApusGateway
 import ApusProtocol
-import ApusReplicationCore
 import ApusRuntime
 import ApusStorage
 import Foundation
 import Synchronization
 
-/// Serves mutually consistent snapshots of a running node's partitions for a backup. The gateway calls it, on
-/// any thread.
-///
-/// The backup client pauses message delivery on all nodes (`hold`), opens the snapshots (`mark`), resumes
-/// delivery (`flow`) and then downloads the snapshots (`read`).
-final class NodeBackups: BackupSource {
-    /// The longest pause of message delivery, in case the client never resumes it.
-    private static let deliveryPauseMax = Duration.seconds(20)
-    /// The idle time after which a backup is considered abandoned and its snapshots are released.
-    private static let idleTimeout = Duration.seconds(120)
-    /// The duration of a backup's lease. If the client does not renew it, another backup may take over.
-    private static let leaseTime: Duration = .seconds(5)
-
-    private struct State {
-        /// The session ID of the backup in progress, or nil if there is none.
-        var session: Payload?
-        var pausedAt: ContinuousClock.Instant?
-        /// Incremented when a backup ends, to detect and release snapshots that finish opening afterward.
-        var generation = 0
-        var readers: [PartitionID: SnapshotReader] = [:]
-        var lastUsedAt = ContinuousClock.now
-        var expiryTask: Task<Void, Never>?
-    }
-
-    private let host: ActorHost
-    private let store: PartitionStore
-    private let state = Mutex(State())
-
-    private let directory: String
-    private let access: any TokenRegistry
+/// Connects the gateway to a node's backups, and collects the storage, disk and backup metrics.
+struct NodeBackups: BackupSource {
+    private let snapshots: SnapshotServer
     private let continuousBackup: ContinuousBackup?
+    private let store: PartitionStore
+    private let directory: String
     /// Returns the expiry of the mesh certificate, in seconds since 1970.
     private let meshExpiry: @Sendable () -> Double?
 
     init(
         _ host: ActorHost, _ store: PartitionStore, _ directory: String, access: any TokenRegistry,
-        continuous: ContinuousBackup? = nil,
-        meshExpiry: @escaping @Sendable () -> Double? = { nil }
+        continuous: ContinuousBackup?, meshExpiry: @escaping @Sendable () -> Double? = { nil }
     ) {
-        (self.host, self.store, self.directory, self.meshExpiry) = (host, store, directory, meshExpiry)
-        (self.access, self.continuousBackup) = (access, continuous)
-    }
-
-    func metrics() -> [NodeMetric] {
-        StoreMetrics(store: store, directory: directory, continuousBackup: continuousBackup).collect()
-            + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
+        (self.store, self.directory, self.meshExpiry) = (store, directory, meshExpiry)
+        continuousBackup = continuous
+        snapshots = SnapshotServer(
+            store: store, directory: directory, tokens: { access.table },
+            pauseMessages: { await host.pauseIncomingMessages(for: $0) })
     }
 
     func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
-        try state.withLock { (state) throws(ActorError) in
-            guard operation != .hold else { return }
-            guard operation.returnsBytes || state.session ?? .null == session else {
-                throw Self.backupError("its lease has expired, or another backup has taken over")
-            }
-            if operation != .tokens { state.lastUsedAt = .now }
-        }
-        switch operation {
-        case .hold: return try await pauseDelivery(session)
-        case .renew: return Payload("{}")
-        case .mark: return try await openSnapshots()
-        case .flow:
-            let since = state.withLock { $0.pausedAt.take() }
-            _ = await host.pauseIncomingMessages(for: .zero)
-            return try Self.json(BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
-        case .end, .done:
-            if operation == .done { BackupTimeFile(directory: directory).storeCurrentTime() }
-            endBackup()
-            _ = await host.pauseIncomingMessages(for: .zero)
-            return Payload("{}")
-        case .tokens:
-            guard let table = access.table else { throw Self.backupError("the node is still starting") }
-            return Payload(table.encoded())
-        case .read(let partition, let piece): return try await read(partition, piece)
-        }
+        try await snapshots.perform(operation, session: session)
     }
 
-    private func pauseDelivery(_ session: Payload) async throws(ActorError) -> Payload {
-        let since = ContinuousClock.now
-        endBackup { $0.session != .some(.null) && since - $0.lastUsedAt > Self.leaseTime }
-        try state.withLock { (state) throws(ActorError) in
-            if let other = state.session {
-                let time = other == .null ? "two minutes" : "five seconds"
-                throw ActorError(
-                    .backupBusy, "another backup is in progress; an abandoned backup expires after \(time)")
-            }
-            (state.session, state.pausedAt, state.lastUsedAt) = (session, since, since)
+    func metrics() -> [NodeMetric] {
+        var metrics = [
+            NodeMetric(
+                "apus_commits_total", .counter, "Journal group commits. Each commit syncs the disk once.",
+                Double(store.commitCount)),
+            NodeMetric(
+                "apus_commit_seconds_total", .counter, "Total time spent in journal commits.",
+                store.commitSeconds),
+            NodeMetric(
+                "apus_journal_bytes", .gauge, "Size of the journal, including its write-ahead log.",
+                Double(Self.databaseSize(directory + "/lanes/0/journal.db"))),
+        ]
+        let tables = ((try? FileManager.default.contentsOfDirectory(atPath: directory + "/parts")) ?? [])
+            .reduce(0) { $0 + Self.databaseSize("\(directory)/parts/\($1)/state.db") }
+        metrics.append(
+            NodeMetric(
+                "apus_tables_bytes", .gauge, "Size of the state store, for all partitions.", Double(tables)))
+        if let disk = DiskSpace(of: directory) {
+            metrics += [
+                NodeMetric(
+                    "apus_disk_free_bytes", .gauge, "Free space on the data directory's disk.",
+                    Double(disk.freeBytes)),
+                NodeMetric(
+                    "apus_disk_size_bytes", .gauge, "Total size of the data directory's disk.",
+                    Double(disk.totalBytes)),
+                NodeMetric(
+                    "apus_disk_reserve_bytes", .gauge, "Free space below which the node rejects new data.",
+                    Double(store.diskReserveBytes)),
+            ]
         }
-        _ = await host.pauseIncomingMessages(for: Self.deliveryPauseMax)
-        state.withLock { state in
-            state.expiryTask = Task { [weak self] in
-                while !Task.isCancelled {
-                    try? await Task.sleep(for: .seconds(10))
-                    guard let self, !self.endBackup(if: { .now - $0.lastUsedAt > Self.idleTimeout }) else {
-                        return
-                    }
-                }
-            }
-        }
-        let identity = store.identity
-        let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
-        return try Self.json(
-            BackupNode(
-                cluster: "\(identity.cluster)", node: identity.node.rawValue,
-                partitions: identity.ring.partitionCount, seed: "\(seed)"))
+        metrics.append(
+            NodeMetric(
+                "apus_backup_last_success_timestamp_seconds", .gauge,
+                "Time of this node's last successful backup, as a Unix timestamp, or 0 if there was none.",
+                max(snapshots.lastSuccess ?? 0, continuousBackup?.lastSuccess ?? 0)))
+        return metrics + (continuousBackup?.metrics() ?? [])
+            + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
     }
 
-    /// Opens a snapshot of each partition, after all nodes have paused message delivery. It first waits until
-    /// each partition's log is fully applied, so that the backup never contains a received message without
-    /// the turn that sent it.
-    private func openSnapshots() async throws(ActorError) -> Payload {
-        let (held, number) = state.withLock { ($0.pausedAt, $0.generation) }
-        guard let since = held else {
-            throw Self.backupError("message delivery must be paused first")
-        }
-        var ends = await host.pauseIncomingMessages(for: Self.deliveryPauseMax - (.now - since))
-        store.requestApply(Array(ends.keys))
-        while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
-            // If the delivery pause is about to expire, skip the partitions whose logs are not fully applied,
-            // so that the others can still be backed up.
-            if .now - since > Self.deliveryPauseMax * 3 / 4 {
-                ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
-            }
-            try? await Task.sleep(for: .milliseconds(5))
-        }
-        var marks = BackupMarks(marks: [], empty: [], pieceBytes: 0)
-        for partition in ends.keys.sorted() {
-            guard store.appliedPosition(of: partition) > .zero else {
-                marks.empty.append(partition.rawValue)
-                continue
-            }
-            let reader = try await reader(of: partition)
-            let (header, mark) = (reader.header, reader.header.mark)
-            marks.pieceBytes = header.chunkBytes
-            marks.marks.append(
-                .init(
-                    partition: partition.rawValue, position: mark.position.rawValue,
-                    hash: String(mark.hash, radix: 16), bytes: header.byteCount))
-            let isWanted = state.withLock { state in
-                guard state.generation == number else { return false }
-                state.readers[partition] = reader
-                return true
-            }
-            guard isWanted else {
-                Self.releaseSnapshot(reader)
-                throw Self.backupError("the backup was abandoned")
-            }
-        }
-        return try Self.json(marks)
-    }
+    private static func databaseSize(_ path: String) -> Int { size(path) + size(path + "-wal") }
 
-    private func reader(of partition: PartitionID) async throws(ActorError) -> SnapshotReader {
-        let result = await withCheckedContinuation { continuation in
-            // The epoch is arbitrary, because a backup does not include the snapshot header.
-            store.exportSnapshot(of: partition, epoch: Epoch(rawValue: .max >> 2), epochs: []) {
-                continuation.resume(returning: $0)
-            }
-        }
-        do { return try result.get() } catch { throw Self.backupError("\(error)") }
-    }
-
-    private func read(_ partition: PartitionID, _ piece: Int) async throws(ActorError) -> Payload {
-        guard let reader = state.withLock({ $0.readers[partition] }) else {
-            throw Self.backupError("this node has no replica of partition \(partition.rawValue)")
-        }
-        let result = await withCheckedContinuation { continuation in
-            reader.read(piece) { continuation.resume(returning: $0) }
-        }
-        do { return Payload(try result.get().bytes) } catch {
-            throw Self.backupError(
-                error == .outgrown
-                    ? """
-                    too much data was written during the copy; try again under a lighter load or \
-                    over a faster connection
-                    """ : "\(error)")
-        }
-    }
-
-    /// Releases the current backup if the condition holds, and returns whether it did.
-    @discardableResult
-    private func endBackup(if condition: (State) -> Bool = { _ in true }) -> Bool {
-        let ended = state.withLock {
-            condition($0) ? exchange(&$0, with: State(generation: $0.generation + 1)) : nil
-        }
-        guard let ended else { return false }
-        ended.expiryTask?.cancel()
-        for reader in ended.readers.values { Self.releaseSnapshot(reader) }
-        return true
-    }
-
-    private static func releaseSnapshot(_ reader: SnapshotReader) {
-        reader.end()
-        reader.journalPin.release()
-    }
-
-    private static func backupError(_ sentence: String) -> ActorError {
-        ActorError(.nodeUnavailable, "the backup failed: \(sentence)")
-    }
-
-    private static func json(_ document: some Encodable) throws(ActorError) -> Payload {
-        do { return Payload([UInt8](try JSONEncoder().encode(document))) } catch { throw .internalError }
+    private static func size(_ path: String) -> Int {
+        var fileStatus = stat()
+        return stat(path, &fileStatus) == 0 ? Int(fileStatus.st_size) : 0
     }
 }
 

@@ -49,9 +49,7 @@ final class BaseBackupRound: Sendable {
     ) async throws -> Generation.Base? {
         let (start, archive) = (backup.clock().now, backup.timeline.archive)
         guard let committed = backup.tap.ownership(of: partition)?.commitPosition else { return nil }
-        if committed.rawValue == previous?.position ?? 0,
-            previous?.part?.files.contains(where: { existing[$0] == nil }) != true
-        {
+        if committed.rawValue == previous?.position ?? 0, previous?.part?.isStored(in: existing) != false {
             return Generation.Base(time: max(start, previous?.time ?? 0), part: previous?.part)
         }
         let file = try ScratchFile(in: backup.directory)
@@ -70,11 +68,7 @@ final class BaseBackupRound: Sendable {
             store.requestApply([partition])
             try await Task.sleep(for: .milliseconds(2))
         }
-        let reader: SnapshotReader = try await withCheckedThrowingContinuation { continuation in
-            store.exportSnapshot(of: partition, epoch: Epoch(rawValue: .max >> 2), epochs: []) {
-                continuation.resume(with: $0)
-            }
-        }
+        let (reader, part) = try await store.openSnapshot(of: partition)
         defer { reader.end() }
         let (header, time) = (reader.header, backup.clock().now)
         // Reject a snapshot that is behind the committed position. This can happen because the store reuses
@@ -89,14 +83,8 @@ final class BaseBackupRound: Sendable {
         }
         file.makeAnonymous(bytes: header.byteCount)
         for index in 0..<header.chunkCount {
-            let chunk: SnapshotChunk = try await withCheckedThrowingContinuation { continuation in
-                reader.read(index) { continuation.resume(with: $0) }
-            }
-            try file.write(chunk.bytes, at: index * header.chunkBytes)
+            try file.write(await reader.bytes(ofChunk: index), at: index * header.chunkBytes)
         }
-        let part = BackupManifest.Part(
-            partition: partition.rawValue, position: header.mark.position.rawValue,
-            hash: String(header.mark.hash, radix: 16), bytes: header.byteCount)
         return (part, max(time, header.time))
     }
 }

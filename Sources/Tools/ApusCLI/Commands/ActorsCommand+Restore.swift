@@ -1,5 +1,9 @@
 import ApusBackup
+import ApusBase
+import ApusProtocol
 import ApusS3
+import ApusStorage
+import ApusWorkflowCore
 import ArgumentParser
 import Foundation
 
@@ -15,8 +19,7 @@ extension ActorsCommand {
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
-        @OptionGroup var time: BackupTime
-        @OptionGroup var backup: BackupCluster
+        @OptionGroup var selection: BackupSelection
 
         @Option(
             help: ArgumentHelp("The backup folder, or s3://BUCKET/PREFIX.", valueName: "folder"),
@@ -41,7 +44,7 @@ extension ActorsCommand {
 
         func validate() throws {
             try s3.validate(location: from)
-            if undo, time.at != nil { throw ValidationError("--at and --undo cannot be used together") }
+            if undo, selection.at != nil { throw ValidationError("--at and --undo cannot be used together") }
         }
 
         func run(on node: NodeConnection) async throws {
@@ -52,13 +55,16 @@ extension ActorsCommand {
             let folder = try s3.folder(at: from)
             var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
             let cluster =
-                if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
-            var point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
+                if let cluster = selection.cluster { cluster } else { try await restore.fetchClusterID() }
+            var point =
+                undo ? nil : try await folder.restorePoint(at: selection.at, of: cluster, for: address)
             point?.acceptsDataLoss = acceptDataLoss
             if let point { Console.print(point.summary) }
             let name = point?.name
             let image =
-                if let point { try await restore.image(in: point) } else { try await restore.replacedImage() }
+                if let point { try await restore.image(in: point) { $0.print() } } else {
+                    try await restore.replacedImage()
+                }
             let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
             Console.print(["\(address) in \(source):"] + image.summary)
             guard yes else {
@@ -69,5 +75,43 @@ extension ActorsCommand {
             Console.print(
                 "\(address) was restored\(isParked ? " and is still parked" : ""); revert with --undo")
         }
+    }
+}
+
+extension ActorImage {
+    /// A description of the restore, for the operator to confirm.
+    var summary: [String] {
+        guard let head else {
+            return ["  the actor did not exist", "it will be destroyed, with any messages in its queues"]
+        }
+        func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
+        let state = String(decoding: DateMarker.asText(head.state), as: UTF8.self)
+        var lines = [
+            "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
+            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "in progress")",
+            "  history   \(count(.history))", "  messages  \(count(.message))",
+            "  database  \(Phrases.bytes(UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)))",
+        ]
+        if run?.status.hasEnded != true {
+            lines.append(
+                """
+                the run will continue from this point: later steps, calls and messages to other actors \
+                will be repeated
+                """)
+            lines.append(
+                "steps and calls keep their idempotency keys until the run takes a different message")
+        }
+        lines += [
+            run?.status.hasEnded == true
+                ? "newer messages that are waiting or in progress will stay queued, but this run has ended"
+                : "newer messages that are waiting or in progress will be delivered to the restored run",
+            """
+            newer messages that the run has finished lose their effects and will not be delivered again; \
+            if you resend them with new keys, their steps get new idempotency keys too
+            """,
+            "newer actions lose their effects, including a chat's unanswered prompts; all streams end",
+        ]
+        return lines
+            + items.compactMap(\.pendingCallTarget).map { "its pending call to \($0) will be repeated" }
     }
 }

@@ -1,7 +1,6 @@
 import ApusBackup
 import ApusProtocol
 import ApusS3
-import ApusStorage
 import ArgumentParser
 import Foundation
 
@@ -76,10 +75,9 @@ struct BackupCommand: AsyncParsableCommand {
         private func createBackup() async throws {
             try await common.perform { node in
                 let folder = try s3.folder(at: to)
-                let made = try await BackupRun(
-                    from: node, to: folder, rate: rate.map { $0 * 1_048_576 }, isFull: full
-                )
-                .run()
+                let backup = try await BackupRun(
+                    from: node, to: folder, rate: rate.map { $0 * 1_048_576 }, isFull: full)
+                let made = try await backup.run()
                 Console.print(
                     """
                     \(made.name): \(made.partitionCount) partitions, \(Phrases.bytes(UInt64(made.bytes))) \
@@ -97,15 +95,7 @@ struct BackupCommand: AsyncParsableCommand {
                         \(others.joined(separator: ", ")); --keep does not delete those
                         """)
                 }
-                guard made.unavailablePartitions.isEmpty else {
-                    let numbers = made.unavailablePartitions.map { "\($0)" }.joined(separator: ", ")
-                    throw OperatorFailure.ended(
-                        """
-                        backup \(made.name) is partial: it has older data or none for partitions \(numbers); \
-                        see `apus cluster partitions --troubled`
-                        """)
-                }
-                if let keep { try await folder.pruneToNewest(keep, of: made.cluster) }
+                try await backup.finish(made, keeping: keep)
             }
         }
     }
@@ -121,7 +111,7 @@ struct BackupCommand: AsyncParsableCommand {
         func validate() throws { try s3.validate(location: folder) }
 
         func run() async throws {
-            try await Self.performAsync {
+            try await Self.perform {
                 let folder = try s3.folder(at: folder)
                 try await folder.store.requireMatchingKey()
                 var table = TextTable(
@@ -158,7 +148,7 @@ struct BackupCommand: AsyncParsableCommand {
                 let periods = catalog.restorablePeriods()
                 if periods.isEmpty { table.add(["(base backups are missing)", "", catalog.timeline.name]) }
                 for period in periods {
-                    let end = min(period.upperBound, max(catalog.lastUpload, period.lowerBound))
+                    let end = catalog.end(of: period)
                     let note = period.upperBound == .max ? "" : " (gap)"
                     table.add([
                         Timeline.formattedTime(period.lowerBound), Timeline.formattedTime(end) + note,
@@ -176,18 +166,17 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
             String
-        @OptionGroup var time: BackupTime
-        @OptionGroup var source: BackupCluster
+        @OptionGroup var selection: BackupSelection
 
         @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws { try s3.validate(location: folder) }
 
         func run() async throws {
-            try await Self.performAsync {
+            try await Self.perform {
                 let folder = try s3.folder(at: folder)
-                try await folder.requireSingleCluster(matching: source.cluster)
-                let point = try await folder.restorePoint(at: time.at, of: source.cluster)
+                try await folder.requireSingleCluster(matching: selection.cluster)
+                let point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 Console.print(point.summary)
                 let (count, report) = try await point.verify()
                 report.print()
@@ -208,8 +197,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
             String
-        @OptionGroup var time: BackupTime
-        @OptionGroup var source: BackupCluster
+        @OptionGroup var selection: BackupSelection
 
         @Option(
             help: ArgumentHelp(
@@ -230,16 +218,11 @@ struct BackupCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            try await Self.performAsync {
+            try await Self.perform {
                 let folder = try s3.folder(at: folder)
-                // Mark the directory as a restore target first. If the restore then fails, a node refuses to
-                // start there instead of starting with no data.
-                do throws(StoreError) { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch
-                {
-                    throw OperatorFailure.ended("\(error)")
-                }
-                try await folder.requireSingleCluster(matching: source.cluster)
-                var point = try await folder.restorePoint(at: time.at, of: source.cluster)
+                try RestorePoint.reserve(data)
+                try await folder.requireSingleCluster(matching: selection.cluster)
+                var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 point.acceptsDataLoss = acceptDataLoss
                 Console.print(point.summary)
                 let (name, tokens) = (point.name, try point.manifest.accessTable())
@@ -267,8 +250,8 @@ struct BackupCommand: AsyncParsableCommand {
     }
 }
 
-/// Selects a backup by time.
-struct BackupTime: ParsableArguments {
+/// Selects a backup by time, and by cluster if the folder contains backups of several clusters.
+struct BackupSelection: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
@@ -277,10 +260,7 @@ struct BackupTime: ParsableArguments {
             """,
             valueName: "time"))
     var at: String?
-}
 
-/// The `--cluster` option, which selects a cluster if a folder contains backups of several clusters.
-struct BackupCluster: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "Use a backup of this cluster, as shown by `apus backup list`. A prefix is enough.",
@@ -299,16 +279,10 @@ extension RestoreReport {
 
 extension ParsableCommand {
     /// Runs `work`, and converts an `OperatorFailure` into a message and an exit code.
-    static func perform(_ work: () throws -> Void) throws {
-        do { try work() } catch let failure as OperatorFailure { throw report(failure) }
-    }
-
-    static func performAsync(_ work: () async throws -> Void) async throws {
-        do { try await work() } catch let failure as OperatorFailure { throw report(failure) }
-    }
-
-    private static func report(_ failure: OperatorFailure) -> ExitCode {
-        Console.printError("apus: \(failure)")
-        return ExitCode(failure.exitCode)
+    static func perform(_ work: () async throws -> Void) async throws {
+        do { try await work() } catch let failure as OperatorFailure {
+            Console.printError("apus: \(failure)")
+            throw ExitCode(failure.exitCode)
+        }
     }
 }

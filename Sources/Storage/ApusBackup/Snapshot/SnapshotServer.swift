@@ -1,0 +1,194 @@
+import ApusBase
+import ApusProtocol
+import ApusReplicationCore
+import ApusStorage
+import Foundation
+import Synchronization
+
+/// Serves mutually consistent snapshots of a running node's partitions for a backup. The gateway calls it, on
+/// any thread.
+///
+/// The backup client pauses message delivery on all nodes (`hold`), opens the snapshots (`mark`), resumes
+/// delivery (`flow`) and then downloads the snapshots (`read`).
+package final class SnapshotServer: Sendable {
+    /// Pauses the node's incoming messages for a time, and returns the log end of each partition it serves.
+    package typealias Pause = @Sendable (Duration) async -> [PartitionID: LogPosition]
+
+    /// The longest pause of message delivery, in case the client never resumes it.
+    private static let deliveryPauseMax = Duration.seconds(20)
+    /// The idle time after which a backup is considered abandoned and its snapshots are released.
+    private static let idleTimeout = Duration.seconds(120)
+    /// The duration of a backup's lease. If the client does not renew it, another backup may take over.
+    private static let leaseTime: Duration = .seconds(5)
+
+    private struct State {
+        /// The session ID of the backup in progress, or nil if there is none.
+        var session: Payload?
+        var pausedAt: ContinuousClock.Instant?
+        /// Incremented when a backup ends, to detect and release snapshots that finish opening afterward.
+        var generation = 0
+        var readers: [PartitionID: SnapshotReader] = [:]
+        var lastUsedAt = ContinuousClock.now
+        var expiryTask: Task<Void, Never>?
+    }
+
+    private let store: PartitionStore
+    /// The file that stores the time of the last complete backup.
+    private let timeFile: URL
+    private let tokens: @Sendable () -> AccessTable?
+    private let pauseMessages: Pause
+    private let state = Mutex(State())
+
+    package init(
+        store: PartitionStore, directory: String, tokens: @escaping @Sendable () -> AccessTable?,
+        pauseMessages: @escaping Pause
+    ) {
+        (self.store, self.tokens, self.pauseMessages) = (store, tokens, pauseMessages)
+        timeFile = URL(filePath: directory + "/backup-time")
+    }
+
+    /// The time of the last complete backup, in seconds since 1970.
+    package var lastSuccess: Double? {
+        (try? Data(contentsOf: timeFile)).flatMap { Double(String(decoding: $0, as: UTF8.self)) }
+    }
+
+    package func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
+        try state.withLock { (state) throws(ActorError) in
+            guard operation != .hold else { return }
+            guard operation.returnsBytes || state.session ?? .null == session else {
+                throw Self.backupError("its lease has expired, or another backup has taken over")
+            }
+            if operation != .tokens { state.lastUsedAt = .now }
+        }
+        switch operation {
+        case .hold: return try await pauseDelivery(session)
+        case .renew: return Payload("{}")
+        case .mark: return try await openSnapshots()
+        case .flow:
+            let since = state.withLock { $0.pausedAt.take() }
+            _ = await pauseMessages(.zero)
+            return Payload(
+                encoding: BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
+        case .end, .done:
+            // A failed write only makes the last backup appear older.
+            if operation == .done {
+                try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: timeFile)
+            }
+            endBackup()
+            _ = await pauseMessages(.zero)
+            return Payload("{}")
+        case .tokens:
+            guard let table = tokens() else { throw Self.backupError("the node is still starting") }
+            return Payload(table.encoded())
+        case .read(let partition, let piece): return try await read(partition, piece)
+        }
+    }
+
+    private func pauseDelivery(_ session: Payload) async throws(ActorError) -> Payload {
+        let since = ContinuousClock.now
+        endBackup { $0.session != .some(.null) && since - $0.lastUsedAt > Self.leaseTime }
+        try state.withLock { (state) throws(ActorError) in
+            if let other = state.session {
+                let time = other == .null ? "two minutes" : "five seconds"
+                throw ActorError(
+                    .backupBusy, "another backup is in progress; an abandoned backup expires after \(time)")
+            }
+            (state.session, state.pausedAt, state.lastUsedAt) = (session, since, since)
+        }
+        _ = await pauseMessages(Self.deliveryPauseMax)
+        state.withLock { state in
+            state.expiryTask = Task { [weak self] in
+                while !Task.isCancelled {
+                    try? await Task.sleep(for: .seconds(10))
+                    guard let self, !self.endBackup(if: { .now - $0.lastUsedAt > Self.idleTimeout }) else {
+                        return
+                    }
+                }
+            }
+        }
+        let identity = store.identity
+        let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
+        return Payload(
+            encoding: BackupNode(
+                cluster: "\(identity.cluster)", node: identity.node.rawValue,
+                partitions: identity.ring.partitionCount, seed: "\(seed)"))
+    }
+
+    /// Opens a snapshot of each partition, after all nodes have paused message delivery. It first waits until
+    /// each partition's log is fully applied, so that the backup never contains a received message without
+    /// the turn that sent it.
+    private func openSnapshots() async throws(ActorError) -> Payload {
+        let (held, number) = state.withLock { ($0.pausedAt, $0.generation) }
+        guard let since = held else {
+            throw Self.backupError("message delivery must be paused first")
+        }
+        var ends = await pauseMessages(Self.deliveryPauseMax - (.now - since))
+        store.requestApply(Array(ends.keys))
+        while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
+            // If the delivery pause is about to expire, skip the partitions whose logs are not fully applied,
+            // so that the others can still be backed up.
+            if .now - since > Self.deliveryPauseMax * 3 / 4 {
+                ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
+            }
+            try? await Task.sleep(for: .milliseconds(5))
+        }
+        var marks = BackupMarks()
+        for partition in ends.keys.sorted() {
+            guard store.appliedPosition(of: partition) > .zero else {
+                marks.empty.append(partition.rawValue)
+                continue
+            }
+            let (reader, part): (SnapshotReader, BackupManifest.Part)
+            do { (reader, part) = try await store.openSnapshot(of: partition) } catch {
+                throw Self.backupError("\(error)")
+            }
+            marks.pieceBytes = reader.header.chunkBytes
+            marks.marks.append(part)
+            let isWanted = state.withLock { state in
+                guard state.generation == number else { return false }
+                state.readers[partition] = reader
+                return true
+            }
+            guard isWanted else {
+                Self.releaseSnapshot(reader)
+                throw Self.backupError("the backup was abandoned")
+            }
+        }
+        return Payload(encoding: marks)
+    }
+
+    private func read(_ partition: PartitionID, _ piece: Int) async throws(ActorError) -> Payload {
+        guard let reader = state.withLock({ $0.readers[partition] }) else {
+            throw Self.backupError("this node has no replica of partition \(partition.rawValue)")
+        }
+        do { return Payload(try await reader.bytes(ofChunk: piece)) } catch {
+            throw Self.backupError(
+                error == .outgrown
+                    ? """
+                    too much data was written during the copy; try again under a lighter load or \
+                    over a faster connection
+                    """ : "\(error)")
+        }
+    }
+
+    /// Releases the current backup if the condition holds, and returns whether it did.
+    @discardableResult
+    private func endBackup(if condition: (State) -> Bool = { _ in true }) -> Bool {
+        let ended = state.withLock {
+            condition($0) ? exchange(&$0, with: State(generation: $0.generation + 1)) : nil
+        }
+        guard let ended else { return false }
+        ended.expiryTask?.cancel()
+        for reader in ended.readers.values { Self.releaseSnapshot(reader) }
+        return true
+    }
+
+    private static func releaseSnapshot(_ reader: SnapshotReader) {
+        reader.end()
+        reader.journalPin.release()
+    }
+
+    private static func backupError(_ sentence: String) -> ActorError {
+        ActorError(.nodeUnavailable, "the backup failed: \(sentence)")
+    }
+}
