@@ -156,6 +156,9 @@ package final class Node: Sendable {
         storage.diskReserveBytes = configuration.diskReserveBytes
         storage.indexesJournal = configuration.backup != nil
         let store = try PartitionStore.open(storage)
+        if let version = store.markedVersion, version > configuration.formatVersion {
+            logger.warning("--keep-format-version has no effect: the data already has version \(version)")
+        }
         let backup = configuration.continuousBackup(
             of: store, origin: Array("\(store.identity.store)".utf8), logger: logger)
         let host = ActorHost(

@@ -72,8 +72,8 @@ extension ActorsCommand {
             }
             let isParked = try await restore.apply(
                 image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
-            Console.print(
-                "\(address) was restored\(isParked ? " and is still parked" : ""); revert with --undo")
+            let outcome: String = "\(address) was restored\(isParked ? " and is still parked" : "")"
+            Console.print(outcome + (undo ? "; its last restore is reverted" : "; revert with --undo"))
         }
     }
 }

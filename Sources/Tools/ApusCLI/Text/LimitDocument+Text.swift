@@ -50,7 +50,7 @@ extension LimitDocument {
         var lines = ["limit     \(Phrases.oneLine(key))", "allows    \(allowed)"]
         if override != nil, task == nil {
             lines.append(
-                "declared  \(declared.text.isEmpty ? "no step has used this key yet" : declared.text)")
+                "declared  \(declared.text.isEmpty ? "no step is using this key" : declared.text)")
         }
         if let rateUsed, let rate { lines.append("rate      \(rateUsed) of \(rate) used") }
         lines += (otherRates ?? []).map { "rate      \($0.rateUsed ?? 0) of \($0.text) used" }
