@@ -314,6 +314,8 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     func logReadFailure(_ error: any Error) {
+        // During a stop, the shards run until the store has closed.
+        if case .closed? = error as? StoreError { return }
         shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
             shard.logger.error("cannot read partition \(id.rawValue); retrying: \(error)")
         }
