@@ -146,6 +146,26 @@ def test_a_retry_gets_the_checkpoint_and_the_same_idempotency_key(node, client, 
     assert len({job.idempotency_key for job in jobs}) == 1
 
 
+def test_a_retry_reads_the_blobs_of_its_checkpoint(node, client, task):
+    def handle(job, input):
+        parts = job.checkpoint_as(list[apus.Blob]) or []
+        parts.append(job.blobs.store(str(job.attempt).encode()))
+        job.heartbeat(checkpoint=parts)
+        if job.attempt < 3:
+            raise apus.RetryAfter(0.01)
+        return job.blobs.store(job.blobs.read(part) for part in parts)
+
+    with working(node.url, task, handle):
+        run = begin(client, task)
+        assert run.blobs.read(run.result(returns=apus.Blob, timeout=120)) == b"123"
+
+
+def test_a_token_that_may_not_read_creates_an_actor(node, task):
+    with apus.Client(node.url, token=node.post("/access", {"may": ["call"]})["token"]) as caller:
+        created = caller.actor("remoteFiles", task).create()
+    assert (created.kind, created.key, created.state) == ("remoteFiles", (task,), None)
+
+
 def test_errors_reach_the_step_with_their_type_and_message(node, client, task):
     class Corrupt(apus.Unretryable):
         pass

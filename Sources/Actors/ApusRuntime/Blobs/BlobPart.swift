@@ -3,11 +3,13 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusWorkflowCore
 import Synchronization
 
-/// A `PartHost` that also gives `BlobPart` access to the actor's partition.
+/// A `PartHost` that also gives `BlobPart` access to the actor's partition and its run's history.
 protocol BlobHost: PartHost {
     var partition: OwnedPartition { get }
+    func storedHistory() throws -> [HistoryEntry]
 }
 
 extension LiveActor: BlobHost {}
@@ -45,17 +47,33 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         guard host.admission.version >= .v4 else { return }
         let (storage, prefix) = (host.storage, BlobRecord.Prefix.pending)
         sharedState.withLock { $0.storage = storage }
+        var unheld: [BlobRecord] = []
         for item in try storage.items(from: prefix.itemID(""), through: prefix.lastID, in: .blob) {
             let record = try BlobRecord.decode(item.body)
             let isOfJob: Bool = host.jobs.contains {
                 JobRecord.blobHolder($0.idempotencyKey) == record.holder
             }
             if record.expiresAt == nil, !isOfJob {
-                host.addToCommit(delete(record, host))
+                unheld.append(record)
             } else {
                 pendingBlobs[record.id] = record
             }
         }
+        guard !unheld.isEmpty else { return }
+        var kept: Set<String> = []
+        for entry in try (host as? any BlobHost)?.storedHistory() ?? [] {
+            guard case .step(_, _, let failures, _) = entry.operation else { continue }
+            kept.formUnion(Self.blobIDs(in: failures.last?.checkpoint))
+        }
+        for record in unheld {
+            pendingBlobs[record.id] = record
+            if !kept.contains(record.id) { host.addToCommit(delete(record, host)) }
+        }
+    }
+
+    /// Returns the blobs that a remote step's checkpoint keeps for later attempts (W114).
+    static func blobIDs(in checkpoint: [UInt8]?) -> Set<String> {
+        checkpoint.map { Set(Payload($0).blobs.map(\.id)) } ?? []
     }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
@@ -181,8 +199,10 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
 
     /// Returns the operations that publish or delete the pending blobs of a step attempt or webhook delivery.
     /// The caller adds them to the record that stores the outcome. Incomplete uploads are always deleted.
-    func release(heldBy holder: String, publishing: Bool, _ host: any PartHost) -> [TurnOperation] {
-        pendingRecords { $0.holder == holder }.flatMap {
+    func release(
+        heldBy holder: String, publishing: Bool, except kept: Set<String> = [], _ host: any PartHost
+    ) -> [TurnOperation] {
+        pendingRecords { $0.holder == holder && !kept.contains($0.id) }.flatMap {
             publishing && $0.stage == .held ? publish($0, host) : delete($0, host)
         }
     }

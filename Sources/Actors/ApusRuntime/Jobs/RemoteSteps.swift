@@ -41,6 +41,7 @@ struct RemoteSteps {
         let attempt: StepAttempt = run.steps.attempt(step.attempt, at: step.node)
         let writer = StreamRegistry.Writer(step: attempt.step, number: attempt.number)
         step.blobHolder = JobRecord.blobHolder(attempt.idempotencyKey)
+        step.checkpoint = run.state.core.steps[step.ticket]?.failures.last?.checkpoint
         if step.request.job?.progress != nil { step.streamWriter = writer }
         return (attempt.idempotencyKey, writer)
     }
@@ -86,14 +87,24 @@ struct RemoteSteps {
             recordStatus(with: [run.put(entry, at: step.node)])
         }
         let job: JobRecord? = claim.record.job
-        let checkpoint: [UInt8]? = run.state.core.steps[step.ticket]?.failures.last?.checkpoint
         return .object([
             "input": Payload(step.jobInput).verbatim, "attempt": job?.attempt.number,
             "idempotencyKey": job?.idempotencyKey, "step": job?.attempt.step, "leaseMs": job?.leaseMillis,
-            "checkpoint": checkpoint.map { Payload($0).verbatim },
+            "checkpoint": try usableCheckpoint(of: step)?.verbatim,
             "timeoutMs": job?.timeoutMillis == 0 ? nil : job?.timeoutMillis,
             "traceparent": claim.jobState?.span?.trace?.traceparent,
         ])
+    }
+
+    /// Returns the step's checkpoint, unless the job has lost one of its blobs (W114). A restore of the
+    /// single actor causes that, because it omits unpublished blobs.
+    private func usableCheckpoint(of step: StepExecution) throws -> Payload? {
+        guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
+        let input: Set<String> = Set(Payload(step.jobInput).blobs.map(\.id))
+        for blob in checkpoint.blobs where blob.owner == host.address && !input.contains(blob.id) {
+            guard try host.blobs.record(of: blob.id)?.holder == step.blobHolder else { return nil }
+        }
+        return checkpoint
     }
 
     /// Stores the new values, their count and the checkpoint of a beat in one record.
@@ -117,6 +128,7 @@ struct RemoteSteps {
         let entry: HistoryEntry? = beat.checkpoint.flatMap {
             run.state.core.checkpoint(step.ticket, $0.bytes, at: run.now)
         }
+        if entry != nil { step.checkpoint = beat.checkpoint?.bytes }
         host.record(entry.map { [run.put($0, at: step.node)] } ?? [])
         host.claims?.recordChanges()
     }
@@ -202,9 +214,7 @@ struct RemoteSteps {
         case .abort(let id):
             if try host.blobs.record(of: id)?.holder != holder { return request.reply(.success(.done)) }
         case .get(let id), .read(let id, _, _):
-            if let blob = Payload(step.jobInput).blob(withID: id) {
-                owner = try? ActorAddress(kind: ActorKind(blob.kind), key: ActorKey(blob.key))
-            }
+            owner = Payload(step.jobInput).blobs.first { $0.id == id }?.owner
             guard try owner != nil || host.blobs.record(of: id)?.holder == holder else {
                 throw ActorError.noBlob(id)
             }
@@ -215,12 +225,13 @@ struct RemoteSteps {
 }
 
 extension Payload {
-    /// Finds the reference to a blob at any depth of the JSON.
-    fileprivate func blob(withID id: String) -> Blob? {
-        if let blob = Blob(self), blob.id == id { return blob }
-        for child in members.map({ Array($0.values) }) ?? elements ?? [] {
-            if let blob = child.blob(withID: id) { return blob }
-        }
-        return nil
+    /// The references to blobs at any depth of the JSON.
+    var blobs: [Blob] {
+        let children: [Payload] = members.map { Array($0.values) } ?? elements ?? []
+        return (Blob(self).map { [$0] } ?? []) + children.flatMap(\.blobs)
     }
+}
+
+extension Blob {
+    fileprivate var owner: ActorAddress? { try? ActorAddress(kind: ActorKind(kind), key: ActorKey(key)) }
 }

@@ -54,6 +54,8 @@ final class StepExecution: @unchecked Sendable {
     var hasOutput: Bool { streamWriter != nil || blobHolder != nil }
     /// The JSON input of a remote step.
     var jobInput: [UInt8] = []
+    /// The last checkpoint of a remote step. Its blobs outlast an unsuccessful attempt.
+    var checkpoint: [UInt8]?
     /// The last attempt that is known to have trapped.
     var trappedAttempt: UInt64?
     /// The result of the step's body, kept in memory if the body succeeded but its result cannot be stored.

@@ -72,7 +72,8 @@ struct StepEmitter {
         // interrupted remote attempt has lost its lease, and can have no result.
         guard reason != .interrupted || step.request.job != nil else { return }
         guard let holder = step.blobHolder.take() else { return }
-        host.addToCommit(host.blobs.release(heldBy: holder, publishing: reason == nil, host))
+        let kept: Set<String> = reason == nil ? [] : BlobPart.blobIDs(in: step.checkpoint)
+        host.addToCommit(host.blobs.release(heldBy: holder, publishing: reason == nil, except: kept, host))
     }
 }
 

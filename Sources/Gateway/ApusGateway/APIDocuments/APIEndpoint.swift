@@ -85,7 +85,12 @@ struct APIEndpoint {
             // A state that an earlier release stored can lack members, and the `follow` scope omits `queues`.
             let types: [String: TypeShape] = ["state": kind.state.relaxed(\.shape), "queues": .map(.integer)]
             typed.response = .json(Self.actor.relaxed(as: "Apus.\(kind.name).Description") { types[$0.name] })
-            if method == "PUT" { typed.request = kind.input.map(Content.json) }
+            guard method == "PUT" else { return typed }
+            // A caller that may not read the actor receives an empty object.
+            let created: TypeShape = Self.actor.relaxed(as: "Apus.\(kind.name).Creation") {
+                types[$0.name] ?? $0.shape
+            }
+            (typed.request, typed.response) = (kind.input.map(Content.json), .json(created))
         }
         return typed
     }

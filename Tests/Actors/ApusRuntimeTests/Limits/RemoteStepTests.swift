@@ -107,6 +107,66 @@ struct RemoteStepTests {
         }
     }
 
+    @Test(
+        "Later attempts can read the blobs of a checkpoint, and no others",
+        arguments: ["error", "released", "silence", "pause", "recover", "restart"], [false, true])
+    func checkpointKeepsItsBlobs(end: String, crashes: Bool) async throws {
+        try await withSteps { node in
+            try await node.create()
+            let (worker, first, _) = try await node.take(as: "w")
+            let ids = ["a", "b"].map { String(repeating: $0, count: 32) }
+            var blobs: [String] = []
+            for id in ids {
+                let write = #""op":"write","id":"\#(id)","bytes":"aGk=","size":2"#
+                blobs.append(try await node.send("blob", first, write).text)
+            }
+            try await node.send("beat", first, #""checkpoint":{"parts":[\#(blobs[0])]}"#)
+            func command(_ name: String) async throws {
+                _ = try await node.perform("lab", "a", .init(calling: "apus:" + name, input: Payload("{}")))
+            }
+            switch end {
+            case "error": try await node.send("finish", first, #""error":{}"#)
+            case "released": try await node.send("finish", first, #""released":true"#)
+            case "silence": try await node.advance(seconds: 30)
+            case "recover": try await node.send("finish", first, #""error":{"type":"Fatal"}"#)
+            default: try await command(end)
+            }
+            worker.close()
+            try await node.advance(seconds: 15)
+            if crashes { node.crash() }
+            if let name = ["pause": "resume", "recover": "recover"][end] { try await command(name) }
+            let (_, job, start) = try await node.take(as: "next")
+            let kept = end == "restart" ? [] : [ids[0]]
+            #expect(
+                start["checkpoint"]?["parts"]?.elements?.map(\.text) ?? []
+                    == blobs.prefix(kept.count).map { $0 })
+            for id in ids {
+                let content = try await node.send("blob", job, #""op":"read","id":"\#(id)""#).text
+                #expect(content == (kept.contains(id) ? #""aGk=""# : "blob.not_found"))
+            }
+            try await node.send("finish", job, #""output":1"#)
+            try await node.expect("a", "completed")
+            let list = try await node.perform("lab", "a", .blob(.list(after: ""))).blobOutput.text
+            #expect(ids.filter(list.contains) == kept)
+        }
+    }
+
+    @Test("An attempt starts from the beginning if a blob of the checkpoint is missing")
+    func checkpointWithoutItsBlobIsDropped() async throws {
+        try await withSteps { node in
+            try await node.create()
+            let (worker, job, _) = try await node.take(as: "w")
+            let id = String(repeating: "a", count: 32)
+            let blob = try await node.send("blob", job, #""op":"write","id":"\#(id)","bytes":"","size":0"#)
+            let missing = blob.text.replacing(id, with: String(repeating: "b", count: 32))
+            try await node.send("beat", job, #""checkpoint":[\#(blob.text),\#(missing)]"#)
+            try await node.send("finish", job, #""released":true"#)
+            worker.close()
+            let start = try await node.take(as: "next").start
+            #expect(start["attempt"]?.integer == 2 && start["checkpoint"] == nil)
+        }
+    }
+
     @Test("Lost workers fail a step after ten attempts, or after its only attempt", arguments: [0, 1])
     func lostWorkersFailTheStep(retries: Int) async throws {
         try await withSteps(retry: .upTo(retries)) { node in

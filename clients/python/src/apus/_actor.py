@@ -38,10 +38,14 @@ class AsyncActor:
     async def create(
         self, input: object = None, *, timeout: float | None = None, idempotency_key: str | None = None
     ) -> ActorInfo:
-        """Creates the actor and starts its run, unless the actor exists."""
+        """Creates the actor and starts its run, unless the actor exists.
+
+        If the token may not read the actor, the result has only the kind and the key.
+        """
         body = None if input is None else encode(input)
         request = self._change("PUT", "", body, timeout, idempotency_key)
-        return decode(await self._session.fetch(request), ActorInfo)
+        document = await self._session.fetch(request)
+        return decode(document, ActorInfo) if document else ActorInfo(self.kind, self.key)
 
     async def describe(self, *, timeout: float | None = None) -> ActorInfo:
         """Returns the actor's state and its run's status, without creating or waking the actor."""
