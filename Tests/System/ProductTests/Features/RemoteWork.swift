@@ -76,7 +76,16 @@ struct RemoteWork {
         let response = try await post("start", lease, "", actor)
         try verify(response.status == 200, "an offer can be started", response.text)
         leases.append(lease)
-        try await send("beat", lease, #","leaseMs":864000000,"checkpoint":\#(leases.count)"#, actor)
+        if let id = response.body["output"]?["checkpoint"]?["id"]?.string {
+            let read = try await post("blob", lease, #","op":"read","id":"\#(id)""#, actor)
+            try verify(read.status == 200, "an attempt can read its checkpoint's blob", read.text)
+        }
+        let id = String((String(repeating: "0", count: 32) + "\(leases.count)").suffix(32))
+        let write = try await post(
+            "blob", lease, #","op":"write","id":"\#(id)","bytes":"aGk=","size":2"#, actor)
+        try verify(write.status == 200, "a job can store a blob", write.text)
+        let blob = Payload(write.text)["output"]?.text ?? "null"
+        try await send("beat", lease, #","leaseMs":864000000,"checkpoint":\#(blob)"#, actor)
     }
 
     /// Sends a request of a job, and returns whether it was accepted.
