@@ -244,7 +244,8 @@ struct RemoteStepTests {
                 "lab", "a", end == "restart" ? .read(ReadPreviousHistory()) : .history)
             guard case .document(let history) = reply else { return false }
             let statuses = history["entries"]?.elements?.compactMap { $0["status"]?.string }
-            #expect(statuses == Array(repeating: end == "fail" ? "failed" : "cancelled", count: 2))
+            // In its first iteration, a loop has an entry only if it fails.
+            #expect(statuses == (end == "fail" ? ["failed", "failed"] : ["cancelled"]))
             return true
         }
     }

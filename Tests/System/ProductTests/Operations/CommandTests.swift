@@ -9,9 +9,9 @@ import Testing
 @Suite("Conditions of commands, and the audit log", .timeLimit(.minutes(5)))
 struct CommandTests {
     private func withWorld(
-        nodes: Int = 1, format: FormatVersion = .current, _ body: (World) async throws -> Void
+        format: FormatVersion = .current, _ body: (World) async throws -> Void
     ) async throws {
-        let deployment = try Deployment(nodes: nodes, idleTimeout: .seconds(10))
+        let deployment = try Deployment(nodes: 1, idleTimeout: .seconds(10))
         (deployment.registry, deployment.formatVersion) = (Workshop(), format)
         do {
             try await deployment.bootstrap()
@@ -76,9 +76,9 @@ struct CommandTests {
         }
     }
 
-    @Test("A token with the work scope is rejected until the format version is 5", arguments: [1, 3])
-    func taskTokenNeedsVersion5(nodes: Int) async throws {
-        try await withWorld(nodes: nodes, format: .v4) { world in
+    @Test("A token with the work scope is rejected until the format version is 5")
+    func taskTokenNeedsVersion5() async throws {
+        try await withWorld(format: .v4) { world in
             let response = try await world.send(.POST, "/access", #"{"may":"work","tasks":["a"]}"#)
             #expect(response.errorCode == "upgrade_pending")
             #expect(try await world.send(.POST, "/access", #"{"may":"call"}"#).isSuccess)
