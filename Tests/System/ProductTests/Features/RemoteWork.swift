@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import Foundation
 import NIOCore
 
 /// Remote steps, and workers that finish, stop, freeze or report too late. `StepLimits` generates these
@@ -76,11 +77,11 @@ struct RemoteWork {
         let response = try await post("start", lease, "", actor)
         try verify(response.status == 200, "an offer can be started", response.text)
         leases.append(lease)
-        if let id = response.body["output"]?["checkpoint"]?["id"]?.string {
+        if let id = Payload(response.text)["output"]?["checkpoint"]?["id"]?.string {
             let read = try await post("blob", lease, #","op":"read","id":"\#(id)""#, actor)
             try verify(read.status == 200, "an attempt can read its checkpoint's blob", read.text)
         }
-        let id = String((String(repeating: "0", count: 32) + "\(leases.count)").suffix(32))
+        let id = UUID().uuidString.lowercased().filter { $0 != "-" }
         let write = try await post(
             "blob", lease, #","op":"write","id":"\#(id)","bytes":"aGk=","size":2"#, actor)
         try verify(write.status == 200, "a job can store a blob", write.text)
