@@ -391,19 +391,18 @@ struct PendingVerdictTests {
         #expect(found.map { $0.reason.contains(#""work" is used twice"#) } == [true], "\(found)")
     }
 
-    @Test("A run that has stalled at a duplicate name can be cancelled with its compensations")
-    func duplicateNameDoesNotBlockCompensation() async throws {
+    @Test("Code that catches any error and repeats a name is compensated when its run is cancelled")
+    func repeatedNameDoesNotBlockCompensation() async throws {
         let compensations = Atomic<Int>(0)
         let node = try await TestNode.running { workflow in
-            for _ in 0..<2 {
-                try await workflow.step("work") {
-                    1
-                } rollback: { _ in
-                    compensations.add(1, ordering: .relaxed)
-                }
+            try await workflow.step("work") {
+                1
+            } rollback: { _ in
+                compensations.add(1, ordering: .relaxed)
             }
+            for _ in 0..<3 where (try? await workflow.next("wait", from: \.go)) != nil { return }
         }
-        #expect(try await node.settledSnapshot().run?.status == "stalled")
+        #expect(try await node.settledSnapshot().run?.status == "waiting")
         try await node.job.steer(.cancel(rollback: true))
         let (status, count) = (
             try await node.settledSnapshot().run?.status, compensations.load(ordering: .relaxed)

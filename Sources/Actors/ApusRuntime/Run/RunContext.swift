@@ -140,8 +140,8 @@ struct RunContext: Sendable {
         }
         let place: (node: Node, recorded: HistoryOperation?)?
         do { place = try state.core.visit(name, kind, in: scope) } catch {
-            // A replay for compensations ends at a reused name, so that a run that stalled there can be
-            // cancelled. A deploy check reports the name, unless the code caught `RunClosed` and retried.
+            // Code that catches `RunClosed` in a replay-only scope and retries repeats its names. A deploy
+            // check must still report a duplicate name that precedes the end of the replay.
             let isRepeat =
                 error.reason == .nameReused && state.core.history.isReplayOnly(scope)
                 && (review == nil || state.core.history.endOfReplay != nil)
