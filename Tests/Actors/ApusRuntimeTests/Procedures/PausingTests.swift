@@ -201,16 +201,15 @@ struct PausingTests {
 
     @Test("W81: a pause is rejected while a step that forbids retries is running")
     func pauseIsRejectedDuringUnretryableStep() async throws {
-        let seen = try await runLive { workflow, log in
-            try await workflow.step("charge", retry: .never, timeout: nil) {
-                log.record("charging")
-                try await Task.sleep(for: .milliseconds(300))
-            }
+        let service = SlowService()
+        let seen = try await runLive { workflow, _ in
+            try await workflow.step("charge", retry: .never, timeout: nil) { try await service.call() }
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            try await node.waitFor("the step has begun") { !node.effects.entries.isEmpty }
+            try await node.waitFor("the step has begun") { !service.calls.isEmpty }
             let refused = try await node.errorCode("lab", "a", .steer(Steering(.pause(reason: ""))))
+            service.finish()
             let end = try await node.settledStatus()
             return [refused ?? "", end, try await node.manage("lab", "a", .pause(reason: ""))]
         }

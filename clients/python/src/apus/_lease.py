@@ -104,7 +104,7 @@ class Lease:
     def lose(self) -> None:
         """Cancels the handler, because the node has revoked the lease."""
         if self._beat_seconds and self._outcome is None and not self._is_lost:
-            logger.warning("%s has lost its lease; stopping its handler", self)
+            logger.info("stopping the handler of %s, because its attempt has ended", self)
         self._is_lost = True
         self._cancel(None)
 

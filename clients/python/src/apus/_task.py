@@ -24,7 +24,7 @@ EXIT_SECONDS: float = 0.5
 FIRST_PAUSE_SECONDS: float = 0.05
 LONGEST_PAUSE_SECONDS: float = 2
 CANCEL_REASONS: dict[str, str] = {
-    "cancelled": "its run or branch has stopped, or another worker started the job first",
+    "cancelled": "its run or branch has stopped, or the node has withdrawn its offer",
     "timedOut": "the handler reported no progress within the step's timeout",
     "workerLost": "this worker did not renew the lease in time",
 }
