@@ -21,19 +21,6 @@ struct JWTProviderTests {
         var documents: [String: String]
     }
 
-    private struct RecordingHandler: LogHandler {
-        var logLevel = Logger.Level.error
-        var metadata: Logger.Metadata = [:]
-        let record: @Sendable (String) -> Void
-
-        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-            get { metadata[key] }
-            set { metadata[key] = newValue }
-        }
-
-        func log(event: LogEvent) { record("\(event.message)") }
-    }
-
     @Test("The manual's options accept each provider's tokens, alone and combined")
     func acceptsEachProvidersTokens() async throws {
         let output = try await PythonProgram("jwt_providers.py").finish()

@@ -129,6 +129,23 @@ struct NodeTests {
         try await node.stop()
     }
 
+    @Test("A node warns if its data is newer than the format version that it is told to keep")
+    func ineffectiveKeptVersionIsReported() async throws {
+        var configuration = NodeConfiguration(
+            dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
+        defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
+        for (version, warningCount) in [(FormatVersion.v3, 0), (.v3, 0), (.v4, 0), (.v3, 1), (.v4, 0)] {
+            let lines = Mutex<[String]>([])
+            let handler = RecordingHandler(logLevel: .warning) { line in lines.withLock { $0.append(line) } }
+            configuration.formatVersion = version
+            let logger = Logger(label: "test") { _ in handler }
+            try await Node.start(Shop(), configuration: configuration, logger: logger) { Issue.record($0) }
+                .stop()
+            let warning = "--keep-format-version has no effect: the data already has version 4"
+            #expect(lines.withLock { $0.count { $0 == warning } } == warningCount)
+        }
+    }
+
     @Test("W33 A40: the typed client receives message replies and events")
     func clientReceivesRepliesAndEvents() async throws {
         let node = try await TestNode()

@@ -20,8 +20,10 @@ package struct JobRecord: Hashable, Sendable {
 
     package init(secret: String) { self.secret = secret }
 
+    package static let blobHolderPrefix: String = "job "
+
     /// The `BlobRecord.holder` of the blobs that the job writes.
-    package static func blobHolder(_ idempotencyKey: String) -> String { "job " + idempotencyKey }
+    package static func blobHolder(_ idempotencyKey: String) -> String { blobHolderPrefix + idempotencyKey }
 
     func write(to writer: inout ByteWriter) {
         for text in [secret, worker, idempotencyKey, attempt.step] { writer.string(text) }

@@ -59,11 +59,12 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
                 pendingBlobs[record.id] = record
             }
         }
-        guard !unheld.isEmpty else { return }
         var kept: Set<String> = []
-        for entry in try (host as? any BlobHost)?.storedHistory() ?? [] {
-            guard case .step(_, _, let failures, _) = entry.operation else { continue }
-            kept.formUnion(Self.blobIDs(in: failures.last?.checkpoint))
+        if unheld.contains(where: { $0.holder?.hasPrefix(JobRecord.blobHolderPrefix) == true }) {
+            for entry in try (host as? any BlobHost)?.storedHistory() ?? [] {
+                guard case .step(_, _, let failures, _) = entry.operation else { continue }
+                kept.formUnion(Self.blobIDs(in: failures.last?.checkpoint))
+            }
         }
         for record in unheld {
             pendingBlobs[record.id] = record

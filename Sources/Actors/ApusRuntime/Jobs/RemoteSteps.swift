@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusTracing
 import ApusWorkflowCore
 import DequeModule
+import Logging
 
 /// Begins and ends the attempts of a run's remote steps at the request of their workers. `StepPermits`
 /// queues the steps, and `StepRunner` handles their outcomes like those of local steps.
@@ -100,11 +101,21 @@ struct RemoteSteps {
     /// single actor causes that, because it omits unpublished blobs.
     private func usableCheckpoint(of step: StepExecution) throws -> Payload? {
         guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
-        let input: Set<String> = Set(Payload(step.jobInput).blobs.map(\.id))
-        for blob in checkpoint.blobs where blob.owner == host.address && !input.contains(blob.id) {
-            guard try host.blobs.record(of: blob.id)?.holder == step.blobHolder else { return nil }
+        for blob in checkpoint.blobs where blob.owner == host.address && inputBlob(blob.id, of: step) == nil {
+            guard try host.blobs.record(of: blob.id) == nil else { continue }
+            host.logger.warning(
+                "\(host.address): a job starts without its checkpoint, because blob \(blob.id) is missing")
+            return nil
         }
         return checkpoint
+    }
+
+    private func inputBlob(_ id: String, of step: StepExecution) -> Blob? {
+        if step.inputBlobs == nil {
+            step.inputBlobs = Dictionary(Payload(step.jobInput).blobs.map { ($0.id, $0) }) { first, _ in first
+            }
+        }
+        return step.inputBlobs?[id]
     }
 
     /// Stores the new values, their count and the checkpoint of a beat in one record.
@@ -214,7 +225,7 @@ struct RemoteSteps {
         case .abort(let id):
             if try host.blobs.record(of: id)?.holder != holder { return request.reply(.success(.done)) }
         case .get(let id), .read(let id, _, _):
-            owner = Payload(step.jobInput).blobs.first { $0.id == id }?.owner
+            owner = inputBlob(id, of: step)?.owner
             guard try owner != nil || host.blobs.record(of: id)?.holder == holder else {
                 throw ActorError.noBlob(id)
             }

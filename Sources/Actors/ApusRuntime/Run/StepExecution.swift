@@ -54,6 +54,8 @@ final class StepExecution: @unchecked Sendable {
     var hasOutput: Bool { streamWriter != nil || blobHolder != nil }
     /// The JSON input of a remote step.
     var jobInput: [UInt8] = []
+    /// The blobs in `jobInput` by ID, or nil until a worker reads a blob.
+    var inputBlobs: [String: Blob]?
     /// The last checkpoint of a remote step. Its blobs outlast an unsuccessful attempt.
     var checkpoint: [UInt8]?
     /// The last attempt that is known to have trapped.

@@ -167,6 +167,24 @@ struct RemoteStepTests {
         }
     }
 
+    @Test("A checkpoint can refer to a blob that an earlier step has published")
+    func checkpointWithPublishedBlobIsKept() async throws {
+        try await withSteps(2) { node in
+            try await node.create()
+            let (earlier, first, _) = try await node.take(as: "first")
+            let id = String(repeating: "a", count: 32)
+            let blob = try await node.send("blob", first, #""op":"write","id":"\#(id)","bytes":"","size":0"#)
+            earlier.close()
+            try await node.send("finish", first, #""output":1"#)
+            let (worker, job, _) = try await node.take(as: "second")
+            try await node.send("beat", job, #""checkpoint":\#(blob.text)"#)
+            try await node.send("finish", job, #""released":true"#)
+            worker.close()
+            let start = try await node.take(as: "next").start
+            #expect(start["attempt"]?.integer == 2 && start["checkpoint"]?.text == blob.text)
+        }
+    }
+
     @Test("Lost workers fail a step after ten attempts, or after its only attempt", arguments: [0, 1])
     func lostWorkersFailTheStep(retries: Int) async throws {
         try await withSteps(retry: .upTo(retries)) { node in
