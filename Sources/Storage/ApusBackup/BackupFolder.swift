@@ -131,22 +131,21 @@ package struct BackupFolder: Sendable {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
         guard let data = try? encoder.encode(manifest) else { throw .ended("cannot encode the manifest") }
-        let name = try await freeName(for: manifest.cluster, at: Date())
+        let name = try await freeName()
         try await store.write(Array(data), to: name + ".json")
         try await store.sync("")
         return name
     }
 
-    /// Returns a backup name derived from `time`. If another cluster's backup already has that name, advances
-    /// the time by one second until the name is free.
-    func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
-        let taken = Set(try await backupNames())
-        var time = time
+    /// Returns an unused backup name, which is the current time in whole seconds. If the name is taken, waits
+    /// for the next second, because `--at` would not find a backup with a future name.
+    private func freeName() async throws(OperatorFailure) -> String {
         while true {
-            let name = time.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
-            if !taken.contains(name) { return name }
-            if (try? await manifest(name))?.cluster == cluster { return name }
-            time += 1
+            let now = Date()
+            let name = now.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
+            guard try await backupNames().contains(name) else { return name }
+            let wait: Duration = .seconds(1 - now.timeIntervalSince1970.truncatingRemainder(dividingBy: 1))
+            do { try await Task.sleep(for: wait) } catch { throw .ended("the backup was cancelled") }
         }
     }
 

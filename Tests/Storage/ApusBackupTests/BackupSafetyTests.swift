@@ -127,10 +127,17 @@ final class BackupSafetyTests {
         let left = try FileManager.default.contentsOfDirectory(atPath: folder.path + "/parts")
         #expect(Set(left) == [files[0], files[2], files[3], "1-aa.pages", "notes.txt"])
         #expect(try await folder.backupName(at: nil, of: "a") == names[0])
+    }
 
-        let time = try Date("2027-01-01T00:00:00Z", strategy: .iso8601)
-        #expect(try await folder.freeName(for: "b", at: time) == "2027-01-01T00-00-01Z")
-        #expect(try await folder.freeName(for: "a", at: time) == names[0])
+    @Test("Backups within one second do not replace each other, and none has a future name")
+    func rapidBackupsAreKept() async throws {
+        var names: [String] = []
+        for cluster in ["a", "a", "a", "b"] {
+            let manifest = BackupManifest(release: "0", cluster: cluster, partitions: 1, seed: "0", parts: [])
+            names.append(try await folder.save(manifest))
+            #expect(names.last! <= Date().formatted(.iso8601).replacing(":", with: "-"))
+        }
+        #expect(try await folder.backupNames() == names)
     }
 
     @Test("A restore from a folder with several clusters needs --cluster")
