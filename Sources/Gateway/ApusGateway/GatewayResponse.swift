@@ -121,6 +121,7 @@ struct GatewayResponse {
         if !allowedMethods.isEmpty { all.add(name: "allow", value: allowedMethods.joined(separator: ", ")) }
         if case .upgradeRequired = status {
             all.add(name: "upgrade", value: "websocket")
+            all.add(name: "sec-websocket-version", value: "13")
             all.add(name: "connection", value: keepAlive ? "upgrade" : "upgrade, close")
         } else if !keepAlive {
             all.add(name: "connection", value: "close")

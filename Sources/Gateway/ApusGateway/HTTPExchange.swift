@@ -79,8 +79,10 @@ final class HTTPExchange {
         headBytes = head.uri.utf8.count + headers.byteCount
         method = head.method
         requestID = Self.requestID(headers.requestID)
-        keepAlive = head.isKeepAlive
-        isHTTP10 = head.version.major == 1 && head.version.minor == 0
+        let isHTTP10: Bool = head.version == .http1_0
+        self.isHTTP10 = isHTTP10
+        // An HTTP/1.0 proxy may disagree about where a chunked body ends (RFC 9112 section 6.1).
+        keepAlive = head.isKeepAlive && !(isHTTP10 && head.headers.contains(name: "transfer-encoding"))
         idempotencyKey = headers.idempotencyKey
         timeLeftHeader = headers.timeLeft
         lastEventID = headers.lastEventID
@@ -89,7 +91,7 @@ final class HTTPExchange {
         var credentials = peer
         credentials.setToken(Self.accessToken(head, headers))
         self.credentials = credentials
-        expectsContinue = headers.expect?.lowercased() == "100-continue"
+        expectsContinue = !isHTTP10 && headers.expect?.lowercased() == "100-continue"
         isEventSource = head.method == .GET && headers.accept == "text/event-stream"
         declaredBytes = headers.contentLength.flatMap { Int($0) }
         isMultipart = headers.contentType?.starts(withLowercase: "multipart/") ?? false

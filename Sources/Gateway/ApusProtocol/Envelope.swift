@@ -20,12 +20,6 @@ package enum FrameError: Error, Hashable, Sendable, CustomStringConvertible {
         case .address(let error): error.description
         }
     }
-
-    /// The WebSocket close code for this error (RFC 6455 section 7.4.1).
-    package var closeCode: UInt16 {
-        if case .malformed(let error) = self, error.reason == .notUTF8 { return 1007 }
-        return 1002
-    }
 }
 
 /// The byte ranges of a frame's members, found in one pass without decoding their values.

@@ -46,6 +46,21 @@ import Testing
         }
     }
 
+    @Test("HTTP/1.0 gets no 100 response, and cannot reuse its connection after a chunked body")
+    func http10LacksNewerFeatures() async throws {
+        try await RunningGateway.with { running in
+            let http = try await running.connect()
+            let head = "POST \(Self.path) HTTP/1.0\r\nconnection: keep-alive\r\n"
+            try await http.send(head + "expect: 100-continue\r\ncontent-length: 1\r\n\r\n1")
+            let first = try await http.takeResponse()
+            try #require(first.status == 200 && first.headers["connection"] == "keep-alive")
+            try await http.send(head + "transfer-encoding: chunked\r\n\r\n1\r\n1\r\n0\r\n\r\n")
+            let second = try await http.takeResponse()
+            try #require(second.status == 200 && second.headers["connection"] == "close")
+            #expect(await http.takeAll() == "")
+        }
+    }
+
     struct BrokenHead: CustomTestStringConvertible {
         var testDescription: String
         var text: String

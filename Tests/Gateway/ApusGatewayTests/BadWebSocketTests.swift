@@ -30,6 +30,7 @@ import Testing
             RawWebSocket.frame(
                 #"{"type":"get","id":1,"kind":"a b","key":["a"]}"#), 1002),
         BadFrame("not UTF-8", RawWebSocket.frame(Array("{\"type\":\"".utf8) + [0xFF, 0x22, 0x7D]), 1007),
+        BadFrame("not UTF-8 outside a string", RawWebSocket.frame([0xFF]), 1007),
         BadFrame("too deep", RawWebSocket.frame(String(repeating: "[", count: 5000)), 1002),
         BadFrame("binary", RawWebSocket.frame([1, 2], opcode: 2), 1003),
         BadFrame("unknown opcode", RawWebSocket.frame([], opcode: 5), 1002),

@@ -75,9 +75,11 @@ struct WebSocketCodec {
         do throws(FrameError) {
             return .frame(try ClientFrame.decode(message.span), bytes: message.count)
         } catch {
+            // Invalid UTF-8 has its own close code, wherever it occurs (RFC 6455 section 7.4.1).
+            let code: UInt16 = String(validating: message, as: UTF8.self) == nil ? 1007 : 1002
             return .invalid(
                 reply: ClientFrame.rejectionFrame(for: message, error),
-                CloseReason(code: error.closeCode, text: error.description))
+                CloseReason(code: code, text: error.description))
         }
     }
 
