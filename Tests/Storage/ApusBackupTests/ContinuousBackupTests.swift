@@ -21,8 +21,9 @@ private final class ShippingNode {
     private(set) var backup: ContinuousBackup?
     var folder: BackupFolder { BackupFolder(path: directory + "/backups") }
 
-    init() async throws {
+    init(version: FormatVersion = .current) async throws {
         var configuration = StoreConfiguration(directory: directory)
+        configuration.formatVersion = version
         (configuration.partitionCount, configuration.indexesJournal) = (2, true)
         configuration.journalBytesMax = 64 << 10
         store = try PartitionStore.open(configuration)
@@ -59,6 +60,7 @@ private final class ShippingNode {
     }
 
     func stop() { backup.take()?.stop() }
+    func upgrade() throws { try store.mark(with: .current) }
     func setClock(to second: UInt64) { clock.micros.store(second * 1_000_000, ordering: .relaxed) }
     func flush() async throws { try #require(await backup?.flush(within: .seconds(120)) != false) }
     func metric(_ name: String) -> Double? {
@@ -130,6 +132,16 @@ private final class ShippingNode {
         }
     }
 
+    /// Returns the format version of the first partition after a restore.
+    func restoredVersion(at second: UInt64) async throws -> Int {
+        var point = try await folder.restorePoint(at: Timeline.formattedTime(second * 1_000_000), of: nil)
+        point.acceptsDataLoss = true
+        let file = try #require(try await point.load(into: directory).files[PartitionID(0)])
+        defer { withExtendedLifetime(file) {} }
+        // The last byte of `user_version` in SQLite's file header.
+        return Int(try Data(contentsOf: URL(filePath: file.path))[63])
+    }
+
     func restoreError(at second: UInt64? = nil) async -> String {
         do { return "restored \(try await restoredTimes(at: second))" } catch { return "\(error)" }
     }
@@ -161,6 +173,27 @@ struct ContinuousBackupTests {
         #expect(try await node.restoredTimes() == [[10, 20, 30], [40]])
         try await Task.sleep(for: .milliseconds(50))
         #expect(node.metric("uploads_total") == uploads && node.metric("gaps_total") == 0)
+    }
+
+    @Test("A restore has the newer format version only with records from after the upgrade")
+    func restoreBeforeUpgradeKeepsOldFormat() async throws {
+        let node = try await ShippingNode(version: .v4)
+        try await node.write(0, at: 10)
+        node.stop()
+        try node.upgrade()
+        // This record is older than the generation that ships it.
+        try await node.write(0, at: 40)
+        node.setClock(to: 50)
+        try await node.restart()
+        let current = Int(FormatVersion.current.rawValue)
+        for (second, version) in [(10, 4), (39, 4), (40, current), (50, current)] {
+            #expect(try await node.restoredVersion(at: UInt64(second)) == version, "at \(second) s")
+        }
+        // A lost generation may have had the newer format.
+        let last = try #require(try node.files(".json").filter { $0.contains("/generations/") }.last)
+        try await node.restart()
+        try FileManager.default.removeItem(atPath: node.folder.path + "/" + last)
+        #expect(try await node.restoredVersion(at: 40) == current)
     }
 
     @Test("W60: a restore neither repeats nor loses a message when clocks differ", arguments: [true, false])

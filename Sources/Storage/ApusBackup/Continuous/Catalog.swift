@@ -147,6 +147,15 @@ package struct Catalog: Sendable {
         return (newest ?? complete.first ?? generations.last)?.contents
     }
 
+    /// Returns the newest format version that the records of these segments can have. If one of their
+    /// generations is lost, assumes the newest version of the timeline.
+    func formatVersion(of segments: some Sequence<Segment.Name>) -> FormatVersion? {
+        let names: Set<Generation.Name> = Set(segments.map(\.generation))
+        let isAnyLost: Bool = !names.isDisjoint(with: lostGenerations)
+        return generations.filter { isAnyLost || names.contains($0.name) }.compactMap(\.contents.version)
+            .max().map(FormatVersion.init(rawValue:))
+    }
+
     /// Returns the chain from which to restore a partition to `time`, or nil if there is none. The result
     /// omits base backups that are newer than `time` or have expired.
     func chain(of partition: Int, at time: UInt64) -> Chain? {

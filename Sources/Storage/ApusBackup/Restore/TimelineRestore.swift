@@ -127,6 +127,7 @@ package struct TimelineRestore: Sendable {
     ) async throws -> [Segment.Name] {
         var (names, later) = (all.filter { $0.start <= time }[...], all.filter { $0.start > time }[...])
         var (undecided, damaged) = (chains, [Segment.Name]())
+        let version: FormatVersion? = catalog.formatVersion(of: names)
         while true {
             var batch = Array(names.prefix(16))
             names = names.dropFirst(batch.count)
@@ -148,9 +149,9 @@ package struct TimelineRestore: Sendable {
                 }
             }
             cut.advance()
-            if cut.acceptedBytes >= Self.batchBytes { try await apply(cut.takeAccepted(), &files) }
+            if cut.acceptedBytes >= Self.batchBytes { try await apply(cut.takeAccepted(), version, &files) }
         }
-        try await apply(cut.takeAccepted(), &files)
+        try await apply(cut.takeAccepted(), version, &files)
         return damaged
     }
 
@@ -186,16 +187,10 @@ package struct TimelineRestore: Sendable {
     }
 
     private func apply(
-        _ records: [Int: [SealedRecord]], _ files: inout [PartitionID: ScratchFile]
+        _ records: [Int: [SealedRecord]], _ version: FormatVersion?, _ files: inout [PartitionID: ScratchFile]
     ) async throws {
         guard !records.isEmpty else { return }
         let empty = try StagedBackup.emptyStateStore(scratch: "\(directory)/apus-\(UUID()).new")
-        // Find the format version in use at `time`. Compare `completeAt` instead of each generation's start
-        // time, which can be one round later than the first record in the new format.
-        let known = catalog.generations.filter {
-            $0.contents.entries.values.contains { $0.completeAt <= time }
-        }
-        let version = known.compactMap(\.contents.version).max().map(FormatVersion.init(rawValue:))
         let changed = try await Array(records).mapConcurrently { [files] number, records in
             let partition = PartitionID(number)
             let file = try files[partition] ?? ScratchFile(in: directory)
