@@ -274,10 +274,15 @@ package final class ClusterMember: Sendable {
 
     /// Stops gracefully: completes the requests in progress within the stop timeout, announces the shutdown,
     /// and closes the mesh.
-    package func stop() async {
+    /// - Parameter onTimeout: Called if the host does not stop in time, such as when its last records cannot
+    ///   commit. The host then acknowledges nothing more, and the store is still open.
+    package func stop(onTimeout: () -> Void = {}) async {
         _ = await control.beginLeaving()
         let isStopped = await host.tryStop(within: stopTimeout)
-        if !isStopped { host.abandon() }
+        if !isStopped {
+            host.abandon()
+            onTimeout()
+        }
         await announceShutdown()
         await gossip.stop(announcingShutdown: true)
         await stopDrivers()

@@ -1,12 +1,15 @@
 import Apus
 import ApusBase
 import ApusClient
+import ApusClusterCore
+import ApusMesh
 import ApusProtocol
 import ApusRuntime
 import ApusServer
 import ApusStorage
 import Foundation
 import Logging
+import TestSupport
 import Testing
 
 @testable import ApusBackup
@@ -121,6 +124,42 @@ struct RecoveryRepairTests {
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         ) { Issue.record("the journal failed: \($0)") }
         #expect(((try? await node.stop()) != nil) == isWritable)
+    }
+
+    @Test("D66: a member that cannot commit still completes its continuous backup when it stops")
+    func stopWithoutMajorityFinishesBackup() async throws {
+        let directory = NSTemporaryDirectory() + "apus-stop-\(UUID())"
+        try StoreFile.createDirectory(directory)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        func start(_ name: String) async throws -> MemberNode {
+            var configuration = NodeConfiguration(
+                dataDirectory: "\(directory)/\(name)", port: 0, stopTimeout: .seconds(1))
+            configuration.backup = .init(destination: LocalStore(location: directory + "/backups"))
+            let mesh = MeshAddress(host: "127.0.0.1", port: UInt16(try FreePorts.take()))
+            return try await MemberNode.start(
+                Family(), configuration: configuration, cluster: ClusterConfiguration(mesh: mesh),
+                logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, announce: { _ in },
+                onFailure: { Issue.record("\($0)") })
+        }
+        let (first, second) = (try await start("1"), try await start("2"))
+        _ = try await first.administrator.perform(.initialize, Payload(#"{"partitions":2,"nodes":2}"#))
+        let token = try #require(
+            try await first.administrator.perform(.createToken, Payload("{}"))["token"]?.string)
+        _ = try await second.administrator.join("127.0.0.1:\(first.port)", with: JoinToken(text: token))
+        let client = try Client(Family.self, node: "http://127.0.0.1:\(second.port)")
+        for index in 0..<16 { _ = try await client.child("k\(index)").send(1, to: \.go) }
+        let backup = try #require(second.backup)
+        try #require(await backup.flush(within: .seconds(120)))
+        await first.simulateCrash()
+
+        // These writes wait for the crashed follower, so the host cannot stop gracefully.
+        try #require(!backup.tap.servedPartitions.isEmpty)
+        let writes = (0..<16).map { index in Task { try await client.child("n\(index)").send(1, to: \.go) } }
+        try await Task.sleep(for: .milliseconds(200))
+        await second.stop()
+        #expect(throws: Never.self) { try backup.requireFinished() }
+        for write in writes { write.cancel() }
+        await client.close()
     }
 
     @Test("D70: a recovery never revives a token that a newer source has revoked")

@@ -136,10 +136,10 @@ package final class ContinuousBackup: Sendable {
     }
 
     /// Ships the last records and stops. Call it after the last commit, while the store is still open. It
-    /// blocks the calling thread, like closing the store.
+    /// blocks the calling thread, like closing the store. Only the first call has an effect.
     package func finish(within limit: Duration) {
+        guard state.withLock({ !exchange(&$0.isFinishing, with: true) }) else { return }
         let done = DispatchSemaphore(value: 0)
-        state.withLock { $0.isFinishing = true }
         Task(executorPreference: BlockingExecutor()) { [self] in
             let isFinished = await flush(within: limit)
             state.withLock { $0.isFinished = isFinished }
