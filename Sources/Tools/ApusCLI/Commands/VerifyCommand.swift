@@ -120,7 +120,7 @@ struct VerifyCommand: NodeCommand {
             throw OperatorFailure.ended(
                 """
                 \(with) exited with status \(program.terminationStatus) and reported no result; it must call \
-                ApusNode.run, from a release that supports `apus verify`
+                ApusNode.run, from a release that supports `apus verify` and the data's format version
                 """)
         }
         check = updated
