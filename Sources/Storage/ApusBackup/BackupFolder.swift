@@ -119,31 +119,27 @@ package struct BackupFolder: Sendable {
     // MARK: Adding and deleting backups
 
     /// Writes the manifest, which completes the backup. The partition files must already be stored.
-    /// - Returns: The name of the backup.
+    /// - Returns: The name of the backup, which is the current time in whole seconds.
     func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
-        try await store.sync(PartitionArchive.directory)
-        // Check that all files still exist. Another command's `--keep`, or a bucket lifecycle rule, can
-        // delete files during a backup.
-        let stored = try await store.list(PartitionArchive.directory)
-        if let file = manifest.files.first(where: { stored[$0] == nil }) {
-            throw .ended("the backup failed: \(file) disappeared from \(path); try again")
-        }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
         guard let data = try? encoder.encode(manifest) else { throw .ended("cannot encode the manifest") }
-        let name = try await freeName()
-        try await store.write(Array(data), to: name + ".json")
-        try await store.sync("")
-        return name
-    }
-
-    /// Returns an unused backup name, which is the current time in whole seconds. If the name is taken, waits
-    /// for the next second, because `--at` would not find a backup with a future name.
-    private func freeName() async throws(OperatorFailure) -> String {
+        try await store.sync(PartitionArchive.directory)
         while true {
+            // Check that all files still exist. Another command's `--keep`, or a bucket lifecycle rule, can
+            // delete files during a backup.
+            let stored = try await store.list(PartitionArchive.directory)
+            if let file = manifest.files.first(where: { stored[$0] == nil }) {
+                throw .ended("the backup failed: \(file) disappeared from \(path); try again")
+            }
             let now = Date()
             let name = now.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
-            guard try await backupNames().contains(name) else { return name }
+            if try await !backupNames().contains(name) {
+                try await store.write(Array(data), to: name + ".json")
+                try await store.sync("")
+                return name
+            }
+            // Wait for the next second, because `--at` would not find a backup with a future name.
             let wait: Duration = .seconds(1 - now.timeIntervalSince1970.truncatingRemainder(dividingBy: 1))
             do { try await Task.sleep(for: wait) } catch { throw .ended("the backup was cancelled") }
         }

@@ -129,7 +129,7 @@ struct NodeTests {
         try await node.stop()
     }
 
-    @Test("A node warns if its data is newer than the format version that it is told to keep")
+    @Test("A node warns if its data is newer than --keep-format-version")
     func ineffectiveKeptVersionIsReported() async throws {
         var configuration = NodeConfiguration(
             dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)

@@ -149,8 +149,8 @@ struct RecoveryRepairTests {
         let client = try Client(Family.self, node: "http://127.0.0.1:\(second.port)")
         for index in 0..<16 { _ = try await client.child("k\(index)").send(1, to: \.go) }
         let backup = try #require(second.backup)
-        try #require(await backup.flush(within: .seconds(120)))
         await first.simulateCrash()
+        try #require(await backup.flush(within: .seconds(120)))
 
         // These writes wait for the crashed follower, so the host cannot stop gracefully.
         try #require(!backup.tap.servedPartitions.isEmpty)

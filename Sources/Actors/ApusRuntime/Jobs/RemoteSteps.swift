@@ -112,8 +112,8 @@ struct RemoteSteps {
 
     private func inputBlob(_ id: String, of step: StepExecution) -> Blob? {
         if step.inputBlobs == nil {
-            step.inputBlobs = Dictionary(Payload(step.jobInput).blobs.map { ($0.id, $0) }) { first, _ in first
-            }
+            let blobs: [Blob] = Payload(step.jobInput).blobs
+            step.inputBlobs = Dictionary(blobs.map { ($0.id, $0) }) { first, _ in first }
         }
         return step.inputBlobs?[id]
     }
