@@ -97,14 +97,15 @@ struct RemoteSteps {
         ])
     }
 
-    /// Returns the step's checkpoint, unless the job has lost one of its blobs (W114). A restore of the
-    /// single actor causes that, because it omits unpublished blobs.
+    /// Returns the step's checkpoint, unless the job cannot read one of its blobs (W114). After a restore of
+    /// the single actor, such a blob is missing, or a later attempt has published it.
     private func usableCheckpoint(of step: StepExecution) throws -> Payload? {
         guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
         for blob in checkpoint.blobs where blob.owner == host.address && inputBlob(blob.id, of: step) == nil {
-            guard try host.blobs.record(of: blob.id) == nil else { continue }
+            guard try host.blobs.record(of: blob.id)?.holder != step.blobHolder else { continue }
             host.logger.warning(
-                "\(host.address): a job starts without its checkpoint, because blob \(blob.id) is missing")
+                "\(host.address): a job starts without its checkpoint, because it cannot read blob \(blob.id)"
+            )
             return nil
         }
         return checkpoint

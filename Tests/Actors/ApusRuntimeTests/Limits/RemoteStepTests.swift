@@ -167,8 +167,8 @@ struct RemoteStepTests {
         }
     }
 
-    @Test("A checkpoint can refer to a blob that an earlier step has published")
-    func checkpointWithPublishedBlobIsKept() async throws {
+    @Test("An attempt starts from the beginning if it may not read a blob of the checkpoint")
+    func checkpointWithPublishedBlobIsDropped() async throws {
         try await withSteps(2) { node in
             try await node.create()
             let (earlier, first, _) = try await node.take(as: "first")
@@ -181,7 +181,7 @@ struct RemoteStepTests {
             try await node.send("finish", job, #""released":true"#)
             worker.close()
             let start = try await node.take(as: "next").start
-            #expect(start["attempt"]?.integer == 2 && start["checkpoint"]?.text == blob.text)
+            #expect(start["attempt"]?.integer == 2 && start["checkpoint"] == nil)
         }
     }
 
