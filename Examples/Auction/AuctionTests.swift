@@ -6,7 +6,8 @@ import Testing
 
 @Test func auctionSellsOrExpires() async throws {
     let node = try await TestNode(FakeServices().actors)
-    let (lamp, chair) = (node.client.auction("lamp"), node.client.auction("chair"))
+    let lamp = node.client.auction("lamp")
+    let chair = node.client.auction("chair")
     try await chair.create()
     try await lamp.send(.init(amount: 40), to: \.bids)
     try await node.advance(by: .days(1))

@@ -11,7 +11,10 @@ public struct ChatRoom: DurableActor {
         public var text: String
         /// The recipient of a private message.
         public var to: String?
-        public init(_ text: String, to: String? = nil) { (self.text, self.to) = (text, to) }
+        public init(_ text: String, to: String? = nil) {
+            self.text = text
+            self.to = to
+        }
     }
 
     public struct Line: Codable, Sendable {

@@ -12,7 +12,10 @@ public struct Library: DurableActor {
     public struct Passage: Codable, Sendable {
         public var text: String
         public var vector: Data
-        public init(text: String, vector: Data) { (self.text, self.vector) = (text, vector) }
+        public init(text: String, vector: Data) {
+            self.text = text
+            self.vector = vector
+        }
     }
     public struct Match: Codable, Sendable {
         public var document: String
@@ -46,7 +49,8 @@ public struct Library: DurableActor {
 
     private func index(_ loop: inout Workflow<Self>) async throws {
         let upload = try await loop.next("wait", from: \.documents)
-        let (file, name) = (upload.body, upload.body.name ?? upload.body.id)
+        let file = upload.body
+        let name = upload.body.name ?? upload.body.id
         let count = file.size / 8_192 + 1
         try await loop.turn("replace") { try $0.db.execute("DELETE FROM passages WHERE document = \(name)") }
         let totals = try await loop.forEach("shares", over: Array(0..<count)) { branch, index in

@@ -6,7 +6,8 @@ import Foundation
 public func configuredModel() -> (any ChatModel)? {
     let variables = ProcessInfo.processInfo.environment.filter { !$0.value.isEmpty }
     guard let url = variables["CHAT_MODEL_URL"] else { return nil }
-    let (name, key) = (variables["CHAT_MODEL"], variables["CHAT_MODEL_KEY"])
+    let name = variables["CHAT_MODEL"]
+    let key = variables["CHAT_MODEL_KEY"]
     if (variables["CHAT_MODEL_API"] ?? url).lowercased().contains("anthropic") {
         return AnthropicModel(name ?? "claude-sonnet-5-5", baseURL: url, apiKey: key)
     }

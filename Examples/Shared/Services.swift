@@ -7,7 +7,10 @@ public struct Services: Sendable {
         public var id: String
         public var text: String?
 
-        public init(id: String, text: String? = nil) { (self.id, self.text) = (id, text) }
+        public init(id: String, text: String? = nil) {
+            self.id = id
+            self.text = text
+        }
     }
 
     private let send: @Sendable (_ path: String, _ body: [String: String]) async throws -> Response

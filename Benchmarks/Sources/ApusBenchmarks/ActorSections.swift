@@ -6,8 +6,10 @@ extension Sections {
     private static let increment = ActorRequest.Operation.action("increment", input: Payload("1"))
 
     static func messageBesideAction(_ bench: BenchNode) async throws -> [BenchResult] {
-        let (messages, actions) = (Samples(), Samples())
-        let (count, before) = (2_000, bench.node.journalCommits)
+        let messages = Samples()
+        let actions = Samples()
+        let count = 2_000
+        let before = bench.node.journalCommits
         for _ in 0..<count {
             try await messages.time {
                 try await bench.perform(
@@ -15,7 +17,8 @@ extension Sections {
             }
             try await actions.time { try await bench.perform("tally", "a", increment) }
         }
-        let (message, action) = (messages.percentile(0.5), actions.percentile(0.5))
+        let message = messages.percentile(0.5)
+        let action = actions.percentile(0.5)
         return [
             BenchResult(
                 "message taken, state changed, answered, p50", message, "us", beside: (action, "an action")),
@@ -31,23 +34,24 @@ extension Sections {
         var metrics: [BenchResult] = []
         for kilobytes in [4, 29, 81, 263] {
             let lines = kilobytes * 1_000 / 71
-            let (large, small) = (Samples(), Samples())
+            let large = Samples()
+            let small = Samples()
             _ = try await bench.perform("chat", "c", .action("fill", input: Payload("\(lines)")))
             for index in 0..<1_000 {
                 let line = Payload("\(index * 37 % lines)")
                 try await large.time { try await bench.perform("chat", "c", .action("edit", input: line)) }
                 try await small.time { try await bench.perform("tally", "t", increment) }
             }
-            let (time, base) = (large.percentile(0.5), small.percentile(0.5))
+            let time = large.percentile(0.5)
+            let base = small.percentile(0.5)
             metrics.append(
                 BenchResult(
                     "small change of a state of \(kilobytes) KB, p50", time, "us",
                     beside: (base, "of a small state")))
         }
         let edit = ActorRequest.Operation.action("edit", input: Payload("9"))
-        let (large, small) = (
-            try await written(bench, "chat", edit), try await written(bench, "tally", increment)
-        )
+        let large = try await written(bench, "chat", edit)
+        let small = try await written(bench, "tally", increment)
         metrics.append(
             BenchResult(
                 "  written for each, journal and tables", large, "KB", beside: (small, "of a small state"))
@@ -103,7 +107,8 @@ extension Sections {
         }
         for _ in 0..<50_000 { bench.node.host.submit(request()) { _ in } }
         _ = try await bench.node.host.perform(request())
-        let (many, none) = (Samples(), Samples())
+        let many = Samples()
+        let none = Samples()
         for _ in 0..<11 {
             try await bench.stop()
             bench = try await BenchNode(directory: bench.directory)

@@ -30,7 +30,9 @@ extension Sections {
     @Sendable static func agents() async throws -> [BenchResult] {
         let bench = try await BenchNode()
         defer { bench.remove() }
-        let (plain, withTools, calls) = (Samples(), Samples(), 10)
+        let plain = Samples()
+        let withTools = Samples()
+        let calls = 10
         for round in 0..<220 {
             for (samples, count) in [(plain, 0), (withTools, calls)] {
                 // The first prompt creates the actor and its tables.
@@ -51,7 +53,8 @@ extension Sections {
         }
         try await bench.stop()
         // Single messages vary, because some of them split a database page.
-        let (early, late) = (Array(bytes[4..<15]).median, Array(bytes[994..<1_005]).median)
+        let early = Array(bytes[4..<15]).median
+        let late = Array(bytes[994..<1_005]).median
         return [
             BenchResult("agent: a tool call and its model checkpoint, p50", overhead, "ms"),
             BenchResult(

@@ -15,10 +15,12 @@ extension Sections {
             nodes[1].node.backup?.metrics().first { $0.name == "apus_backup_\(name)_total" }?.value ?? .nan
         }
         let rounds = Bench.setting("BENCH_ROUNDS") ?? 40
-        var (seconds, uploads) = ([0.0, 0.0], 0.0)
+        var seconds = [0.0, 0.0]
+        var uploads = 0.0
         // Alternate the nodes, because the machine's speed drifts. Each pass spans several uploads.
         for (pass, index) in [0, 1, 0, 1, 1, 0, 0, 1].enumerated() {
-            let (before, isWarm) = (total("uploads"), pass >= 2)
+            let before = total("uploads")
+            let isWarm = pass >= 2
             for round in 0..<(isWarm ? rounds : 1) {
                 let time = try await timed(
                     nodes[index], "tenSteps", prefix: "\(pass)-\(round)-", count: 1_000)
@@ -31,14 +33,16 @@ extension Sections {
         }
         let before = total("uploads")
         try await Task.sleep(for: .seconds(3))
-        let (idle, megabytes) = (total("uploads") - before, total("uploaded_bytes") / 1e6)
+        let idle = total("uploads") - before
+        let megabytes = total("uploaded_bytes") / 1e6
         for node in nodes { try await node.stop() }
         guard let timeline = try await Timeline.all(in: store).first else { throw BenchError("no backup") }
         let start = ContinuousClock.now
         let catalog = try await Catalog(timeline)
         _ = try await TimelineRestore(catalog, at: catalog.lastUpload, into: store.location).run()
         let speed = megabytes / ((ContinuousClock.now - start) / .seconds(1))
-        let (rates, frequency) = (seconds.map { Double(30_000 * rounds) / $0 }, uploads / seconds[1])
+        let rates = seconds.map { Double(30_000 * rounds) / $0 }
+        let frequency = uploads / seconds[1]
         return [
             BenchResult(
                 "durable steps/s with a continuous backup", rates[1], "steps/s", beside: (rates[0], "without")

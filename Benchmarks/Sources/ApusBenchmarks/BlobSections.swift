@@ -16,7 +16,8 @@ extension Sections {
         let disk = try RawDisk.stream(in: bench.directory, bytes: count << 20)
         let piece: [UInt8] = (0..<1 << 20).map { _ in .random(in: 0...255) }
         let socket = try BlockingSocket(port: bench.node.port)
-        let (path, host) = ("/v2/actors/drive/a/blobs", "HTTP/1.1\r\nHost: 127.0.0.1\r\n")
+        let path = "/v2/actors/drive/a/blobs"
+        let host = "HTTP/1.1\r\nHost: 127.0.0.1\r\n"
         var id = ""
         let upload = try await measure(bench) {
             try socket.write(Array("POST \(path) \(host)Content-Length: \(count << 20)\r\n\r\n".utf8))

@@ -16,9 +16,11 @@ final class BlockingSocket {
 
     init(port: Int) throws {
         var address = sockaddr_in()
-        (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), UInt16(port).bigEndian)
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = UInt16(port).bigEndian
         address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        var (timeout, isOn) = (timeval(tv_sec: 30, tv_usec: 0), Int32(1))
+        var timeout = timeval(tv_sec: 30, tv_usec: 0)
+        var isOn = Int32(1)
         for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
             setsockopt(descriptor, SOL_SOCKET, option, &timeout, socklen_t(MemoryLayout<timeval>.size))
         }

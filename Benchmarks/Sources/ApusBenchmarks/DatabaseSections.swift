@@ -42,7 +42,8 @@ extension Sections {
     @Sendable static func database() async throws -> [BenchResult] {
         let bench = try await BenchNode(idle: .seconds(1))
         defer { bench.remove() }
-        let (onState, onRows) = (Samples(), Samples())
+        let onState = Samples()
+        let onRows = Samples()
         for round in 0..<2_500 {
             // Interleave the measurements, so that both see the same machine load.
             for (kind, samples) in [("tally", onState), ("notes", onRows)] {
@@ -51,7 +52,8 @@ extension Sections {
                 if round >= 500 { samples.add(ContinuousClock.now - began) }
             }
         }
-        let (state, rows) = (onState.percentile(0.5), onRows.percentile(0.5))
+        let state = onState.percentile(0.5)
+        let rows = onRows.percentile(0.5)
         let inserts = Samples()
         for _ in 0..<40 {
             let began = ContinuousClock.now
@@ -69,7 +71,8 @@ extension Sections {
             first.add(ContinuousClock.now - began)
         }
         try await bench.stop()
-        let (fill, wake) = (inserts.percentile(0.5) / 1_000, first.percentile(0.5) / 1_000)
+        let fill = inserts.percentile(0.5) / 1_000
+        let wake = first.percentile(0.5) / 1_000
         return [
             BenchResult(
                 "turn with an UPDATE and a SELECT, p50", rows, "us",
@@ -102,7 +105,8 @@ extension Sections {
         }
         try connection.execute("CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)")
         let insert = try connection.statement("INSERT INTO notes (text) VALUES (?)")
-        let (inserts, scans) = (Samples(), Samples())
+        let inserts = Samples()
+        let scans = Samples()
         for _ in 0..<turns {
             let began = ContinuousClock.now
             try connection.execute("BEGIN")

@@ -144,10 +144,10 @@ extension Growth {
 
     @Sendable private static func subscribers(_ size: Int) async throws -> Costs {
         try await withNode { bench in
-            let (host, hall) = (bench.node.host, try BenchNode.address("hall", "a"))
-            let (events, say) = (
-                1_000_000 / size, ActorRequest.Operation.action("say", input: Payload("\"a\""))
-            )
+            let host = bench.node.host
+            let hall = try BenchNode.address("hall", "a")
+            let events = 1_000_000 / size
+            let say = ActorRequest.Operation.action("say", input: Payload("\"a\""))
             let deliveries = Countdown((rounds + 1) * events * size)
             for _ in 0..<size {
                 _ = try host.subscribe(to: "said", of: hall) { _ in deliveries.countOne() }
@@ -184,7 +184,8 @@ extension Growth {
                     for socket in sockets { try socket.read(until: text) }
                 }
             }
-            let (visitor, visits) = (try BlockingWebSocket(port: bench.node.port), 200)
+            let visitor = try BlockingWebSocket(port: bench.node.port)
+            let visits = 200
             let visit = try await cost(on: bench, operations: visits) { round in
                 for number in round * visits + 1...(round + 1) * visits {
                     try visitor.join(as: "visitor", number: number)

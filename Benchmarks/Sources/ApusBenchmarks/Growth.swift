@@ -28,7 +28,9 @@ enum Growth {
             _ name: String, _ usual: Int, _ unit: String, factor: Int,
             both measure: @escaping @Sendable (Int, Int) async throws -> (usual: Costs, large: Costs)
         ) {
-            (self.name, self.unit, self.measure) = (name, unit, measure)
+            self.name = name
+            self.unit = unit
+            self.measure = measure
             sizes = (usual, usual * factor)
         }
     }
@@ -44,7 +46,8 @@ enum Growth {
         if let unknown = wanted.first(where: { !names.contains($0) }) {
             throw BenchError("BENCH_GROWTH has no case \(unknown); expected \(names.joined(separator: ","))")
         }
-        var (metrics, failures) = ([BenchResult](), [String]())
+        var metrics = [BenchResult]()
+        var failures = [String]()
         for dimension in dimensions where wanted.isEmpty || wanted.contains(dimension.name) {
             let began = ContinuousClock.now
             do { metrics += try await compare(dimension) } catch {

@@ -6,7 +6,8 @@ extension Sections {
     @Sendable static func http() async throws -> [BenchResult] {
         let bench = try await BenchNode()
         defer { bench.remove() }
-        let (folder, port) = (URL(filePath: bench.directory).path, try BenchCluster.freePorts(1)[0])
+        let folder = URL(filePath: bench.directory).path
+        let port = try BenchCluster.freePorts(1)[0]
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map { "\($0)_temp_path .;" }
         let settings = """
             daemon off; master_process off; pid nginx.pid; events {}
@@ -38,7 +39,8 @@ extension Sections {
     }
 
     private static func wrk(_ url: String, script: String) throws -> Double {
-        let (process, output) = (Process(), Pipe())
+        let process = Process()
+        let output = Pipe()
         process.executableURL = URL(filePath: "/usr/bin/wrk")
         process.arguments = ["-t1", "-c64", "-d2s", "-s", script, url]
         process.standardOutput = output

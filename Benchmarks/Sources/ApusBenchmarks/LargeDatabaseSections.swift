@@ -81,7 +81,8 @@ extension Sections {
     static func measure(_ bench: BenchNode, _ work: () async throws -> Void) async throws -> Measurement {
         let increment = ActorRequest.Operation.action("increment", input: Payload("1"))
         for key in 0..<64 { _ = try await bench.perform("tally", "\(key)", increment) }
-        let (calls, before) = (Samples(), ResidentMemory.megabytes)
+        let calls = Samples()
+        let before = ResidentMemory.megabytes
         let others = Task { () async throws -> Double in
             var peak = before
             for round in 0... {

@@ -92,7 +92,8 @@ extension Sections {
     static func runBacklog(
         _ phase: BacklogPhase, in directory: String, count: Int
     ) async throws -> ChildReport {
-        let (baseline, started) = (ResidentMemory.megabytes, ContinuousClock.now)
+        let baseline = ResidentMemory.megabytes
+        let started = ContinuousClock.now
         // Without polling, a spare core is left to the state store.
         let bench = try await BenchNode(directory: directory, polls: false)
         try await waitUntil("all partitions", seconds: 120, every: .milliseconds(5)) {

@@ -19,7 +19,8 @@ final class OwnerClient {
             let socket = try BlockingSocket(port: port)
             let body = try Self.exchange(Self.encode("GET", "/cluster/map", ""), on: socket)
             let map = try RoutingMap.decode(Payload(body))
-            (sockets[map.sourceNode], ring) = (socket, map.ring)
+            sockets[map.sourceNode] = socket
+            ring = map.ring
             for entry in map.entries { owners[entry.partition] = entry.owner }
         }
     }

@@ -45,7 +45,8 @@ extension Sections {
         try await bench.performAll("purchase", 0..<count, batch: 10_000, .getOrCreate(input: nil))
         try await bench.allAsleep()
         let client = try Client(BenchRegistry.self, node: "http://127.0.0.1:\(bench.node.port)")
-        let (purchases, failed) = (client.purchase, ActorFilter(statuses: ["failed"]))
+        let purchases = client.purchase
+        let failed = ActorFilter(statuses: ["failed"])
         let customer = ActorFilter(attributes: [AttributeCondition("customer", "customer-42")])
         let searches: [(name: String, perform: () async throws -> Void)] = [
             ("page by attribute", { _ = try await purchases.list(customer) }),
@@ -78,7 +79,8 @@ extension Sections {
 
     /// The processor time of all threads that an attribute adds to a turn which changes it.
     @Sendable static func attributes() async throws -> [BenchResult] {
-        let (actors, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 100)
+        let actors = 1_000
+        let rounds = Bench.setting("BENCH_ROUNDS") ?? 100
         var micros: [Double] = []
         for kind in ["unindexed", "indexed"] {
             let bench = try await BenchNode(polls: false)

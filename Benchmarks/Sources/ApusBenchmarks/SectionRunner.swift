@@ -18,7 +18,9 @@ enum SectionRunner {
             return false
         }
         let names = known.filter { wanted.isEmpty || wanted.contains($0) }
-        var (figures, failures, total) = ([BenchResult](), [String](), 0.0)
+        var figures = [BenchResult]()
+        var failures = [String]()
+        var total = 0.0
         print(Bench.heading)
         fflush(nil)
         for name in names {
@@ -64,7 +66,8 @@ enum SectionRunner {
     private static func measureInChild(_ name: String) async -> Outcome {
         let directory = URL(filePath: BenchNode.freshDirectory()).absoluteURL
         defer { try? FileManager.default.removeItem(at: directory) }
-        let (process, file) = (Process(), directory.appending(path: "outcome.json"))
+        let process = Process()
+        let file = directory.appending(path: "outcome.json")
         process.executableURL = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
         process.arguments = ["section", name, file.path]
         process.currentDirectoryURL = directory

@@ -66,7 +66,8 @@ extension Sections {
 
     /// Measures in a new process, whose memory does not include earlier sections.
     private static func streamChild(streams: Int, tokens: Int) throws -> StreamReport {
-        let (process, output) = (Process(), Pipe())
+        let process = Process()
+        let output = Pipe()
         process.executableURL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
         process.arguments = ["narrate", String(streams), String(tokens)]
         process.standardOutput = output
@@ -95,7 +96,8 @@ extension Sections {
             } while (try? await Task.sleep(for: .seconds(0.2))) != nil
             return peak
         }
-        let (latencies, began) = (Samples(), ContinuousClock.now)
+        let latencies = Samples()
+        let began = ContinuousClock.now
         try await withThrowingTaskGroup(of: Void.self) { group in
             for narrator in narrators {
                 group.addTask { try await narrator.send(true, to: \.begin) }

@@ -20,14 +20,16 @@ extension Sections {
     @Sendable static func writes() async throws -> [BenchResult] {
         let cluster = try BenchCluster(size: 3)
         defer { cluster.end() }
-        let (count, ports) = (Bench.setting("BENCH_WRITES") ?? 4_000, cluster.members.map(\.port))
+        let count = Bench.setting("BENCH_WRITES") ?? 4_000
+        let ports = cluster.members.map(\.port)
         let few = max(1, count / 4)
         // This also creates the files of all partitions, which a node does only once.
         try create("napper", prefix: "n", count: count, action: "increment", ports: ports)
         try BenchCluster.wait("hibernation", seconds: 30) { try cluster.usage().actorsAwake == 0 }
         let client = try OwnerClient(ports: ports)
         func time(_ count: Int, _ request: (Int) throws -> OwnerClient.Request) throws -> Samples {
-            let (requests, samples) = (try (0..<count).map(request), Samples())
+            let requests = try (0..<count).map(request)
+            let samples = Samples()
             for request in requests {
                 samples.add(try ContinuousClock().measure { try client.send(request) })
             }
@@ -46,7 +48,8 @@ extension Sections {
         let written = try time(few) { try client.request("tally", "w\($0)", action: "increment", input: "1") }
 
         let commit = (raw.percentile(0.5) / 1_000, "raw SQLite commit p50")
-        let (median, tail) = (writes.percentile(0.5) / 1_000, writes.percentile(0.99) / 1_000)
+        let median = writes.percentile(0.5) / 1_000
+        let tail = writes.percentile(0.99) / 1_000
         let read = (reads.percentile(0.5) / 1_000, "warm read p50")
         var metrics = [
             BenchResult("replicated write over HTTP, at the owner, p50", median, "ms", beside: commit),
@@ -92,7 +95,9 @@ extension Sections {
     private static func create(
         _ kind: String, prefix: String, count: Int, action: String?, ports: [Int]
     ) throws -> Double {
-        let (connected, finished, start) = (DispatchGroup(), DispatchGroup(), DispatchSemaphore(value: 0))
+        let connected = DispatchGroup()
+        let finished = DispatchGroup()
+        let start = DispatchSemaphore(value: 0)
         let next = Atomic(0)
         let failure = Mutex<String?>(nil)
         for _ in 0..<clients {
@@ -104,7 +109,8 @@ extension Sections {
                 connected.leave()
                 start.wait()
                 do {
-                    let (client, input) = (try connection.get(), action == nil ? "" : "1")
+                    let client = try connection.get()
+                    let input = action == nil ? "" : "1"
                     while case let index = next.add(1, ordering: .relaxed).oldValue, index < count {
                         try client.send(
                             client.request(kind, "\(prefix)\(index)", action: action, input: input))

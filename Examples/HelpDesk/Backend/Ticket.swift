@@ -148,7 +148,8 @@ struct Ticket: DurableActor {
     private static func append(_ mail: Mail, isReply: Bool, in turn: inout Turn<Self>) throws -> Entry {
         let id = turn.state.lastMail + 1
         try turn.db.execute("INSERT INTO thread VALUES (\(id), \(mail), \(isReply), \(turn.now), NULL)")
-        (turn.state.lastMail, turn.state.draft) = (id, nil)
+        turn.state.lastMail = id
+        turn.state.draft = nil
         return Entry(id: id, mail: mail, isReply: isReply, at: turn.now, delivery: nil)
     }
 
@@ -157,7 +158,9 @@ struct Ticket: DurableActor {
         guard lastMail == turn.state.lastMail else {
             throw ActorError("outdated", "This ticket has a new message. Read it, then try again.")
         }
-        (turn.state.status, turn.state.dueAt, turn.state.draft) = (status, nil, nil)
+        turn.state.status = status
+        turn.state.dueAt = nil
+        turn.state.draft = nil
         turn.cancelSchedule("sla")
         if status == .resolved { turn.unkeep() } else { turn.keep() }
     }

@@ -13,7 +13,10 @@ public struct ActorHTTPRequest: Sendable {
     var isWebhook: Bool = false
 
     /// Creates a request from its head and body.
-    public init(head: HTTPRequest, body: [UInt8] = []) { (self.head, self.body) = (head, body) }
+    public init(head: HTTPRequest, body: [UInt8] = []) {
+        self.head = head
+        self.body = body
+    }
 
     init(_ raw: RawRequest) throws(ActorError) {
         guard let method = HTTPRequest.Method(raw.method) else { throw .badRequest("the method is invalid") }

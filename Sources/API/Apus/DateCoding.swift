@@ -36,7 +36,8 @@ enum DateCoding {
     }
 
     private static func replacingPlaceholders(_ json: [UInt8]) -> [UInt8] {
-        var (result, index) = ([UInt8](), 0)
+        var result = [UInt8]()
+        var index = 0
         result.reserveCapacity(json.count)
         while index < json.count {
             guard json[index] == quotedPrefixBytes[0], json[index...].starts(with: quotedPrefixBytes) else {

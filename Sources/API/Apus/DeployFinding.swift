@@ -40,7 +40,8 @@ package struct DeployFinding: Hashable, Sendable {
     package init(
         _ reason: String, _ severity: Severity = .problem, advice: String? = nil, inRollback: Severity? = nil
     ) {
-        (self.reason, self.severity) = (advice.map { "\(reason); \($0)" } ?? reason, severity)
+        self.reason = advice.map { "\(reason); \($0)" } ?? reason
+        self.severity = severity
         let remedy = "; let this work end first, or deploy the later release again to resume it"
         rollbackReason = severity == .problem ? reason + remedy : reason
         rollbackSeverity = inRollback ?? severity
@@ -117,7 +118,8 @@ package struct DeployFinding: Hashable, Sendable {
         let fate = isKept ? "is kept" : "is set aside if its object changes, because that has no `id` or key"
         var finding: DeployFinding = self
         finding.reason += "; unless this is a rollback, \(Self.remedy(forUnread: path, in: name))"
-        (finding.rollbackReason, finding.severity) = ("\(reason); the stored value \(fate)", .problem)
+        finding.rollbackReason = "\(reason); the stored value \(fate)"
+        finding.severity = .problem
         return finding
     }
 }

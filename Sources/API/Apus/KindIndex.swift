@@ -50,7 +50,8 @@ public struct KindIndex: Sendable {
 
     private func result(of search: ActorSearch) async throws -> SearchResult {
         var search = search
-        (search.filter.kinds, search.filter.fields) = ([try kind.get()], ["key"])
+        search.filter.kinds = [try kind.get()]
+        search.filter.fields = ["key"]
         try search.validate()
         search.keyPatterns = try permission.patterns(within: [])
         let result = try await perform(search)

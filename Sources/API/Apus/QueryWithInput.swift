@@ -19,7 +19,9 @@ public struct ActorQueryWithInput<
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActorView<Definition>, Input) throws -> Output
     ) {
-        (explicitName, formerName, self.access) = (name, formerly, access)
+        explicitName = name
+        formerName = formerly
+        self.access = access
         self.body = body
     }
 }

@@ -23,7 +23,10 @@ public struct RemoteTask<Input: Codable & Sendable, Output: Codable & Sendable>:
     /// Describes a task.
     /// - Parameter name: 1 to 100 letters, digits, periods, underscores or hyphens. A step with an invalid
     ///   name fails without an attempt.
-    public init(_ name: String) { (self.name, queue) = (name, StepLimit(task: name)) }
+    public init(_ name: String) {
+        self.name = name
+        queue = StepLimit(task: name)
+    }
 
     /// Starts the step before all waiting steps of this task with a lower priority. The default is 0.
     public func priority(_ priority: Int) -> Self {
@@ -55,7 +58,8 @@ package final class RemoteJob: Sendable {
 
     fileprivate init<Input, Output>(_ task: RemoteTask<Input, Output>, _ input: Input, _ progress: Progress?)
     {
-        (queue, self.progress) = (task.queue, progress)
+        queue = task.queue
+        self.progress = progress
         encodeInput = {
             let json: [UInt8] = try PayloadCoding.encode(input)
             guard json.count > JobRequest.inputBytesMax else { return json }

@@ -41,8 +41,12 @@ public struct RetentionPolicy: Hashable, Sendable {
         idle: Duration? = nil,
         from start: Start = .lastUse, deletesAwaitingApproval: Bool = false
     ) {
-        (self.start, self.deletesAwaitingApproval) = (start, deletesAwaitingApproval)
-        (self.completed, self.failed, self.cancelled, self.idle) = (completed, failed, cancelled, idle)
+        self.start = start
+        self.deletesAwaitingApproval = deletesAwaitingApproval
+        self.completed = completed
+        self.failed = failed
+        self.cancelled = cancelled
+        self.idle = idle
     }
 
     /// Keeps every actor until it is destroyed explicitly. This is the default.

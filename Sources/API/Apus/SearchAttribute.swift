@@ -31,7 +31,10 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, NamedDec
         name: String? = nil, version: Int = 1, _ value: @escaping @Sendable (Definition.State) -> Value?
     ) {
         let encoding = Value.searchEncoding
-        (explicitName, type, isList, self.version) = (name, encoding.type, false, version)
+        explicitName = name
+        type = encoding.type
+        isList = false
+        self.version = version
         isClamped = encoding.isClamped
         values = { state in
             guard let value = value(state) else { return [] }
@@ -44,7 +47,10 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, NamedDec
         name: String? = nil, version: Int = 1, _ list: @escaping @Sendable (Definition.State) -> Values
     ) where Values.Element: SearchValue {
         let encoding = Values.Element.searchEncoding
-        (explicitName, type, isList, self.version) = (name, encoding.type, true, version)
+        explicitName = name
+        type = encoding.type
+        isList = true
+        self.version = version
         isClamped = encoding.isClamped
         values = { state in
             let all = list(state).map(encoding.encode)

@@ -84,7 +84,8 @@ public struct StepLimit: Hashable, Sendable {
     /// You can combine up to four keys, in any order, without risk of deadlock. The last priority and
     /// fairness key that you set apply to all keys. A retry delay pauses only the first key.
     public func and(_ other: StepLimit) -> StepLimit {
-        var (limit, added) = (self, other)
+        var limit = self
+        var added = other
         added.additionalLimits = []
         limit.additionalLimits += [added] + other.additionalLimits
         if other.group.priority != 0 { limit.group.priority = other.group.priority }
@@ -102,7 +103,10 @@ public struct StepLimit: Hashable, Sendable {
         if key.hasPrefix(ActorAddress.taskKeyPrefix) { invalidValue = "its key is reserved for remote tasks" }
     }
 
-    init(task name: String) { (key, task) = (ActorAddress.taskKeyPrefix + name, name) }
+    init(task name: String) {
+        key = ActorAddress.taskKeyPrefix + name
+        task = name
+    }
 
     private mutating func validatedCount(_ value: Int, _ name: String, minimum least: Int) -> UInt64 {
         if value < least || UInt64(value) > LimitRule.countMax {

@@ -21,7 +21,8 @@ public struct ActorStreamAction<
         _ body:
             @escaping @Sendable (ActionContext<Definition>, Input, ValueWriter<Value>) async throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        explicitName = name
+        formerName = formerly
         self.body = body
     }
 }
@@ -32,7 +33,8 @@ extension ActorStreamAction where Input == NoInput {
         name: String? = nil, formerly: String? = nil,
         _ body: @escaping @Sendable (ActionContext<Definition>, ValueWriter<Value>) async throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        explicitName = name
+        formerName = formerly
         self.body = { context, _, stream in try await body(context, stream) }
     }
 }

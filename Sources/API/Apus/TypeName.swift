@@ -9,7 +9,8 @@ struct TypeName: CustomStringConvertible {
     init(_ reflected: String) {
         // The name of a private or local type contains a memory address, which differs in each process.
         let parts = reflected.split(separator: ".").filter { !$0.hasPrefix("(unknown context") }
-        (module, path) = (parts.first ?? "", Array(parts.dropFirst()))
+        module = parts.first ?? ""
+        path = Array(parts.dropFirst())
     }
 
     /// Whether this program declares the type. The runtime cannot find private, local or generic types.

@@ -74,7 +74,9 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             try Self.checkSize(of: encoded)
         }
         liveState.withLock {
-            ($0.state, $0.encoded, $0.unreadValues) = (loaded.state, encoded, loaded.unreadValues)
+            $0.state = loaded.state
+            $0.encoded = encoded
+            $0.unreadValues = loaded.unreadValues
             $0.collections = loaded.nativeJSON == encoded ? loaded.collections : nil
         }
     }
@@ -161,7 +163,10 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             effects.commitMemory = { [memory = turn.memory] in self.liveState.withLock { $0.memory = memory }
             }
         }
-        if turn.discardsUnreadValues { (before.unreadValues, before.collections) = (nil, nil) }
+        if turn.discardsUnreadValues {
+            before.unreadValues = nil
+            before.collections = nil
+        }
         // A destroyed actor's state is not stored, so it need not be encodable or within the size limit.
         if !effects.destroysActor { effects.state = try storeState(turn.state, after: before) }
         if effects.state != nil { effects.attributes = kind.attributeTable.record(of: turn.state) }
@@ -199,7 +204,11 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         if let encoded { try Self.checkSize(of: encoded) }
         liveState.withLock { live in
             live.collections = collections
-            if let encoded { (live.state, live.encoded, live.unreadValues) = (state, encoded, unread) }
+            if let encoded {
+                live.state = state
+                live.encoded = encoded
+                live.unreadValues = unread
+            }
         }
         return encoded
     }

@@ -39,10 +39,13 @@ public struct Webhook<Definition: DurableActor>: Sendable {
         signature: WebhookSignature, acceptsClients: Bool = false,
         _ handler: @escaping @Sendable (ActorHTTPRequest) async throws -> WebhookMessage<Body>?
     ) {
-        (self.name, self.signature, self.acceptsClients) = (name, signature, acceptsClients)
+        self.name = name
+        self.signature = signature
+        self.acceptsClients = acceptsClients
         self.queue = { try DeclarationTable<Definition.Queues>.shared.name(queue) }
         self.handler = { try await handler($0)?.erased() }
-        (verify, bodyBytesMax) = (signature.verify, signature.bodyBytesMax)
+        verify = signature.verify
+        bodyBytesMax = signature.bodyBytesMax
     }
 
     /// Chooses the response to a correctly signed request. The node sends it when the message is durable.
@@ -110,7 +113,9 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
 
     /// Creates a message for the actor with `key`. `eventID` identifies repeated deliveries.
     public init(_ body: Body, key: [String], eventID: String) {
-        (self.body, self.key, self.eventID) = (body, key, eventID)
+        self.body = body
+        self.key = key
+        self.eventID = eventID
     }
 
     fileprivate func erased() throws -> WebhookRoute.Message {

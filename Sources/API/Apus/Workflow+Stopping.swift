@@ -38,7 +38,8 @@ extension Workflow {
         _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value
     ) async throws -> WorkOutcome<Value, Stop> {
         typealias Ending = Branch<Definition, WorkEnd<Value, Stop>>
-        let (queue, filter) = (try queueName(queue), MessageFilter(isStop, stopsAfter: number))
+        let queue = try queueName(queue)
+        let filter = MessageFilter(isStop, stopsAfter: number)
         let stopping = Ending("stop") { branch in
             let (_, taken) = try await branch.takeMessages(
                 "wait", from: [queue], within: nil, filter)
@@ -113,8 +114,12 @@ private struct StoredFailure: Codable {
     var errorJSON: String?
 
     init(_ failure: StepFailure) {
-        (step, type, message) = (failure.step, failure.type, failure.message)
-        (attempts, timedOut, history) = (failure.attempts, failure.timedOut, failure.history)
+        step = failure.step
+        type = failure.type
+        message = failure.message
+        attempts = failure.attempts
+        timedOut = failure.timedOut
+        history = failure.history
         errorType = failure.value?.type
         errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
     }

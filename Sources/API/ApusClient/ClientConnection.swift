@@ -22,7 +22,8 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     private let task: Task<Void, Never>
 
     fileprivate init(_ actor: ActorReference<Definition>, _ follower: ConnectionFollower) {
-        (self.actor, self.follower) = (actor, follower)
+        self.actor = actor
+        self.follower = follower
         task = Task { await follower.run() }
     }
 
@@ -129,7 +130,8 @@ extension ActorReference {
         _ parameters: Definition.OnConnectParameters, presence: Bool = true
     ) async throws -> ClientConnection<Definition> {
         var input = ConnectionInput(number: 0)
-        (input.parameters, input.followsPresence) = (Payload(try PayloadCoding.encode(parameters)), presence)
+        input.parameters = Payload(try PayloadCoding.encode(parameters))
+        input.followsPresence = presence
         let client = try await withUnwrappedErrors { try connection }
         let result = ClientConnection(self, ConnectionFollower(client, address, input))
         try await result.waitUntilOpen()

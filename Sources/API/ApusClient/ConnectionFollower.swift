@@ -20,7 +20,9 @@ final class ConnectionFollower: Sendable {
     private let number: Mutex<UInt64?>
 
     init(_ client: ApusConnection, _ address: ActorAddress, _ input: ConnectionInput) {
-        (self.client, self.address, self.input) = (client, address, input)
+        self.client = client
+        self.address = address
+        self.input = input
         inbox = ConnectionInbox(
             bufferedMax: client.configuration.bufferedEventsMax, followsPresence: input.followsPresence)
         number = Mutex(Self.takeNumber())
@@ -29,7 +31,9 @@ final class ConnectionFollower: Sendable {
     private static func takeNumber() -> UInt64 { lastNumber.add(1, ordering: .relaxed).newValue }
 
     func run() async {
-        var (position, failures, wasOpen) = (String?.none, 0, false)
+        var position = String?.none
+        var failures = 0
+        var wasOpen = false
         while !Task.isCancelled, let current = number.withLock({ $0 }) {
             var input = input
             input.number = current
@@ -37,7 +41,9 @@ final class ConnectionFollower: Sendable {
             do {
                 for try await value in client.stream(address, action, input.document, after: position) {
                     inbox.receive(value.payload, isNewConnection: wasOpen && position == nil)
-                    (position, failures, wasOpen) = (value.position, 0, true)
+                    position = value.position
+                    failures = 0
+                    wasOpen = true
                 }
             } catch let error as ActorError where wasOpen && Self.hasTimedOut(error) {
                 position = nil
@@ -69,7 +75,8 @@ final class ConnectionFollower: Sendable {
     func signal(_ name: String, _ payload: Payload) async throws {
         guard let current = number.withLock({ $0 }) else { throw DisconnectReason.left.error }
         var input = ConnectionInput(number: current)
-        (input.name, input.payload) = (name, payload)
+        input.name = name
+        input.payload = payload
         _ = try await withUnwrappedErrors {
             try await client.call(address, ConnectionRequest.Command.signal.action, input.document)
         }

@@ -40,7 +40,8 @@ final class ConnectionInbox: Sendable {
     private let followsPresence: Bool
 
     init(bufferedMax: Int, followsPresence: Bool) {
-        (self.bufferedValuesMax, self.followsPresence) = (bufferedMax, followsPresence)
+        self.bufferedValuesMax = bufferedMax
+        self.followsPresence = followsPresence
     }
 
     var identity: (id: ConnectionID, user: String) { state.withLock { $0.identity } }
@@ -130,7 +131,8 @@ final class ConnectionInbox: Sendable {
     }
 
     private func publish(presence: [ExactString: Payload], _ state: inout State) {
-        (state.presence, state.partialPresence) = (presence, nil)
+        state.presence = presence
+        state.partialPresence = nil
         state.presenceReaders.removeAll { if case .terminated = $0.yield(presence) { true } else { false } }
         publish(Item(), to: .opened, &state)
     }

@@ -138,7 +138,8 @@ extension KindReference {
 
     func restrictedToKind(_ filter: ActorFilter, fields: Set<String>) throws(ActorError) -> ActorFilter {
         var filter = filter
-        (filter.kinds, filter.fields) = ([try kind.get().name], fields)
+        filter.kinds = [try kind.get().name]
+        filter.fields = fields
         return filter
     }
 }

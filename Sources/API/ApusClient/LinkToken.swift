@@ -28,7 +28,8 @@ final class LinkToken: Sendable {
         provider: @escaping @Sendable () async throws -> String,
         send: @escaping @Sendable (ClientFrame) -> Void
     ) {
-        (self.provider, self.send) = (provider, send)
+        self.provider = provider
+        self.send = send
     }
 
     var current: String? { state.withLock { $0.token } }

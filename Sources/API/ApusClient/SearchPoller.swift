@@ -9,7 +9,8 @@ actor SearchPoller {
     private var lastResponse: [UInt8]?
 
     init(_ connection: ApusConnection, interval: Duration) {
-        (self.connection, self.interval) = (connection, interval)
+        self.connection = connection
+        self.interval = interval
     }
 
     /// Returns the next response that differs from the previous one; nil if the task is cancelled.

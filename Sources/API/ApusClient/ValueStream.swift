@@ -38,7 +38,9 @@ public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
             let current = try reader.take() ?? stream.makeReader()
             guard let value = try await withUnwrappedErrors(current.next) else { return nil }
             let element = try stream.decode(value)
-            (reader, hasEnded, position) = (current, false, value.position)
+            reader = current
+            hasEnded = false
+            position = value.position
             return element
         }
     }

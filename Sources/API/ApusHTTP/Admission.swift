@@ -73,7 +73,8 @@ struct Admission {
             }
         }
         if !rejected.isEmpty || !remaining.isEmpty { limit = min(limit + Self.growthPerTick, limitMax) }
-        (waiters, cancelledRequests) = (remaining, [])
+        waiters = remaining
+        cancelledRequests = []
         return rejected + admit()
     }
 

@@ -51,7 +51,10 @@ final class ContentDecoder {
             guard [Z_OK, Z_STREAM_END, Z_BUF_ERROR].contains(status) else {
                 throw Unretryable("the response's body is damaged or does not match its Content-Encoding")
             }
-            if status == Z_STREAM_END { (isInsideMember, hasEndedMember) = (false, true) }
+            if status == Z_STREAM_END {
+                isInsideMember = false
+                hasEndedMember = true
+            }
             if !piece.isEmpty { return piece }
             if isInsideMember { break }
         }
@@ -63,7 +66,8 @@ final class ContentDecoder {
     private func startMember() -> Bool {
         guard input.count >= 2 else { return false }
         let header = input.prefix(2).reduce(0) { $0 << 8 | Int($1) }
-        let (isGzip, isZlib) = (header == 0x1F8B, header & 0x0F00 == 0x0800 && header % 31 == 0)
+        let isGzip = header == 0x1F8B
+        let isZlib = header & 0x0F00 == 0x0800 && header % 31 == 0
         guard isGzip || !hasEndedMember else {
             // Ignore data after the end of the compressed stream, as browsers do. Keep its first two bytes,
             // so that later calls also fail this check.

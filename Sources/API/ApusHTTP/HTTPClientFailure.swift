@@ -13,7 +13,10 @@ struct HTTPClientFailure {
     private let error: any Error
     private let wasSent: Bool
 
-    init(_ error: any Error, wasSent: Bool) { (self.error, self.wasSent) = (error, wasSent) }
+    init(_ error: any Error, wasSent: Bool) {
+        self.error = error
+        self.wasSent = wasSent
+    }
 
     /// The error to throw to user code.
     var publicError: any Error {

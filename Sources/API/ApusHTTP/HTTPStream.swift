@@ -29,7 +29,8 @@ public final class HTTPStream: Sendable {
 
     init(_ head: HTTPResponseHead, _ exchange: HTTPExchange, for call: HTTPCall) {
         status = Int(head.status.code)
-        (self.exchange, bytesMax) = (exchange, call.answerBytesMax)
+        self.exchange = exchange
+        bytesMax = call.answerBytesMax
         var fields = head.headers
         hasLength = fields.contains(name: "Content-Length") || fields.contains(name: "Transfer-Encoding")
         // Partial content is not decompressed, because that requires the whole compressed body.

@@ -70,7 +70,8 @@ package final class HTTPTransport: Sendable {
         {
             check = .replacing(address.server.host)
         }
-        var (refusals, busyPools) = (0, 0)
+        var refusals = 0
+        var busyPools = 0
         while true {
             let permit = try await gate(for: address.server).acquire(timeout: timeout ?? HTTP.defaultTimeout)
             if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
@@ -189,7 +190,8 @@ extension HTTPCall {
         var next = self
         next.url = target.url
         if response.status == 303, !isRead {
-            (next.method, next.body) = ("GET", [])
+            next.method = "GET"
+            next.body = []
             next.headers = headers.filter { !$0.key.lowercased().hasPrefix("content-") }
         }
         if target.server != address.server {

@@ -21,7 +21,10 @@ public struct ModelIdentity: Hashable, Sendable {
     public var name: String
 
     /// Creates an identity from the names of a provider and a model.
-    public init(provider: String, name: String) { (self.provider, self.name) = (provider, name) }
+    public init(provider: String, name: String) {
+        self.provider = provider
+        self.name = name
+    }
 }
 
 /// A function that receives the pieces of a response in order.

@@ -81,7 +81,9 @@ extension RawJSON {
             }
             if self["type"] == "integer", value.integer == nil { return "\(subject) must be an integer" }
         }
-        let (properties, others, items) = (self["properties"], self["additionalProperties"], self["items"])
+        let properties = self["properties"]
+        let others = self["additionalProperties"]
+        let items = self["items"]
         for (name, member) in value.members ?? [] {
             if isDecodable, others == false, properties?[name] == nil, let known = properties?.members,
                 !known.isEmpty

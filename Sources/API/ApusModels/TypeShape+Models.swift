@@ -44,7 +44,8 @@ extension TypeHints {
     static func forModels(_ type: any Any.Type) -> TypeHints? {
         if type == NoInput.self { return TypeHints(schema: RawJSON.objectSchema([], required: []).bytes) }
         guard let described = type as? any SchemaDescribed.Type else { return nil }
-        let (schema, example) = (described.jsonSchema, described.schemaExample)
+        let schema = described.jsonSchema
+        let example = described.schemaExample
         return TypeHints(
             descriptions: described.fieldDescriptions, schema: schema.isNull ? nil : schema.bytes
         ) {

@@ -22,7 +22,8 @@ extension AccessPolicy {
     private static func download(_ url: String) async throws -> [UInt8] {
         #if JWT
         var call = HTTPCall("GET", url)
-        (call.timeout, call.answerBytesMax) = (.seconds(5), 256 << 10)
+        call.timeout = .seconds(5)
+        call.answerBytesMax = 256 << 10
         // Following redirects is safe, because the client never follows one from HTTPS to HTTP.
         call.followsRedirects = true
         let answer = try await HTTP.send(call)

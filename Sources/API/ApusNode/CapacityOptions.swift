@@ -50,7 +50,8 @@ struct CapacityOptions: ParsableArguments {
             settings.runningStepsMax = count
         }
         if let count = try Self.count(maxWaitingSteps, "APUS_MAX_WAITING_STEPS") {
-            (settings.waitingStepsMax, settings.unpagedStepsMax) = (count, count)
+            settings.waitingStepsMax = count
+            settings.unpagedStepsMax = count
         }
         if let seconds = try ServeCommand.number(jobLeaseSeconds, "APUS_JOB_LEASE_SECONDS") {
             guard 1...3_600 ~= seconds else {

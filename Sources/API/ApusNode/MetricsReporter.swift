@@ -57,7 +57,8 @@ final class MetricsReporter: Sendable {
             var previous = exchange(&polled.gauges, with: [:])
             for sample in metrics {
                 let series = Series(name: sample.name, labels: sample.labels)
-                let (name, dimensions) = (sample.name, dimensions + sample.labels.map { ($0.name, $0.value) })
+                let name = sample.name
+                let dimensions = dimensions + sample.labels.map { ($0.name, $0.value) }
                 switch sample.kind {
                 case .counter:
                     let (counter, total) =

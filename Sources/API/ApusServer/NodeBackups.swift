@@ -19,7 +19,9 @@ struct NodeBackups: BackupSource {
         _ host: ActorHost, _ store: PartitionStore, _ directory: String, access: any TokenRegistry,
         continuous: ContinuousBackup?, meshExpiry: @escaping @Sendable () -> Double? = { nil }
     ) {
-        (self.store, self.directory, self.meshExpiry) = (store, directory, meshExpiry)
+        self.store = store
+        self.directory = directory
+        self.meshExpiry = meshExpiry
         continuousBackup = continuous
         snapshots = SnapshotServer(
             store: store, directory: directory, tokens: { access.table },

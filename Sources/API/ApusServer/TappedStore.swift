@@ -15,9 +15,11 @@ final class TappedStore: StoreOnDisk {
     private let flushTimeout: Duration
 
     private init(_ store: any StoreOnDisk, _ backup: ContinuousBackup, _ flushTimeout: Duration) {
-        (base, self.store, tap, self.backup, self.flushTimeout) = (
-            store.base, store, backup.tap, backup, flushTimeout
-        )
+        base = store.base
+        self.store = store
+        tap = backup.tap
+        self.backup = backup
+        self.flushTimeout = flushTimeout
     }
 
     static func wrapping(

@@ -14,7 +14,8 @@ struct IdleWaiter {
     /// - Throws: `NodeIsBusy` on timeout.
     func wait() async throws -> HostActivity {
         let end = ContinuousClock.now + timeout
-        var (last, idleStreak) = (HostActivity(), 0)
+        var last = HostActivity()
+        var idleStreak = 0
         repeat {
             let activity = await currentActivity()
             let isStillIdle =

@@ -180,12 +180,14 @@ final class SharedHosts: ActorService {
         let work = state.withLock { state -> (Call, ActorHost)? in
             guard var call = state.calls[number], call.attempt == previous else { return nil }
             call.node = state.owners[partition(of: call.request.target)]
-            (call.attempt, call.token) = (call.attempt + 1, nil)
+            call.attempt = call.attempt + 1
+            call.token = nil
             state.calls[number] = call
             return state.nodes[call.node].map { (call, $0.host) }
         }
         guard let (call, host) = work else { return }
-        let (request, attempt) = (call.fence.prepare(call.request, attempt: call.attempt), call.attempt)
+        let request = call.fence.prepare(call.request, attempt: call.attempt)
+        let attempt = call.attempt
         let token = host.submit(request) { [weak self] result in self?.handleResult(number, result, attempt) }
         state.withLock { if $0.calls[number]?.attempt == attempt { $0.calls[number]?.token = token } }
     }

@@ -25,7 +25,9 @@ final class StreamFence: Sendable {
         let attempt: Int
 
         init(fence: StreamFence, stream: any ReplyStream, attempt: Int) {
-            (self.fence, self.stream, self.attempt) = (fence, stream, attempt)
+            self.fence = fence
+            self.stream = stream
+            self.attempt = attempt
         }
 
         var hasCredit: Bool { stream.hasCredit }

@@ -55,8 +55,10 @@ public final class TestNode<R: Registry>: Sendable {
         lifetime: NodeLifetime
     ) async throws {
         host.webhooks.withLock { $0 = webhooks }
-        (restartableHost, self.timeout) = (host, timeout)
-        (self.logger, self.lifetime) = (logger, lifetime)
+        restartableHost = host
+        self.timeout = timeout
+        self.logger = logger
+        self.lifetime = lifetime
         var configuration = GatewayConfiguration()
         configuration.webhooks = { host.webhooks.withLock { $0 } }
         gateway = try await ClientGateway.start(

@@ -30,7 +30,10 @@ final class UserLink: ActorService {
     private let node: any ActorService
     private let state = Mutex(State())
 
-    init(_ claims: Claims, to node: any ActorService) { (self.claims, self.node) = (claims, node) }
+    init(_ claims: Claims, to node: any ActorService) {
+        self.claims = claims
+        self.node = node
+    }
 
     func setOnline(_ isOnline: Bool) {
         let (waiting, interrupted) = state.withLock { state in

@@ -19,7 +19,8 @@ extension ActorHost {
         while true {
             let (page, hasMore) = try await addresses(kind: kind, after: after, limit: limit)
             let described = try await describe(page)
-            let (texts, isCut) = (described.compactMap { $0?.verbatim }, described.count < page.count)
+            let texts = described.compactMap { $0?.verbatim }
+            let isCut = described.count < page.count
             // Skip a page whose actors were all deleted: it would give the caller no cursor to continue from.
             if texts.isEmpty, hasMore, let last = page.last {
                 after = last

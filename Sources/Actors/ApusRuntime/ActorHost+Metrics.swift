@@ -33,7 +33,10 @@ extension ActorHost {
 
     private func countMetrics() async -> [NodeMetric] {
         var total = CounterTotals()
-        var (live, timers, stalled, unreadable) = ([String: Int](), 0, 0, 0)
+        var live = [String: Int]()
+        var timers = 0
+        var stalled = 0
+        var unreadable = 0
         var connections = 0
         for shard in shards {
             let own = await shard.executor.run {

@@ -42,8 +42,10 @@ actor RunCountCache {
                         $0[$1] = try? Self.partitionCounts($1, store, kinds, known[$1])
                     }
                 }
-                (countsByPartition, lastRefreshDuration) = (found ?? [:], .now - began)
-                (validUntil, refreshTask) = (.now + lastRefreshDuration * Self.cacheDurationFactor, nil)
+                countsByPartition = found ?? [:]
+                lastRefreshDuration = .now - began
+                validUntil = .now + lastRefreshDuration * Self.cacheDurationFactor
+                refreshTask = nil
             }
         }
         if lastRefreshDuration < Self.waitLimit { await refreshTask?.value }

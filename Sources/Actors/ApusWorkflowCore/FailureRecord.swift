@@ -82,7 +82,9 @@ package struct AttemptRecord: Hashable, Sendable {
     }
 
     init(from reader: inout ByteReader, _ version: UInt8) throws(WireError) {
-        (startedAt, endedAt, failure) = (try reader.varint(), try reader.varint(), try .read(&reader))
+        startedAt = try reader.varint()
+        endedAt = try reader.varint()
+        failure = try .read(&reader)
         if version > 12 { checkpoint = try reader.optional { reader throws(WireError) in try reader.blob() } }
     }
 }

@@ -180,7 +180,8 @@ private struct JSONHasher {
             scalars?[path, default: 0] &+= hash
             return .init(exactHash: hash, unorderedHash: hash)
         }
-        var (sum, count) = (FanOutItems.Identity(exactHash: 0, unorderedHash: 0), UInt64(0))
+        var sum = FanOutItems.Identity(exactHash: 0, unorderedHash: 0)
+        var count = UInt64(0)
         // Each iteration starts by consuming the opening bracket, a comma or the closing bracket.
         while let separator = json.popFirst(), !Self.isClosingBracket(separator) {
             if json.first.map(Self.isClosingBracket) == true { continue }
@@ -206,7 +207,8 @@ private struct JSONHasher {
 
     /// Consumes a string, a number or a literal.
     private static func consumeScalar(_ json: inout ArraySlice<UInt8>) -> [UInt8] {
-        var (isQuoted, isEscaped) = (false, false)
+        var isQuoted = false
+        var isEscaped = false
         let text = json.prefix { byte in
             if byte == UInt8(ascii: "\""), !isEscaped { isQuoted.toggle() }
             isEscaped = byte == UInt8(ascii: "\\") && !isEscaped

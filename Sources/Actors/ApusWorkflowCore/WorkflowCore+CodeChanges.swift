@@ -17,7 +17,8 @@ extension WorkflowCore {
     private func hasEnded(_ scope: Node) -> Bool {
         var index = Int(scope.index)
         while index > 0 {
-            let (item, parent) = (items[index], Int(items[index].parent))
+            let item = items[index]
+            let parent = Int(items[index].parent)
             switch (item.component, items[parent].entry?.operation) {
             case (.iteration(let number), .loop(let current, _, let result)?):
                 if number < current || result != nil { return true }

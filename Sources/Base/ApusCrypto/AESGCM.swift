@@ -23,9 +23,9 @@ package struct AESGCM {
             EVP_CIPHER_CTX_free(context)
             ERR_clear_error()
         }
-        let (isSealing, nonce, size) = (
-            expected == nil, [UInt8](repeating: 0, count: 12), Int32(Self.tagBytes)
-        )
+        let isSealing = expected == nil
+        let nonce = [UInt8](repeating: 0, count: 12)
+        let size = Int32(Self.tagBytes)
         var tag = expected ?? [UInt8](repeating: 0, count: Self.tagBytes)
         var output = [UInt8](repeating: 0, count: input.count + Self.tagBytes)
         var written: Int32 = 0

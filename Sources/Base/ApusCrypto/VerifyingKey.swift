@@ -29,7 +29,8 @@ package final class VerifyingKey: @unchecked Sendable {
         defer { ERR_clear_error() }
         let info = DER.sequence(scheme.keyAlgorithm, DER.bitString(raw))
         guard let handle = Self.decode(info, with: { d2i_PUBKEY(nil, $0, $1) }) else { return nil }
-        (self.handle, self.scheme) = (handle, scheme)
+        self.handle = handle
+        self.scheme = scheme
         switch scheme {
         case .rsaPKCS1, .rsaPSS:
             // An exponent of 1 would let anyone forge signatures. The upper limits bound verification time.

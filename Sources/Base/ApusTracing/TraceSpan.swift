@@ -57,7 +57,11 @@ package final class TraceSpan: Sendable {
         return TraceSpan(span, of: tracer, parent: current?.trace, attributes)
     }
 
-    private init(passingOn parent: TraceContext) { (trace, recording, context) = (parent, nil, .topLevel) }
+    private init(passingOn parent: TraceContext) {
+        trace = parent
+        recording = nil
+        context = .topLevel
+    }
 
     private init(
         _ span: any Tracing.Span, of tracer: any Tracer, parent: TraceContext?,
@@ -69,7 +73,8 @@ package final class TraceSpan: Sendable {
             trace = parent ?? TraceContext(unsampled: .random(in: 0 ... .max), .random(in: 0 ... .max))
             context = tracer.context(of: trace)
         } else {
-            (trace, context) = (tracer.trace(of: span.context) ?? parent, span.context)
+            trace = tracer.trace(of: span.context) ?? parent
+            context = span.context
         }
         annotate(attributes)
     }

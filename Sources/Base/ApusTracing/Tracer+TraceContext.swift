@@ -21,7 +21,10 @@ private struct TraceHeaders {
     var parent: String?
     var state: String?
 
-    init(_ trace: TraceContext? = nil) { (parent, state) = (trace?.traceparent, trace?.tracestate) }
+    init(_ trace: TraceContext? = nil) {
+        parent = trace?.traceparent
+        state = trace?.tracestate
+    }
 
     struct Accessor: Injector, Extractor {
         func inject(_ value: String, forKey key: String, into headers: inout TraceHeaders) {

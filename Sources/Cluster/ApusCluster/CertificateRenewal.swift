@@ -24,7 +24,10 @@ actor CertificateRenewal {
     private var now: Timestamp { SystemClock().reading().wall }
 
     init(_ directory: MemberDirectory, _ transport: MeshTransport, maps: MapCache, logger: Logger) {
-        (self.directory, self.transport, self.maps, self.logger) = (directory, transport, maps, logger)
+        self.directory = directory
+        self.transport = transport
+        self.maps = maps
+        self.logger = logger
     }
 
     func start() {
@@ -78,7 +81,8 @@ actor CertificateRenewal {
         if nextKey != nil { logger.warning("\(warning)") }
         let key = try nextKey ?? PrivateKey()
         nextKey = key
-        let (request, me) = (try CertificateRequest(for: key), credentials.identity.node)
+        let request = try CertificateRequest(for: key)
+        let me = credentials.identity.node
         if let issued = try directory.renewCertificate(of: me, request, at: now) {
             return try await install(issued.certificate, issued.authority)
         }

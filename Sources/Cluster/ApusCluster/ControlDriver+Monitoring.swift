@@ -38,7 +38,8 @@ extension ControlDriver {
 
     func reportFailovers() {
         for failover in failovers.takeFailovers(at: EventLoop.now) {
-            let (node, count) = (failover.previousOwner.rawValue, failover.partitions.count)
+            let node = failover.previousOwner.rawValue
+            let count = failover.partitions.count
             let micros = UInt64(clamping: failover.duration.wholeMicroseconds)
             let detectionMillis = failover.detectionTime.wholeMicroseconds / 1_000
             let partitions = failover.partitions.sorted().map { "\($0.rawValue)" }.joined(separator: ",")

@@ -39,7 +39,8 @@ struct ActorCall {
 
     private func submit(_ request: ActorRequest, _ verdict: KindDecision) {
         guard connection.isPending(exchange) else { return }
-        let (port, number) = (connection.port, exchange.number)
+        let port = connection.port
+        let number = exchange.number
         var request = request
         request.context = RequestContext(trace: request.context?.trace ?? exchange.trace)
         if case let reply = request.operation.definition.reply,

@@ -18,7 +18,9 @@ package final class BufferBudget: Sendable {
         let share: Share
 
         init(_ budget: BufferBudget, bytes: Int, share: Share) {
-            (self.budget, self.bytes, self.share) = (budget, bytes, share)
+            self.budget = budget
+            self.bytes = bytes
+            self.share = share
         }
 
         deinit { budget.usedBytes.withLock { $0[share.rawValue] -= bytes } }

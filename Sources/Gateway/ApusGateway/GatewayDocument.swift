@@ -4,6 +4,7 @@ package struct GatewayDocument: Sendable {
     var makeBody: @Sendable () async -> [UInt8]
 
     package init(type: String, make: @escaping @Sendable () async -> [UInt8]) {
-        (self.contentType, self.makeBody) = (type, make)
+        self.contentType = type
+        self.makeBody = make
     }
 }

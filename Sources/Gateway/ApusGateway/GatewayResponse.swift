@@ -17,7 +17,8 @@ struct GatewayResponse {
 
     init(_ page: InspectorPage) {
         self.init(status: .ok, body: page.bytes)
-        (contentType, headers) = (page.contentType, InspectorPage.headers)
+        contentType = page.contentType
+        headers = InspectorPage.headers
     }
 
     init(status: HTTPResponseStatus, body: [UInt8]) {

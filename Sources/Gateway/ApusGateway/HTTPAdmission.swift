@@ -68,7 +68,8 @@ struct HTTPAdmission {
         _ operation: AccessRequest.Operation, at address: ActorAddress,
         then: @escaping (Result<Caller, ActorError>) -> Void
     ) {
-        let (access, credentials) = (gateway.access, exchange.credentials)
+        let access = gateway.access
+        let credentials = exchange.credentials
         let admit = { (verdict: KindDecision) in
             then(
                 Result { () throws(ActorError) in

@@ -191,13 +191,15 @@ struct HTTPRouter {
 
     private func serveBulkCommand() throws(ActorError) {
         guard case .success(.bulkCommand(let name, var search)) = exchange.route else { return }
-        let (steering, identity) = (try exchange.parseCommand(name), try exchange.identity)
+        let steering = try exchange.parseCommand(name)
+        let identity = try exchange.identity
         guard steering.condition == CommandCondition() else {
             throw .badRequest("ifRun and ifMatch apply to one actor; use the actor's path")
         }
         if search.filter.statuses.isEmpty { search.filter.statuses = Set(steering.usualStatuses) }
         search.filter.fields = ["run"]
-        let (credentials, from) = (exchange.credentials, connection.clientAddress)
+        let credentials = exchange.credentials
+        let from = connection.clientAddress
         respondInTask { [gateway, search] (_) throws(ActorError) in
             let page = try await gateway.page(search, for: steering, authenticatedBy: credentials, from: from)
             return await gateway.applyCommand(
@@ -239,7 +241,8 @@ struct HTTPRouter {
         do throws(ActorError) { body = try exchange.payload(field: "body") ?? .null } catch {
             return respond(GatewayResponse(error))
         }
-        let (credentials, from) = (exchange.credentials, connection.clientAddress)
+        let credentials = exchange.credentials
+        let from = connection.clientAddress
         respondInTask { [gateway] (_) throws(ActorError) in
             try await gateway.administer(
                 command, authenticatedBy: credentials, from: from, isChange: isChange, needs: scope

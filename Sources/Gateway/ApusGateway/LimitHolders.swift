@@ -46,7 +46,8 @@ enum LimitHolders {
         else { return nil }
         if let task = limit["task"], let name = task["name"]?.string, limit["override"] == nil {
             guard task["slots"]?.integer != 0 else { return "No worker is connected for task \"\(name)\"." }
-            let (running, slots) = (task["running"]?.integer ?? 0, task["slots"]?.integer ?? 0)
+            let running = task["running"]?.integer ?? 0
+            let slots = task["slots"]?.integer ?? 0
             return "The workers of task \"\(name)\" have \(running) of \(slots) slots in use."
         }
         var facts: [String] = []

@@ -60,7 +60,8 @@ struct RequestHeaders {
 extension String {
     /// Tests for a prefix, ignoring ASCII case. `prefix` must be lowercase.
     func starts(withLowercase prefix: String) -> Bool {
-        var (text, prefix) = (self, prefix)
+        var text = self
+        var prefix = prefix
         return text.withUTF8 { bytes in
             prefix.withUTF8 { wanted in
                 bytes.starts(with: wanted) { (byte: UInt8, lowercase: UInt8) in

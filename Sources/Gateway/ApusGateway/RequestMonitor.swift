@@ -18,14 +18,17 @@ final class RequestMonitor: Sendable {
     private let series = Mutex<[String: Series]>([:])
 
     init(_ service: any ActorService, _ configuration: GatewayConfiguration) {
-        (self.service, tracer, observer) = (service, configuration.tracer, configuration.latencyObserver)
+        self.service = service
+        tracer = configuration.tracer
+        observer = configuration.latencyObserver
     }
 
     func submit(
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> RequestToken {
         var request = request
-        let (operation, start) = (request.monitoredOperation, NIODeadline.now())
+        let operation = request.monitoredOperation
+        let start = NIODeadline.now()
         let span = tracer.flatMap {
             TraceSpan.start(operation, kind: .server, tracer: $0, parent: request.trace) {
                 $0.setActor(request.target)

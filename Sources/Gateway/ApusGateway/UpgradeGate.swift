@@ -95,7 +95,8 @@ final class UpgradeGate: ChannelInboundHandler, RemovableChannelHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch unwrapInboundIn(data) {
         case .head(let head) where Self.requestsUpgrade(head):
-            (isUpgradeRequested, isRequestComplete) = (true, false)
+            isUpgradeRequested = true
+            isRequestComplete = false
             // Do not upgrade a request with a body. NIO's handler would wait forever if the body never
             // arrived.
             guard !Self.hasBody(head) else { break }

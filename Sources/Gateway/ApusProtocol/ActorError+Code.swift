@@ -34,8 +34,11 @@ extension ActorError {
 
         init(_ fullName: String, _ httpStatus: Int, retry: Retry = .never, _ remedy: String) {
             let parts = fullName.split(separator: ".").map(String.init)
-            (group, name) = (parts[0], parts[1])
-            (self.httpStatus, self.retry, self.remedy) = (httpStatus, retry, remedy)
+            group = parts[0]
+            name = parts[1]
+            self.httpStatus = httpStatus
+            self.retry = retry
+            self.remedy = remedy
         }
 
         /// Creates a code that is not in the catalogue, such as one from user code or a newer release.
@@ -43,8 +46,11 @@ extension ActorError {
             let statuses = [
                 "user": 422, "node": 503, "internal": 500, "access": 409, "backup": 409, "cluster": 409,
             ]
-            (self.group, self.name, remedy) = (group, name, nil)
-            (httpStatus, retry) = (statuses[group] ?? 400, group == "node" ? .shortly : .never)
+            self.group = group
+            self.name = name
+            remedy = nil
+            httpStatus = statuses[group] ?? 400
+            retry = group == "node" ? .shortly : .never
         }
 
         private static let byName = Dictionary(all.map { ($0.description, $0) }) { first, _ in first }

@@ -14,7 +14,8 @@ package struct ActorMirror: Hashable, Sendable {
 
     /// Applies a change event. A malformed event throws and changes nothing.
     package mutating func applyChange(_ event: Payload) throws(JSONError) {
-        let (members, unreadable) = (try event.allMembers(), JSONError(reason: .syntax, offset: 0))
+        let members = try event.allMembers()
+        let unreadable = JSONError(reason: .syntax, offset: 0)
         guard let actor = members["actor"], let changed = members["entries"]?.elements,
             let retained = members["retained"]?.elements
         else { throw unreadable }
@@ -25,7 +26,8 @@ package struct ActorMirror: Hashable, Sendable {
         }
         let sequences = changed.compactMap { $0["sequence"]?.integer }
         guard sequences.count == changed.count else { throw unreadable }
-        (document, isPartial) = (actor == .null ? nil : actor, members["more"]?.boolean ?? false)
+        document = actor == .null ? nil : actor
+        isPartial = members["more"]?.boolean ?? false
         entries = entries.filter { kept.contains($0.key) }.merging(zip(sequences, changed)) { $1 }
     }
 }

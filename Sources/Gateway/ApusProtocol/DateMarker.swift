@@ -22,7 +22,8 @@ package enum DateMarker {
     /// count toward size limits. They are subtracted only if the JSON exceeds `limit`, which avoids a scan.
     package static func unmarkedByteCount(of json: [UInt8], ifOver limit: Int) -> Int {
         guard json.count > limit else { return json.count }
-        var (index, marks) = (0, 0)
+        var index = 0
+        var marks = 0
         let span = json.span
         while index < span.count {
             if span[index] == UInt8(ascii: "\"") {
@@ -37,7 +38,10 @@ package enum DateMarker {
 
     /// Replaces the marked dates in well-formed JSON with strings such as `"2026-07-01T09:00:00.250Z"`.
     package static func asText(_ json: [UInt8]) -> [UInt8] {
-        var (text, copied, index, number) = ([UInt8](), 0, 0, 0)
+        var text = [UInt8]()
+        var copied = 0
+        var index = 0
+        var number = 0
         let span = json.span
         while index < span.count {
             switch span[index] {

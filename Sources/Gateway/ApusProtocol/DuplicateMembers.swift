@@ -9,7 +9,8 @@ package enum DuplicateMembers {
     package static func first(in json: borrowing Span<UInt8>) -> JSONError? {
         // `names` is a stack of the member names of all enclosing objects. `starts` has the index of each
         // object's first name.
-        var (names, starts) = ([Range<Int>](), [Int]())
+        var names = [Range<Int>]()
+        var starts = [Int]()
         var index = 0
         while index < json.count {
             switch json[index] {

@@ -52,7 +52,8 @@ package struct LatencyMetric: Hashable, Sendable {
     package let labelName: String?
 
     private init(_ name: String, _ kind: NodeMetric.Kind, _ help: String, label: String? = nil) {
-        (template, labelName) = (NodeMetric(name, kind, help, 0), label)
+        template = NodeMetric(name, kind, help, 0)
+        labelName = label
     }
 
     /// Returns one series for each label value.

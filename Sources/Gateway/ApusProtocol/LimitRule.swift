@@ -8,7 +8,8 @@ package struct LimitRule: Hashable, Sendable {
         package var periodMicros: UInt64
 
         package init(count: UInt64, periodMicros: UInt64) {
-            (self.count, self.periodMicros) = (count, periodMicros)
+            self.count = count
+            self.periodMicros = periodMicros
         }
     }
 
@@ -24,7 +25,8 @@ package struct LimitRule: Hashable, Sendable {
     package var rate: Rate? { rates.first }
 
     package init(concurrency: UInt64? = nil, rate: Rate? = nil) {
-        (self.concurrency, rates) = (concurrency, rate.map { [$0] } ?? [])
+        self.concurrency = concurrency
+        rates = rate.map { [$0] } ?? []
     }
 
     package var isEmpty: Bool { concurrency == nil && rate == nil }
@@ -85,7 +87,8 @@ package struct LimitRule: Hashable, Sendable {
 
     package var document: LimitDocument.Rule {
         LimitDocument.Rule {
-            ($0.concurrency, $0.rate) = (concurrency, rate?.count)
+            $0.concurrency = concurrency
+            $0.rate = rate?.count
             $0.periodSeconds = rate.map { Double($0.periodMicros) / 1e6 }
             $0.otherRates = rates.count < 2 ? nil : rates.dropFirst().map { LimitRule(rate: $0).document }
         }

@@ -15,9 +15,12 @@ package struct LoadDocument: Hashable, Sendable, Codable {
         package var bytesPerSecond: Double
 
         package init(partition: UInt32, node: UInt64, requests: Double, records: Double, bytes: Double) {
-            (self.partition, self.node) = (partition, node)
+            self.partition = partition
+            self.node = node
             let rates = [requests, records, bytes].map { ($0 * 100).rounded() / 100 }
-            (requestsPerSecond, recordsPerSecond, bytesPerSecond) = (rates[0], rates[1], rates[2])
+            requestsPerSecond = rates[0]
+            recordsPerSecond = rates[1]
+            bytesPerSecond = rates[2]
         }
 
         /// The combined request and record rate, by which entries are ranked.
@@ -28,7 +31,8 @@ package struct LoadDocument: Hashable, Sendable, Codable {
     package var partitions: [Entry]
 
     package init(actors: [Entry] = [], partitions: [Entry] = []) {
-        (self.actors, self.partitions) = (actors, partitions)
+        self.actors = actors
+        self.partitions = partitions
     }
 
     /// Merges documents, and keeps the `limit` busiest actors and partitions in descending order of load.

@@ -25,7 +25,10 @@ package struct NodeMetric: Hashable, Sendable {
         _ name: String, _ kind: Kind, _ help: String, _ value: Double,
         labels: KeyValuePairs<String, String> = [:]
     ) {
-        (self.name, self.kind, self.help, self.value) = (name, kind, help, value)
+        self.name = name
+        self.kind = kind
+        self.help = help
+        self.value = value
         self.labels = labels.map { Label(name: $0.key, value: $0.value) }
     }
 
@@ -61,7 +64,8 @@ package struct NodeMetric: Hashable, Sendable {
         let suffix = "\(Self.text(labels)) \(Self.formatted(value))\n"
         guard let histogram else { return name + suffix }
         let bounds = LatencyHistogram.boundsMicros.map { Double($0) / 1e6 } + [.infinity]
-        var (text, count) = ("", 0 as UInt64)
+        var text = ""
+        var count = 0 as UInt64
         for (bound, own) in zip(bounds, histogram.counts) {
             count += own
             let bucket = labels + [Label(name: "le", value: Self.formatted(bound))]

@@ -34,7 +34,8 @@ package enum Quantity {
         let expected: String = "expected a duration such as 90s, 15m, 1h or 2d"
         guard let (count, unit) = split(text) else { throw Problem(description: expected) }
         guard unit != "M" else {
-            let (months, minutes) = (spelling(of: count * 30 * 86_400), spelling(of: count * 60))
+            let months = spelling(of: count * 30 * 86_400)
+            let minutes = spelling(of: count * 60)
             throw Problem(
                 description: "M is ambiguous; write \(months ?? "180d") for months or \(minutes ?? "6m") for "
                     + "minutes")

@@ -9,7 +9,10 @@ package struct RawRequest: Hashable, Sendable {
     package var body: [UInt8]
 
     package init(method: String, target: String, headers: [RawHeader] = [], body: [UInt8] = []) {
-        (self.method, self.target, self.headers, self.body) = (method, target, headers, body)
+        self.method = method
+        self.target = target
+        self.headers = headers
+        self.body = body
     }
 
     /// The decoded, non-empty segments of a target's path, or nil if one is not percent-encoded UTF-8.

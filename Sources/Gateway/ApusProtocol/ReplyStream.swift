@@ -38,7 +38,10 @@ package struct RawHeader: Hashable, Sendable {
     package var name: String
     package var value: String
 
-    package init(_ name: String, _ value: String) { (self.name, self.value) = (name, value) }
+    package init(_ name: String, _ value: String) {
+        self.name = name
+        self.value = value
+    }
 }
 
 /// How much of a streamed reply has been delivered. This determines whether the request can be retried.
@@ -81,7 +84,8 @@ package struct StreamStart: Hashable, Sendable {
     package var position: String?
 
     package init(credit: Int = windowBytes, position: String? = nil) {
-        (self.credit, self.position) = (credit, position)
+        self.credit = credit
+        self.position = position
     }
 }
 

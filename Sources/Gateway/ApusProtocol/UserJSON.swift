@@ -15,7 +15,8 @@ package enum UserJSON {
         default: return bytes
         }
         let units = stride(from: 0, to: bytes.count, by: 2).map { index in
-            let (first, second) = (UInt16(bytes[index]), UInt16(bytes[index + 1]))
+            let first = UInt16(bytes[index])
+            let second = UInt16(bytes[index + 1])
             return isLittle ? second << 8 | first : first << 8 | second
         }
         let text = String(validating: units.first == 0xFEFF ? units[1...] : units[...], as: UTF16.self)

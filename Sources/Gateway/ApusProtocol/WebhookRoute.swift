@@ -11,7 +11,9 @@ package struct WebhookRoute: Sendable {
         package var blobs: [BlobContent] = []
 
         package init(key: ActorKey, body: Payload, eventID: String) {
-            (self.key, self.body, self.eventID) = (key, body, eventID)
+            self.key = key
+            self.body = body
+            self.eventID = eventID
         }
     }
 
@@ -22,7 +24,9 @@ package struct WebhookRoute: Sendable {
         package var body: [UInt8]
 
         package init(status: Int, headers: [RawHeader], body: [UInt8]) {
-            (self.status, self.headers, self.body) = (status, headers, body)
+            self.status = status
+            self.headers = headers
+            self.body = body
         }
     }
 
@@ -49,8 +53,12 @@ package struct WebhookRoute: Sendable {
         kind: ActorKind, name: String, queue: String, scheme: SignatureScheme?, acceptsClients: Bool,
         handle: @escaping @Sendable (RawRequest) async throws -> Outcome
     ) {
-        (self.kind, self.name, self.queue) = (kind, name, queue)
-        (self.scheme, self.acceptsClients, self.handle) = (scheme, acceptsClients, handle)
+        self.kind = kind
+        self.name = name
+        self.queue = queue
+        self.scheme = scheme
+        self.acceptsClients = acceptsClients
+        self.handle = handle
     }
 
     package var path: String { "/webhooks/\(kind.name)/\(ActorKey.percentEncoded(name))" }

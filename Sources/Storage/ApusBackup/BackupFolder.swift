@@ -156,7 +156,8 @@ package struct BackupFolder: Sendable {
             }
         }
         let expired = Set(all.filter { $0.manifest.cluster == cluster }.dropLast(count).map(\.name))
-        var (used, released) = (Set<String>(), Set<String>())
+        var used = Set<String>()
+        var released = Set<String>()
         for (name, manifest) in all {
             let files = manifest.files
             if expired.contains(name) { released.formUnion(files) } else { used.formUnion(files) }

@@ -27,14 +27,14 @@ struct AWSProfile: Sendable {
         let names: Set<String> = Set(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].compactMap { environment[$0] })
         // The versions of the AWS CLI disagree about which variable takes precedence.
         guard names.count <= 1 else { throw .ended("AWS_PROFILE and AWS_DEFAULT_PROFILE differ; unset one") }
-        (name, isSelected) = (names.first ?? "default", !names.isEmpty)
+        name = names.first ?? "default"
+        isSelected = !names.isEmpty
         let folder = environment["HOME"].map { $0 + "/.aws/" }
         configuration = Self.sections(of: environment["AWS_CONFIG_FILE"] ?? folder.map { $0 + "config" })
         let named = credentialsFile ?? environment["AWS_SHARED_CREDENTIALS_FILE"]
         let stored: Sections = Self.sections(of: named ?? folder.map { $0 + "credentials" })
-        let (settings, credentials) = (
-            configuration["profile \(name)"] ?? configuration[name], stored[name] ?? stored["profile \(name)"]
-        )
+        let settings = configuration["profile \(name)"] ?? configuration[name]
+        let credentials = stored[name] ?? stored["profile \(name)"]
         isMissing = name != "default" && !configuration.isEmpty && settings == nil && credentials == nil
         values = settings ?? [:]
         // Drop the configuration file's credentials, so that values from the two files are never mixed.
@@ -105,7 +105,8 @@ struct AWSProfile: Sendable {
             if line.hasPrefix("[") {
                 section = line.dropFirst().prefix { $0 != "]" }.split { " \t\"'".contains($0) }
                     .joined(separator: " ")
-                (sections[section], parent) = (sections[section] ?? [:], nil)
+                sections[section] = sections[section] ?? [:]
+                parent = nil
             } else if !"#;".contains(line.first ?? "#"), let mark = line.firstIndex(where: "=:".contains) {
                 let name: String = line[..<mark].trimmingCharacters(in: padding).lowercased()
                 let value: String = line[mark...].dropFirst().trimmingCharacters(in: padding)

@@ -13,7 +13,8 @@ actor S3CredentialCache {
 
     /// Creates the cache. Throws if no credential source is configured correctly. Sends no network requests.
     init(file: String?, environment: [String: String]) throws(OperatorFailure) {
-        (self.file, self.environment) = (file, environment)
+        self.file = file
+        self.environment = environment
         _ = try S3CredentialSource.select(file: file, environment: environment)
     }
 
@@ -37,7 +38,8 @@ actor S3CredentialCache {
         defer { renewalTask = nil }
         let key = try await S3CredentialSource.select(file: file, environment: environment).load(
             environment: environment)
-        (cached, renewAt) = (key, now + max(10, key.expiry.map { $0.timeIntervalSince(now) / 2 } ?? 300))
+        cached = key
+        renewAt = now + max(10, key.expiry.map { $0.timeIntervalSince(now) / 2 } ?? 300)
         return key
     }
 }

@@ -99,7 +99,8 @@ enum S3CredentialSource: Sendable, Equatable {
 
     private static func send(_ call: HTTPCall, _ environment: [String: String]) async throws -> [UInt8] {
         var call = call
-        (call.timeout, call.answerBytesMax) = (.seconds(10), 64 << 10)
+        call.timeout = .seconds(10)
+        call.answerBytesMax = 64 << 10
         let transport = HTTPTransport(environment: environment)
         defer { withExtendedLifetime(transport) {} }
         let response: HTTPAnswer

@@ -95,9 +95,8 @@ struct S3Store: BackupStore {
                 // Resend an unanswered request soon, and wait longer each time. Sending the body counts as
                 // idle time, so allow for a slow link.
                 let sending = Duration.seconds(Double(body.count) / 131_072)
-                (call.idleTimeout, call.timeout) = (
-                    .seconds(3) + waited * 8 + sending, .seconds(300) + sending
-                )
+                call.idleTimeout = .seconds(3) + waited * 8 + sending
+                call.timeout = .seconds(300) + sending
                 let response = try await transport.perform(call)
                 guard waited < Self.retryPeriod else { return response }
                 if !response.isTemporaryAWSError {
@@ -111,7 +110,8 @@ struct S3Store: BackupStore {
                 }
             }
             do { try await sleep(pause) } catch { throw .ended("the request for \(location) was cancelled") }
-            (waited, backoff) = (waited + pause, min(backoff * 2, .seconds(15)))
+            waited = waited + pause
+            backoff = min(backoff * 2, .seconds(15))
         }
     }
 

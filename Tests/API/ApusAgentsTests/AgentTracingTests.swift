@@ -20,7 +20,8 @@ struct AgentTracingTests {
         let calls =
             ScriptedModel.Reply.call("weather", ["city": "Atlantis"]) + .call("note", ["value": "Lisbon"])
             + .call("refund", ["value": 7])
-        let (script, tracer) = (ScriptedModel(calls, .text("Porto.")), RecordingTracer())
+        let script = ScriptedModel(calls, .text("Porto."))
+        let tracer = RecordingTracer()
         script.fail(with: ModelError(.rateLimited, "Faro"))
         let node = try await withTracer(tracer) { try await TestNode(model: NamedModel(script: script)) }
         try await node.ask("Braga")

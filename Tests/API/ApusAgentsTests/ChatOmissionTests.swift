@@ -49,7 +49,8 @@ struct ChatOmissionTests {
         }
         let node = try await TestNode(model: model)
         let contract = try await node.upload("application/pdf")
-        let (old, new) = (try await node.upload("image/png"), try await node.upload("image/png"))
+        let old = try await node.upload("image/png")
+        let new = try await node.upload("image/png")
         try await node.ask(Prompt("Read", files: [contract]))
         try await node.ask(Prompt("Look", files: [old, new]))
         let exchange = try await node.ask(Prompt("Again", files: [old]))
@@ -80,7 +81,8 @@ struct ChatOmissionTests {
         let node = try await TestNode(model: AnthropicModel("m", baseURL: server.url)) {
             $0.chatOptions.compaction = Compaction(thresholdTokens: 1_000)
         }
-        let (kept, deleted) = (try await node.upload("text/plain"), try await node.upload("text/plain"))
+        let kept = try await node.upload("text/plain")
+        let deleted = try await node.upload("text/plain")
         let archive = try await node.chat.blobs.store([0x50, 0x4B, 0], contentType: "application/zip")
         let first = try await node.ask(Prompt("Read", files: [kept, deleted, archive]))
         #expect(first.answer.omissions?.map(\.blobIDs) == [[archive.id]])

@@ -23,10 +23,15 @@ struct UIReader {
     var content: [Part] { parts.filter { $0.type != "step-start" } }
     var awaitedApproval: String? { parts.first { $0.state == "approval-requested" }?.callID }
 
-    mutating func restart() { (parts, openPartIndices, types) = ([], [:], []) }
+    mutating func restart() {
+        parts = []
+        openPartIndices = [:]
+        types = []
+    }
 
     mutating func apply(_ chunk: RawJSON) throws {
-        let (type, id) = (chunk["type"]?.string ?? "", chunk["id"]?.string ?? "")
+        let type = chunk["type"]?.string ?? ""
+        let id = chunk["id"]?.string ?? ""
         types.append(type)
         switch type {
         case "start", "finish-step", "finish", "abort", "error", "message-metadata": break

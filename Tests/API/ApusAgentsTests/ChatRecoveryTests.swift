@@ -25,7 +25,8 @@ struct ChatRecoveryTests {
     func abnormalEndRunsNoTools(reason: ModelResponse.FinishReason) async throws {
         let model = AlteringModel(model: ScriptedModel(.call("note", ["value": "x"]), .text("Cu"))) {
             response, _ in
-            (response.finishReason, response.usage.reasoningTokens) = (reason, 1)
+            response.finishReason = reason
+            response.usage.reasoningTokens = 1
         }
         let exchange = try await TestNode(model: model).ask("Go")
         #expect(exchange.toolUses.map(\.state) == [.failed])
@@ -201,7 +202,8 @@ struct ChatRecoveryTests {
                     response.message.parts = [
                         .opaque(ProviderFields(provider: "anthropic", json: ["type": "server_tool_use"]))
                     ]
-                    (response.finishReason, response.isPaused) = (.other, true)
+                    response.finishReason = .other
+                    response.isPaused = true
                 } else if request.messages.count == 2, !request.tools.isEmpty {
                     response.message.parts = [
                         .toolCall(ToolCall(id: "1", name: "ask", arguments: #"{"task":"Go"}"#))
@@ -246,9 +248,8 @@ struct ChatRecoveryTests {
 
     @Test("A fallback model answers, and a retry of a failed answer does not repeat its tools")
     func fallsBackAndRetriesWithoutRepeatingTools() async throws {
-        let (first, second) = (
-            ScriptedModel { _ in .text("Done.") }, ScriptedModel(.call("note", ["value": "x"]))
-        )
+        let first = ScriptedModel { _ in .text("Done.") }
+        let second = ScriptedModel(.call("note", ["value": "x"]))
         first.fail(with: ModelError(.quotaExceeded, "no credit", status: 402), times: 2)
         let node = try await TestNode(model: first) { $0.chatOptions.model.fallbacks = [second] }
         #expect(try await node.ask(Prompt("Go", id: "m")).answer.status == .failed)

@@ -61,9 +61,9 @@ struct ChatWaitTests {
         }
         let effects = Effects()
         let node = try await TestNode(model: model) {
-            ($0.effects, $0.chatOptions.timeout, $0.chatOptions.model.silence) = (
-                effects, .minutes(10), .days(1)
-            )
+            $0.effects = effects
+            $0.chatOptions.timeout = .minutes(10)
+            $0.chatOptions.model.silence = .days(1)
         }
         if place == "stream" { model.stall(afterWords: 1) }
         if place == "retry" { model.fail(with: quota) }

@@ -64,7 +64,8 @@ struct DelegationTests {
         try await node.advance(by: .minutes(4))
         let exchange = try #require(try await node.client.lead("m").transcript(nil).first)
         #expect(exchange.toolUses.map(\.output) == ["Because."])
-        let (total, share) = (exchange.answer.usage, try await node.client.expert("ann").usage())
+        let total = exchange.answer.usage
+        let share = try await node.client.expert("ann").usage()
         #expect(share.steps == 2 && total.steps == 4 && total.attempts == 4)
         #expect(share.totalTokens > 0 && total.totalTokens > share.totalTokens)
     }
@@ -145,7 +146,8 @@ struct DelegationTests {
         "A grant is settled when the caller restarts or the sub-agent is cancelled", arguments: [true, false])
     func lostSubAgentsGrantIsSettled(restarts: Bool) async throws {
         let (node, _) = try await runUntilApproval(of: 1)
-        let (lead, expert) = (node.client.lead("m"), node.client.expert("ann"))
+        let lead = node.client.lead("m")
+        let expert = node.client.expert("ann")
         if restarts {
             try await lead.steer(.restart(input: nil))
         } else {

@@ -22,7 +22,8 @@ private struct GeneratedChat {
 
     init(api: String, compacts: Bool) async throws {
         var configuration = ScriptedModelServer.Configuration()
-        (configuration.imagesMax, configuration.enforcesMistralRules) = (Self.imagesMax, api == "mistral")
+        configuration.imagesMax = Self.imagesMax
+        configuration.enforcesMistralRules = api == "mistral"
         server = try await ScriptedModelServer.start(configuration: configuration, responder: Self.reply)
         let model: any ChatModel =
             switch api {
@@ -60,7 +61,8 @@ private struct GeneratedChat {
 
     mutating func perform(_ operation: Operation, random: inout some RandomNumberGenerator) async throws {
         log.append("\(operation)")
-        let (id, fact) = ("p\(log.count)", "FACT\(log.count)x")
+        let id = "p\(log.count)"
+        let fact = "FACT\(log.count)x"
         let earlier = try await node.chat.transcript(nil).filter { !$0.prompt.hasSuffix("stall") }
             .randomElement(using: &random)?.answer.id
         var prompt = Prompt("\(fact) \(operation)", id: id)

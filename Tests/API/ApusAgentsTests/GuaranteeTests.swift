@@ -90,9 +90,8 @@ struct GuaranteeTests {
             }
             let reader = try await answer(scenario)
             try await scenario.node.settle()
-            let (hasCrashed, when) = (
-                plan.isReached, Comment(rawValue: "with a crash after record \(records)")
-            )
+            let hasCrashed = plan.isReached
+            let when = Comment(rawValue: "with a crash after record \(records)")
             check(reader, try await scenario.verify(reader, when), when)
             guard hasCrashed else { return #expect(records > 5) }
         }

@@ -31,7 +31,8 @@ struct RouteTests {
             $0.messages.last == .user("Go") ? .call("refund", ["value": 100]) : .text("Fine.")
         }
         let node = try await TestNode(model: model)
-        let (page, edit) = (ChatPage(node), ChatPage.submission("b", "Edited"))
+        let page = ChatPage(node)
+        let edit = ChatPage.submission("b", "Edited")
         for body in [
             ChatPage.submission("a", "Go"), ChatPage.submission("b", "Hi"), ChatPage.submission("c", "Bye"),
             edit.merging(["messageId": "b"]), edit.merging(["trigger": "regenerate-message"]),

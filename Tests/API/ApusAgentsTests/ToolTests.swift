@@ -11,7 +11,8 @@ struct ToolTests {
         var calls =
             ScriptedModel.Reply.call("weather", ["city": "Atlantis"]) + .call("weather", ["town": "Rome"])
         calls = calls + .call("note", ["value": "bad"]) + .call("refund", ["value": 13]) + .call("fly")
-        let (model, effects) = (ScriptedModel(calls, .text("Sorry.")), Effects())
+        let model = ScriptedModel(calls, .text("Sorry."))
+        let effects = Effects()
         let node = try await TestNode(model: model) { $0.effects = effects }
         let exchange = try await node.ask("Go")
         let expected = [
@@ -50,7 +51,8 @@ struct ToolTests {
 
     @Test("A workflow tool sleeps for days, and a stop compensates it", arguments: [false, true])
     func sleepingToolIsCompensatedOnStop(stops: Bool) async throws {
-        let (model, effects) = (ScriptedModel(.call("refund", ["value": 7]), .text("Paid.")), Effects())
+        let model = ScriptedModel(.call("refund", ["value": 7]), .text("Paid."))
+        let effects = Effects()
         let node = try await TestNode(model: model) { $0.effects = effects }
         try await node.ask(Prompt("Go", id: "m"))
         try await node.advance(by: .days(2))
@@ -64,7 +66,8 @@ struct ToolTests {
     @Test("Each call waits for its own decision, across hibernation")
     func eachCallAwaitsItsDecision() async throws {
         let calls = ScriptedModel.Reply.call("refund", ["value": 100]) + .call("refund", ["value": 200])
-        let (model, effects) = (ScriptedModel(calls, .text("Done.")), Effects())
+        let model = ScriptedModel(calls, .text("Done."))
+        let effects = Effects()
         let node = try await TestNode(model: model) { $0.effects = effects }
         let ids = try await node.ask(Prompt("Go", id: "m")).toolUses.map(\.id)
         try await node.advance(by: .days(30))

@@ -50,13 +50,15 @@ struct WriteCostTests {
             try await node.settle()
             messages.append(try sizes(of: records.withLock { exchange(&$0, with: []) }))
         }
-        let (early, late) = (medians(messages[4..<15]), medians(messages.suffix(11)))
+        let early = medians(messages[4..<15])
+        let late = medians(messages.suffix(11))
         let report = late.keys.sorted().map { "\($0): \(early[$0] ?? 0) -> \(late[$0] ?? 0)" }
         print("bytes of messages 10 and \(messages.count - 5): \(report.joined(separator: ", "))")
         // A message late in the conversation costs slightly more, because it also deletes old history and
         // streams, and its sequence numbers have more digits.
         let deletions = late.filter { $0.key.hasPrefix("delete") }.map { $0.value - (early[$0.key] ?? 0) }
-        let (before, after) = (try #require(early["total"]), try #require(late["total"]))
+        let before = try #require(early["total"])
+        let after = try #require(late["total"])
         #expect(deletions.reduce(0, +) < before / 20)
         #expect(after - deletions.reduce(0, +) < before + before / 20)
     }

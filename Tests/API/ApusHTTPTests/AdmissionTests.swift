@@ -14,7 +14,9 @@ struct AdmissionTests {
     /// Simulates 60 seconds of requests with a timeout of 30 seconds.
     private func simulate(arrivalsPerTick: Int, serviceTicks: Int, limitMax: Int) -> Outcome {
         var admission = Admission(limitMax: limitMax)
-        var (outcome, endings, pools) = (Outcome(), [Int: [Int]](), [Int: Int]())
+        var outcome = Outcome()
+        var endings = [Int: [Int]]()
+        var pools = [Int: Int]()
         for now in 0..<600 {
             var decisions = admission.tick()
             for pool in endings.removeValue(forKey: now) ?? [] {

@@ -34,13 +34,15 @@ struct SecureListenerTests {
 
     @Test("The listener reloads a renewed certificate and ignores invalid files")
     func listenerReloadsCertificate() async throws {
-        let (first, second) = (try TestCertificate(), try TestCertificate())
+        let first = try TestCertificate()
+        let second = try TestCertificate()
         defer { for identity in [first, second] { identity.deleteFiles() } }
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent(
             "apus-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(at: folder) }
-        let (chain, key) = (folder.path + "/chain.pem", folder.path + "/key.pem")
+        let chain = folder.path + "/chain.pem"
+        let key = folder.path + "/key.pem"
         func put(_ identity: TestCertificate) throws {
             for (from, to) in [(identity.file, chain), (identity.keyFile, key)] {
                 try Data(contentsOf: URL(fileURLWithPath: from)).write(
@@ -61,7 +63,8 @@ struct SecureListenerTests {
             ("ECDHE-ECDSA-AES128-GCM-SHA256", true), ("ECDHE-ECDSA-AES128-SHA", false),
         ] {
             var tls = TLSConfiguration.client(caFile: first.file)
-            (tls.maximumTLSVersion, tls.cipherSuites) = (.tlsv12, cipher)
+            tls.maximumTLSVersion = .tlsv12
+            tls.cipherSuites = cipher
             var settings = HTTPClient.Configuration(tlsConfiguration: tls)
             settings.connectionPool.retryConnectionEstablishment = false
             let client = HTTPClient(
@@ -130,7 +133,8 @@ struct SecureListenerTests {
 
     @Test("Errors identify unusable certificate and key files")
     func reportsUnusableFiles() throws {
-        let (one, other) = (try TestCertificate(), try TestCertificate())
+        let one = try TestCertificate()
+        let other = try TestCertificate()
         let foreign = one.keyFile + ".ed448"
         try writeMismatchedKey(to: foreign)
         defer {

@@ -42,7 +42,8 @@ struct StreamTests {
 
     @Test("A body that is larger than the buffers reaches a late reader whole, in bounded chunks")
     func lateReaderReceivesWholeBody() async throws {
-        let (block, count) = ([UInt8](repeating: 7, count: 1 << 20), 12)
+        let block = [UInt8](repeating: 7, count: 1 << 20)
+        let count = 12
         try await withServer { _, response in
             try await response.start()
             for _ in 0..<count { try await response.write(block) }

@@ -93,7 +93,8 @@ struct AuthorizeTests {
             dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
         var lab = Fixture(port: 0)
-        (configuration.gateway.access.callerRate, configuration.gateway.access.actorRate) = (rate, actorRate)
+        configuration.gateway.access.callerRate = rate
+        configuration.gateway.access.actorRate = actorRate
         try configuration.gateway.access.require(operatorToken: #require(lab.tokens["operator"]))
         let node = try await Node.start(
             House(), configuration: configuration,

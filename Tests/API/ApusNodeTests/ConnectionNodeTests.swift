@@ -76,7 +76,8 @@ struct ConnectionNodeTests {
     @Test("Tokens name the users and signals write nothing")
     func tokensNameTheUsersAndSignalsWriteNothing() async throws {
         try await withNode { node in
-            let (ann, bob) = (try await client("ann", of: node), try await client("bob", of: node))
+            let ann = try await client("ann", of: node)
+            let bob = try await client("bob", of: node)
             let eve = try await client("eve", of: node)
             let anns = try await ann.room("a").openConnection()
             let bobs = try await bob.room("a").openConnection()
@@ -99,7 +100,8 @@ struct ConnectionNodeTests {
             #expect(try await signals.next()?.user == "ann")
             // The signal must not write a record. Allow one if the actor has hibernated in the meantime,
             // which can happen on a slow machine.
-            let (after, description) = (try await records(), try await send(.GET, "/actors/room/a", to: node))
+            let after = try await records()
+            let description = try await send(.GET, "/actors/room/a", to: node)
             #expect(after == before || description.contains(#""awake":false"#))
 
             let page = try await send(.GET, "/v2/actors/room/a/connections?limit=1", to: node)

@@ -90,7 +90,8 @@ struct DeployCheckTests {
             #expect(try await eventually { try await client.shelf(key).snapshot().run?.status == "waiting" })
         }
         await client.close()
-        let (backups, copy) = ("\(directory)/backups", "\(directory)/copy")
+        let backups = "\(directory)/backups"
+        let copy = "\(directory)/copy"
         try await copyData(of: node, through: backups, to: copy)
         try await node.stop()
 
@@ -100,7 +101,8 @@ struct DeployCheckTests {
             var check = DeployCheck(cluster: "\(ClusterID(high: 1, low: 2))", kinds: [])
             check.files = try FileManager.default.subpathsOfDirectory(atPath: copy)
                 .filter { $0.hasSuffix(".db") }.map { "\(copy)/\($0)" }
-            (check.isRollback, check.accepted) = (isRollback, accept)
+            check.isRollback = isRollback
+            check.accepted = accept
             try await check.run(with: registry)
             return check
         }

@@ -65,7 +65,8 @@ struct JWTTests {
         _ issuer: JWTIssuer, download: @escaping KeySetDownload = { _ in [] }
     ) async throws -> TrustedIssuers {
         var timing = TrustedIssuers.Timing()
-        (timing.intervalMin, timing.recheckInterval) = (.milliseconds(1), .seconds(3_600))
+        timing.intervalMin = .milliseconds(1)
+        timing.recheckInterval = .seconds(3_600)
         return try await TrustedIssuers([issuer], timing: timing, logger: logger, download: download)
     }
 
@@ -75,7 +76,8 @@ struct JWTTests {
         let provider = try await StubHTTPServer { try await $1.send(body: Array(fixtures.keySet.utf8)) }
         var configuration = ApusNode.Configuration(data: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.data) }
-        (configuration.operatorToken, configuration.logger) = (String(repeating: "k", count: 40), Self.logger)
+        configuration.operatorToken = String(repeating: "k", count: 40)
+        configuration.logger = Self.logger
         configuration.jwtIssuers = [
             Self.issuer(.jwks(url: provider.url + "/keys")), Self.issuer(.secret(fixtures.secret)),
         ]

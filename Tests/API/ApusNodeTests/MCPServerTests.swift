@@ -53,7 +53,8 @@ struct MCPServerTests {
     ) async throws {
         var configuration = ApusNode.Configuration(data: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.data) }
-        (configuration.mcpKinds, configuration.operatorToken) = (kinds, Self.operatorToken)
+        configuration.mcpKinds = kinds
+        configuration.operatorToken = Self.operatorToken
         configuration.logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let node = try await ApusNode.start(market, configuration)
         try await body(node.port)

@@ -80,7 +80,8 @@ private struct Studio: Registry {
         try await withNode { client, makeWorker in
             let (stream, log) = AsyncStream<String>.makeStream()
             var events = stream.makeAsyncIterator()
-            var (first, second) = (try makeWorker(), try makeWorker())
+            var first = try makeWorker()
+            var second = try makeWorker()
             first.drainTimeout = .zero
             first.handle(linger) { job, _ in
                 log.yield("started \(job.actor.key)")

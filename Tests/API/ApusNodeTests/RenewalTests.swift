@@ -32,7 +32,8 @@ struct RenewalTests {
         let place = NSTemporaryDirectory() + "apus-renewal-\(UUID())"
         try FileManager.default.createDirectory(atPath: place, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: place) }
-        let (first, second) = (try await start(place + "/1"), try await start(place + "/2"))
+        let first = try await start(place + "/1")
+        let second = try await start(place + "/2")
         _ = try await first.administrator.perform(.initialize, Payload(#"{"partitions":4}"#))
         let made = try await first.administrator.perform(.createToken, Payload("{}"))
         let token = try JoinToken(text: JSONDecoder().decode(Made.self, from: Data(made.bytes)).token)
@@ -51,7 +52,8 @@ struct RenewalTests {
                 try NodeCredentials(directory: "\(place)/\(number)/cluster").identity.node.rawValue == number)
         }
         // After nine years, the certificate authority is also due for renewal.
-        let (later, key) = (now + .days(9 * 365), try PrivateKey())
+        let later = now + .days(9 * 365)
+        let key = try PrivateKey()
         let old = try NodeCredentials(directory: place + "/2/cluster")
         let issued = try #require(
             try first.administrator.directory.renewCertificate(
@@ -67,7 +69,9 @@ struct RenewalTests {
 
     @Test("A70: a member rejects a certificate from another authority or for another node")
     func rejectsForeignCertificates() throws {
-        let (cluster, me, key) = (ClusterID(high: 1, low: 2), NodeID(rawValue: 2), try PrivateKey())
+        let cluster = ClusterID(high: 1, low: 2)
+        let me = NodeID(rawValue: 2)
+        let key = try PrivateKey()
         let own = try ClusterAuthority(cluster: cluster, at: nineYearsAgo)
         let old = try own.credentials(for: me, at: nineYearsAgo)
         for (issuer, node) in [

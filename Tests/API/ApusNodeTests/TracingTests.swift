@@ -83,7 +83,11 @@ private struct Store: Registry {
     let desk: Desk
 
     init() { self.init(url: "") }
-    init(url: String) { (order, shipment, desk) = (Order(url: url), Shipment(url: url), Desk(url: url)) }
+    init(url: String) {
+        order = Order(url: url)
+        shipment = Shipment(url: url)
+        desk = Desk(url: url)
+    }
 }
 
 @Suite("Distributed tracing", .timeLimit(.minutes(3)))
@@ -125,7 +129,8 @@ struct TracingTests {
             node.crash()
             try await node.advance(by: .days(2))
         }
-        let (first, second) = (RecordingTracer.traceID(1), RecordingTracer.traceID(2))
+        let first = RecordingTracer.traceID(1)
+        let second = RecordingTracer.traceID(2)
         #expect(bank.traceIDs(of: "/flaky") == [first, first])
         #expect(bank.traceIDs(of: "/ship") == [first])
         #expect(bank.traceIDs(of: "/close") == [second])

@@ -6,7 +6,8 @@ import Testing
 private func decode(
     _ events: [String], with decoder: some ResponseDecoder
 ) throws(ModelError) -> (response: ModelResponse, deltas: [ModelDelta]) {
-    var (decoder, deltas) = (decoder, [ModelDelta]())
+    var decoder = decoder
+    var deltas = [ModelDelta]()
     for data in events { deltas += try decoder.consume(ServerSentEvent(data: data)) }
     return (try decoder.response(), deltas)
 }

@@ -68,9 +68,8 @@ struct MCPSessionTests {
         let (messages, received) = AsyncStream.makeStream(of: RawJSON.self)
         let server = try await StubHTTPServer { request, response in
             guard request.headers["authorization"] == "new" else { return try await response.send(401) }
-            let (message, events) = (
-                RawJSON(bytes: request.body) ?? .null, ["Content-Type": "text/event-stream"]
-            )
+            let message = RawJSON(bytes: request.body) ?? .null
+            let events = ["Content-Type": "text/event-stream"]
             var result: RawJSON = ["protocolVersion": "2025-11-25", "tools": .array([["name": "work"]])]
             switch message["method"]?.string {
             case "server/discover": return try await response.send(422)

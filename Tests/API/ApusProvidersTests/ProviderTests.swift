@@ -12,7 +12,8 @@ enum API: CaseIterable {
     func model(_ url: String, apiKey: String = "key", idleTimeout: Duration? = nil) -> any ChatModel {
         var openAI = OpenAIModel("test", baseURL: url, apiKey: apiKey)
         var anthropic = AnthropicModel("test", baseURL: url, apiKey: apiKey)
-        (openAI.idleTimeout, anthropic.idleTimeout) = (idleTimeout, idleTimeout)
+        openAI.idleTimeout = idleTimeout
+        anthropic.idleTimeout = idleTimeout
         var responses = OpenAIResponsesModel("test", baseURL: url, apiKey: apiKey)
         responses.idleTimeout = idleTimeout
         if self == .responses { return responses }

@@ -77,7 +77,8 @@ private struct Drive: Registry {
 @Suite("Blobs", .timeLimit(.minutes(5)))
 struct BlobTests {
     private func storedBytes(_ node: TestNode<Drive>) throws -> Int {
-        let (instance, address) = (node.restartableHost.instance, node.client.folder("a").address)
+        let instance = node.restartableHost.instance
+        let address = node.client.folder("a").address
         let partition = instance.host.ring.partition(of: address)
         guard let actor = instance.store.actor(at: address, in: partition) else { return 0 }
         return instance.store.items(of: actor.id, in: partition, space: .blobChunk).reduce(0) {
@@ -103,7 +104,8 @@ struct BlobTests {
     @Test("A client reads whole blobs and ranges without waking the actor", arguments: [0, 524_288, 524_289])
     func clientReadsWithoutWakingActor(size: Int) async throws {
         let node = try await TestNode(Drive(), timeout: .seconds(60))
-        let (folder, bytes) = (node.client.folder("a"), content(size))
+        let folder = node.client.folder("a")
+        let bytes = content(size)
         let blob = try await folder.blobs.store(name: "a.bin") { writer in
             try await writer.write(bytes.prefix(7))
             try await writer.write(bytes.dropFirst(7))
@@ -134,7 +136,8 @@ struct BlobTests {
     @Test("An abandoned upload stays invisible and expires, also after a crash")
     func abandonedUploadExpires() async throws {
         let node = try await TestNode(Drive(), timeout: .seconds(60))
-        let (folder, id) = (node.client.folder("a"), Blob.randomID())
+        let folder = node.client.folder("a")
+        let id = Blob.randomID()
         func send(_ request: BlobRequest) async throws {
             _ = try await node.restartableHost.instance.host.perform(
                 ActorRequest(target: folder.address, operation: .blob(request)))
@@ -179,7 +182,8 @@ struct BlobTests {
     @Test("Turns change blobs atomically, and a copy outlives its original")
     func turnsChangeBlobsAtomically() async throws {
         let node = try await TestNode(Drive(), timeout: .seconds(60))
-        let (folder, other) = (node.client.folder("a"), node.client.folder("b"))
+        let folder = node.client.folder("a")
+        let other = node.client.folder("b")
         let first = try await folder.replace("first")
         try await other.create(.copy(first))
         try await node.advance(by: .minutes(1))

@@ -34,7 +34,8 @@ private struct Author: DurableActor {
     static let keys: [String] = ["send", "call", "async", "start"]
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        let (key, kind) = (workflow.key.parts[0], \Post<String>.recipient)
+        let key = workflow.key.parts[0]
+        let kind = \Post<String>.recipient
         switch key {
         case "call": try await workflow.call(key, kind, key) { $0.echo("text") }
         case "async": try await workflow.call(key, kind, key) { $0.echoLater("text") }

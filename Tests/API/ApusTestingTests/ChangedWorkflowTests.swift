@@ -152,7 +152,8 @@ struct ChangedWorkflowTests {
         struct Row: Identifiable { var id: String, visits: Int }
         struct Old: Codable { var name: String, tags: [Int] = [1, 2] }
         struct New: Codable { var name: String, tags: [Int] = [2, 1], added: Bool = true }
-        let (abc, cab) = (["a", "b", "c"], ["c", "a", "b"])
+        let abc = ["a", "b", "c"]
+        let cab = ["c", "a", "b"]
         #expect(try await fanOut(abc, \.self, cab, \.self) == "abc cab")
         #expect(try await fanOut(["a", "b", "a"], \.self, ["b", "a", "a"], \.self) == "aba baa")
         #expect(try await fanOut(abc, \.self, ["c", "b", "b"], \.self) == "a stalled")

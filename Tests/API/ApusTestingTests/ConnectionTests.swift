@@ -45,7 +45,8 @@ import Testing
     @Test("A connection survives lost sockets, hibernation, crashes and deploys")
     func aConnectionSurvivesLostSocketsHibernationCrashesAndDeploys() async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
+        let ada = try await UserTab(node.user("ada"))
+        let bob = try await UserTab(node.user("bob"))
         try await ada.lounge.announce("1")
         bob.user.goOffline()
         try await ada.lounge.say(.init(text: "2", audience: "user", name: "bob"))
@@ -65,7 +66,8 @@ import Testing
     @Test("Resuming, signals and idle connections do not wake the actor")
     func resumingSignalsAndIdleConnectionsDoNotWakeTheActor() async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
+        let ada = try await UserTab(node.user("ada"))
+        let bob = try await UserTab(node.user("bob"))
         try await node.advance(by: .hours(1))
         node.crash()
         bob.user.goOffline()
@@ -88,7 +90,8 @@ import Testing
     @Test("An unreachable client times out once and rejoins", arguments: [false, true])
     func anUnreachableClientTimesOutOnceAndRejoins(crashes: Bool) async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
+        let ada = try await UserTab(node.user("ada"))
+        let bob = try await UserTab(node.user("bob"))
         try await node.advance(by: .hours(1))
         bob.user.goOffline()
         if crashes { node.crash() }
@@ -109,7 +112,8 @@ import Testing
     @Test("Tabs count as one user and the latest presence wins")
     func tabsCountAsOneUserAndTheLatestPresenceWins() async throws {
         let node = try await makeNode()
-        let (first, second) = (try await UserTab(node.user("ada")), try await UserTab(node.user("ada")))
+        let first = try await UserTab(node.user("ada"))
+        let second = try await UserTab(node.user("ada"))
         let bob = try await UserTab(node.user("bob"))
         #expect(bob.connection.presence.mapValues(\.mood) == ["ada": "new", "bob": "new"])
         try await second.lounge.feel("calm")
@@ -126,7 +130,8 @@ import Testing
     @Test("A closed client gets its last events and the reason even if it was offline")
     func aClosedClientGetsItsLastEventsAndTheReasonEvenIfItWasOffline() async throws {
         let node = try await makeNode()
-        let (online, offline) = (try await UserTab(node.user("eve")), try await UserTab(node.user("eve")))
+        let online = try await UserTab(node.user("eve"))
+        let offline = try await UserTab(node.user("eve"))
         offline.user.goOffline()
         try await node.client.lounge("a").kick("eve")
         #expect(try await online.events(before: "goodbye") == [])
@@ -144,7 +149,8 @@ import Testing
     func replacementAndDestructionEachRunTheHookOnce() async throws {
         let node = try await makeNode()
         let old = try await UserTab(node.user("ada"))
-        let (new, bob) = (try await UserTab(old.user), try await UserTab(node.user("bob")))
+        let new = try await UserTab(old.user)
+        let bob = try await UserTab(node.user("bob"))
         #expect(await thrownError { _ = try await old.events(before: "") }?.metadata["reason"] == "replaced")
         await old.connection.close()
         #expect(try await new.lounge.users() == ["ada", "bob"])
@@ -161,7 +167,8 @@ import Testing
     @Test("A parked actor runs the hook after its release")
     func aParkedActorRunsTheHookAfterItsRelease() async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
+        let ada = try await UserTab(node.user("ada"))
+        let bob = try await UserTab(node.user("bob"))
         try await node.client.lounge("a").steer(.park(reason: "test"))
         await bob.connection.close()
         try await ada.waitForPresence(["ada": "new"])
@@ -198,7 +205,8 @@ import Testing
     @Test("Only a client that missed events sees a gap")
     func onlyAClientThatMissedEventsSeesAGap() async throws {
         let node = try await makeNode(ConnectionOptions(replayEventsMax: 8))
-        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
+        let ada = try await UserTab(node.user("ada"))
+        let bob = try await UserTab(node.user("bob"))
         bob.user.goOffline()
         try await ada.lounge.say(.init(text: "b", audience: "user", name: "bob", count: 20))
         node.crash()
@@ -254,7 +262,8 @@ import Testing
         seed: UInt64
     ) async throws {
         let cluster = try await TestCluster(Lounges(), seed: seed, timeout: .seconds(60))
-        let (ada, bob) = (try await UserTab(cluster.user("ada")), try await UserTab(cluster.user("bob")))
+        let ada = try await UserTab(cluster.user("ada"))
+        let bob = try await UserTab(cluster.user("bob"))
         for round in 0..<6 {
             let lounge = ada.lounge
             async let said = lounge.say(.init(text: "\(round)", audience: "others"))

@@ -85,7 +85,8 @@ struct CooperationTests {
     @Test("A committed turn creates, calls and destroys another actor once and in order")
     func turnCreatesCallsAndDestroysInOrder() async throws {
         let node = try await TestNode(Firm())
-        let (clerk, ledger) = (node.client.clerk("c"), node.client.ledger(LedgerKey(number: 1)))
+        let clerk = node.client.clerk("c")
+        let ledger = node.client.ledger(LedgerKey(number: 1))
         try await clerk.perform(["destroy", "create", "a", "create", "b", "destroy", "create", "key", "key"])
         node.crash()
         await #expect(throws: ActorError.self) { try await clerk.perform(["destroy", "throw"]) }
@@ -140,7 +141,8 @@ struct CooperationTests {
     @Test("A parked actor is destroyed only after its release, so that onDestroy runs")
     func destructionWaitsForAParkedActor() async throws {
         let node = try await TestNode(Firm())
-        let (clerk, ledger) = (node.client.clerk("c"), node.client.ledger("acme", "1"))
+        let clerk = node.client.clerk("c")
+        let ledger = node.client.ledger("acme", "1")
         try await ledger.create("new")
         _ = try await ledger.steer(.park(reason: "audit"))
         try await clerk.perform(["destroy"])

@@ -13,7 +13,8 @@ struct GeneratedTypeTests {
 
     @Test("W82: an unread value is with its owner, deleted with it, or set aside", arguments: [true, false])
     func unreadValuesNeverChangeOwners(isIdentified: Bool) throws {
-        var (kept, setAside) = (0, 0)
+        var kept = 0
+        var setAside = 0
         // Few objects survive four edits, so the second half of the seeds makes only one.
         let half: UInt64 = isIdentified ? 40 : 120
         for seed in 0..<2 * half {
@@ -21,7 +22,8 @@ struct GeneratedTypeTests {
             let shape = generator.shape(depth: 1 + Int(seed % 3))
             let counts = try editWithOlderRelease(
                 shape, edits: seed < half ? 4 : 1, &generator, "seed \(seed), \(shape)")
-            (kept, setAside) = (kept + counts.kept, setAside + counts.setAside)
+            kept = kept + counts.kept
+            setAside = setAside + counts.setAside
         }
         #expect(kept > 100)
         #expect((setAside == 0) == isIdentified, "\(setAside) values were set aside")
@@ -33,7 +35,8 @@ struct GeneratedTypeTests {
         var root = Root(value: Value(&generator))
         var stored = try Generator.$isNewRelease.withValue(true) { try PayloadCoding.encode(root) }
         let owners = Set(root.value.cards(in: root.value).map(\.owner))
-        var (coding, counts) = (EvolvingValue<Root<Value>>(), (kept: 0, setAside: 0))
+        var coding = EvolvingValue<Root<Value>>()
+        var counts = (kept: 0, setAside: 0)
         generator.allowsTwins = false
         for turn in 0...edits {
             // Wake the actor before some turns. The first turn changes nothing.

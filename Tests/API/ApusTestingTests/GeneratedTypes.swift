@@ -15,7 +15,8 @@ struct Generator {
     private var last = 100
 
     init(seed: UInt64, isIdentified: Bool = false) {
-        (random, self.isIdentified) = (SplitMix64(seed: seed), isIdentified)
+        random = SplitMix64(seed: seed)
+        self.isIdentified = isIdentified
     }
 
     mutating func below(_ count: Int) -> Int { Int.random(in: 0..<count, using: &random) }
@@ -80,7 +81,8 @@ struct Owned<Kind: Identity, Inner: Generated>: Generated {
 
     init(_ generator: inout Generator) {
         if Kind.hasID { id = generator.isIdentified ? generator.unique() : generator.number() }
-        (inner, count) = (Inner(&generator), generator.number())
+        inner = Inner(&generator)
+        count = generator.number()
         ownership.owner = generator.unique()
     }
 
@@ -146,7 +148,10 @@ struct Counter<Inner: Generated>: Generated {
     var current: Plain<Inner>?
     var waiting: [Plain<Inner>]
 
-    init(_ generator: inout Generator) { (current, waiting) = (Plain(&generator), generator.several()) }
+    init(_ generator: inout Generator) {
+        current = Plain(&generator)
+        waiting = generator.several()
+    }
 
     mutating func edit(_ generator: inout Generator) {
         guard generator.below(2) == 0, let next = waiting.first, next != current else {
@@ -205,7 +210,8 @@ extension Array: Generated where Element: Generated {
 
     mutating func edit(_ generator: inout Generator) {
         guard !isEmpty else { return append(Element(&generator)) }
-        let (before, index) = (self, generator.below(count))
+        let before = self
+        let index = generator.below(count)
         switch generator.below(7) {
         case 0: remove(at: index)
         case 1: insert(Element(&generator), at: index)
@@ -244,9 +250,8 @@ extension Dictionary: Generated where Key: GeneratedScalar, Value: Generated {
     }
 
     mutating func edit(_ generator: inout Generator) {
-        let (keys, new) = (
-            keys.sorted { self[$0].firstOwner < self[$1].firstOwner }, Key.numbered(generator.unique())
-        )
+        let keys = keys.sorted { self[$0].firstOwner < self[$1].firstOwner }
+        let new = Key.numbered(generator.unique())
         guard !keys.isEmpty else {
             self[new] = Value(&generator)
             return
@@ -255,7 +260,9 @@ extension Dictionary: Generated where Key: GeneratedScalar, Value: Generated {
         switch generator.below(7) {
         case 0: self[key] = nil
         case 1: self[new] = Value(&generator)
-        case 2: (self[key], self[new]) = (nil, Value(&generator))
+        case 2:
+            self[key] = nil
+            self[new] = Value(&generator)
         case 3 where !generator.isIdentified: self[new] = removeValue(forKey: key)
         default: self[key]?.edit(&generator)
         }

@@ -99,7 +99,8 @@ struct LargeWorkloadTests {
                 try await loop.step("note") { effects.add(count) }
             }
         }
-        let (job, size) = (node.client.job("a"), exceedsQueue ? 4 : 3)
+        let job = node.client.job("a")
+        let size = exceedsQueue ? 4 : 3
         for number in 0..<size { try await job.send(number, to: \.numbers) }
         try await node.settle()
         #expect(effects.all == [size])
@@ -137,9 +138,9 @@ struct LargeWorkloadTests {
 
     @Test("Steps that name their limits in opposite orders run one at a time without a deadlock")
     func oppositeOrdersDoNotDeadlock() async throws {
-        let (a, b, c) = (
-            StepLimit.concurrency("a", 1), StepLimit.concurrency("b", 1), StepLimit.concurrency("c", 1)
-        )
+        let a = StepLimit.concurrency("a", 1)
+        let b = StepLimit.concurrency("b", 1)
+        let c = StepLimit.concurrency("c", 1)
         let node = try await start(limits: [a.and(b).and(c), c.and(b.and(a)), c.and(a)])
         node.delay(step: "call", by: .seconds(90))
         try await node.advance(by: .seconds(30))

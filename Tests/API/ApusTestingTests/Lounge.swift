@@ -140,7 +140,8 @@ final class UserTab {
 
     /// Returns the events that arrive before `marker`.
     func events(before marker: String) async throws -> [String] {
-        var (received, events) = ([String](), self.events)
+        var received = [String]()
+        var events = self.events
         while let event = try await events.next(isolation: nil), event != marker { received.append(event) }
         return received
     }

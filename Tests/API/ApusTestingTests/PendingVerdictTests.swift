@@ -22,7 +22,9 @@ private struct Change: Sendable {
         _ name: String, isUnchecked: Bool = false,
         _ body: @escaping @Sendable (inout Flow, Bool) async throws -> Void
     ) {
-        (self.name, self.isUnchecked, self.body) = (name, isUnchecked, body)
+        self.name = name
+        self.isUnchecked = isUnchecked
+        self.body = body
     }
 }
 
@@ -237,9 +239,8 @@ struct PendingVerdictTests {
     @Test("W106 to W108: a change passes exactly if the run has the same effects, whenever its actor wakes")
     func verdictsAreTrue() async throws {
         let node = try await TestNode(Subjects(), timeout: .seconds(120))
-        let (variants, next) = (
-            ["control", "quiet", "woken", "paused"], Subjects(subject: Subject(isDeployed: true))
-        )
+        let variants = ["control", "quiet", "woken", "paused"]
+        let next = Subjects(subject: Subject(isDeployed: true))
         try await node.client.subject("idle").create()
         for change in changes {
             for variant in variants { try await node.client.subject(change.name, variant).create() }
@@ -274,7 +275,8 @@ struct PendingVerdictTests {
                 let end = try await node.client.subject(change.name, variant).snapshot()
                 outcomes.append(end.state.effects + [end.run?.status ?? ""])
             }
-            let (isSame, found) = (Set(outcomes).count == 1, verdicts["quiet"]?[index] ?? [])
+            let isSame = Set(outcomes).count == 1
+            let found = verdicts["quiet"]?[index] ?? []
             let passes = found.allSatisfy { $0.severity == .warning }
             let comment: Comment = "\(change.name): \(outcomes), \(found.map(\.reason))"
             #expect(change.isUnchecked ? passes && !isSame : passes == isSame, comment)
@@ -299,10 +301,10 @@ struct PendingVerdictTests {
 
     @Test("W106: a pause or a backup stores the position of a run in memory", arguments: [true, false])
     func positionInMemoryIsStored(pauses: Bool) async throws {
-        let (node, next) = (try await TestNode(Subjects()), Subjects(subject: Subject(isDeployed: true)))
-        let (guarded, changed) = (
-            node.client.subject("version before wait", "a"), node.client.subject("other queue", "a")
-        )
+        let node = try await TestNode(Subjects())
+        let next = Subjects(subject: Subject(isDeployed: true))
+        let guarded = node.client.subject("version before wait", "a")
+        let changed = node.client.subject("other queue", "a")
         for actor in [guarded, changed] { try await actor.create() }
         try await node.settle()
         #expect(
@@ -404,15 +406,15 @@ struct PendingVerdictTests {
         }
         #expect(try await node.settledSnapshot().run?.status == "waiting")
         try await node.job.steer(.cancel(rollback: true))
-        let (status, count) = (
-            try await node.settledSnapshot().run?.status, compensations.load(ordering: .relaxed)
-        )
+        let status = try await node.settledSnapshot().run?.status
+        let count = compensations.load(ordering: .relaxed)
         #expect(status == "cancelled" && count == 1)
     }
 
     @Test("W108: a rollback changes a retry limit only for the runs that have woken under the later release")
     func retryLimitIsAdoptedAtWake() async throws {
-        let (earlier, later) = (Subjects(), Subjects(subject: Subject(isDeployed: true)))
+        let earlier = Subjects()
+        let later = Subjects(subject: Subject(isDeployed: true))
         let node = try await TestNode(earlier)
         let actors = ["quiet", "woken"].map { node.client.subject("no retry after a long delay", $0) }
         for actor in actors { try await actor.create() }

@@ -40,7 +40,8 @@ private struct Author: DurableActor {
     let gate: Gate
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        let (input, gate) = (try workflow.input ?? .plain, gate)
+        let input = try workflow.input ?? .plain
+        let gate = gate
         switch input {
         case .silent:
             _ = try await workflow.next("wait", from: \.skip)

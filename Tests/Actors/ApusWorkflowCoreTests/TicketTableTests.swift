@@ -10,7 +10,9 @@ struct TicketTableTests {
         for value in 0..<1_000 {
             let ticket = random.next() % 4
             switch random.next() % 3 {
-            case 0: (table[ticket], model[ticket]) = (value, value)
+            case 0:
+                table[ticket] = value
+                model[ticket] = value
             case 1:
                 table[ticket]? += 1
                 model[ticket]? += 1

@@ -47,7 +47,8 @@ struct Version3GoldenTests {
     @Test("A run record with linked children keeps its encoding")
     func linkedChildrenEncodingIsStable() throws {
         var run = RunRecord(status: .running, since: 9, startedAt: 8)
-        (run.children, run.linkedChildCount) = (["a", "b"], 1)
+        run.children = ["a", "b"]
+        run.linkedChildCount = 1
         let bytes = run.encoded()
         #expect(bytes.first == 11 && bytes.last == 1)
         #expect(try RunRecord.decode(bytes) == run)

@@ -43,7 +43,9 @@ extension FuzzTarget {
 
     private static let connectionRecords: [[UInt8]] = {
         var full = sampleConnection
-        (full.tags, full.state, full.presence) = (["red", "team"], Array("{}".utf8), Array("[1]".utf8))
+        full.tags = ["red", "team"]
+        full.state = Array("{}".utf8)
+        full.presence = Array("[1]".utf8)
         var ended = full
         ended.disconnectReason = .closedByActor("banned")
         return [sampleConnection, full, ended].map { $0.encoded() }

@@ -51,7 +51,9 @@ extension FuzzTarget {
         for period: UInt64 in [1_000_000, 60_000_000] {
             demand.add(.init(count: 10, periodMicros: period), cost: 2)
         }
-        (demand.group.priority, demand.group.fairnessKey, demand.isReserving) = (-1, "acme".exact, true)
+        demand.group.priority = -1
+        demand.group.fairnessKey = "acme".exact
+        demand.isReserving = true
         return demand
     }()
 
@@ -71,7 +73,8 @@ extension FuzzTarget {
     }()
 
     private static let pagedClaim: [UInt8] = {
-        var (backlog, place) = (ClaimBacklog(PagedItems(.claimBacklog) { _, _ in [] }), [UInt8]?.none)
+        var backlog = ClaimBacklog(PagedItems(.claimBacklog) { _, _ in [] })
+        var place = [UInt8]?.none
         backlog.set(
             .init(4, claimOfSeveralLimits, limitDemand.group, isInherited: false), exists: true, place: &place
         )

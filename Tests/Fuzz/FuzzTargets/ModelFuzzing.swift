@@ -91,7 +91,8 @@ extension FuzzTarget {
                 return deltas
             }
             guard let response = try? decoder.response() else { return nil }
-            var (text, started) = ("", Set<String>())
+            var text = ""
+            var started = Set<String>()
             for delta in deltas {
                 switch delta {
                 case .text(let piece): text += piece

@@ -30,7 +30,8 @@ import Testing
     @Test("A82: buffers exceed their share by at most one buffer, and are all released", arguments: 1...20)
     func generatedBuffersStayWithinBudget(seed: Int) {
         var random = SplitMix64(seed: UInt64(seed))
-        let (budget, sizeMax) = (BufferBudget(bytesMax: 5 << 20), 1 << 20)
+        let budget = BufferBudget(bytesMax: 5 << 20)
+        let sizeMax = 1 << 20
         var buffers = [BufferReservation](repeating: BufferReservation(), count: 40)
         var rejections = 0
         for _ in 0..<500 {
@@ -83,9 +84,8 @@ import Testing
     @Test("A partial head and a partial WebSocket frame are counted until their client leaves")
     func partialInputIsCounted() async throws {
         try await RunningGateway.with(Self.tight) { running in
-            let (http, socket) = (
-                try await running.connect(), try await RawWebSocket(running, sendsHello: false)
-            )
+            let http = try await running.connect()
+            let socket = try await RawWebSocket(running, sendsHello: false)
             try await http.send("GET / HTTP/1.1\r\nx: " + String(repeating: "y", count: 12_000))
             try await Self.waitForUsage(running, of: "small") { $0 > 12_000 }
             try await http.close()
@@ -103,9 +103,9 @@ import Testing
         let body = [UInt8](repeating: 0x20, count: 16 << 20)
         configuration.documents["/api/large"] = GatewayDocument(type: "text/plain") { body }
         try await RunningGateway.with(configuration) { running in
-            let (first, second, third) = (
-                try await running.connect(), try await running.connect(), try await running.connect()
-            )
+            let first = try await running.connect()
+            let second = try await running.connect()
+            let third = try await running.connect()
             try await first.stopReading()
             try await first.send("GET /api/large HTTP/1.1\r\n\r\n")
             try await Self.waitForUsage(running, of: "responses") { $0 > 0 }

@@ -66,7 +66,8 @@ struct RequestTargetTests {
     @Test("A compressed body is rejected with its cause")
     func aCompressedBodyIsRejectedWithItsCause() async throws {
         try await RunningGateway.with { (running) async throws in
-            let (http, path) = (try await running.connect(), "/actors/counter/a/actions/increment")
+            let http = try await running.connect()
+            let path = "/actors/counter/a/actions/increment"
             let answer = try await http.request("POST", path, "1", headers: ["Content-Encoding: GZIP"])
             #expect(answer.status == 415 && answer.headers["accept-encoding"] == "identity")
             #expect(

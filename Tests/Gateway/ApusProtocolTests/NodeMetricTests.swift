@@ -25,7 +25,8 @@ struct NodeMetricTests {
 
     @Test("A histogram has cumulative buckets with inclusive bounds")
     func aHistogramHasCumulativeBucketsWithInclusiveBounds() {
-        var (first, second) = (LatencyHistogram(), LatencyHistogram())
+        var first = LatencyHistogram()
+        var second = LatencyHistogram()
         for micros: UInt64 in [100, 101, 1_000_000] { first.observe(micros: micros) }
         second.observe(micros: 400_000_000)
         let text = NodeMetric.prometheusText(LatencyMetric.steps.metrics(["cart": first + second]))

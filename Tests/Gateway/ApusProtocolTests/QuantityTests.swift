@@ -27,7 +27,8 @@ import Testing
         let pieces = [
             "1", "0", "36", "99999999999999999999", ".", ",", " ", "-", "e", "x", "s", "m", "M", "H", "d",
         ]
-        var (random, accepted) = (SplitMix64(seed: 1), 0)
+        var random = SplitMix64(seed: 1)
+        var accepted = 0
         for _ in 0..<3_000 {
             let text = (0...random.next() % 4).map { _ in pieces[Int(random.next() % 15)] }.joined()
             guard let seconds = try? Quantity.seconds(text) else { continue }

@@ -134,7 +134,8 @@ final class ActorRestoreTests {
     func aRestoreCanBeUndone() async throws {
         for _ in 0..<3 { try await addLedgerEntry(bytes: 800_000) }
         try await performRequest(.send(queue: "unread", body: Payload("1")))
-        let (image, before) = (try await backUp(), try await restore.node.downloadDatabase(of: address))
+        let image = try await backUp()
+        let before = try await restore.node.downloadDatabase(of: address)
         try await addLedgerEntry(bytes: 100_000, key: "later")
         try await performRequest(.send(queue: "unread", body: Payload("2")))
         let after = try await restore.node.downloadDatabase(of: address)

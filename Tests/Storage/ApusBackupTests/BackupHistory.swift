@@ -105,7 +105,8 @@ final class BackupHistory {
         uploadInterval: Duration = .seconds(3_600)
     ) -> ContinuousBackup {
         var settings = ContinuousBackup.Settings(destination: folder)
-        (settings.uploadInterval, settings.baseInterval) = (uploadInterval, .seconds(70))
+        settings.uploadInterval = uploadInterval
+        settings.baseInterval = .seconds(70)
         settings.retention = retention
         let backup = ContinuousBackup(
             settings, store: stores[node], directory: directory, origin: [origin],
@@ -132,11 +133,13 @@ final class BackupHistory {
     func write(_ index: Int) async throws {
         var body = TurnBody(actor: nil)
         body.append(.ofPartition(.put(.call, id: TurnOperation.itemID(now), [0])))
-        let (partition, position) = (PartitionID(index), ends[index].position.next)
+        let partition = PartitionID(index)
+        let position = ends[index].position.next
         let (bytes, hash) = body.sealed(
             partition: partition, epoch: Epoch(rawValue: 1), position: position, time: now,
             previousHash: ends[index].hash)
-        (ends[index].position, ends[index].hash) = (position, hash)
+        ends[index].position = position
+        ends[index].hash = hash
         model[index].append(now)
         let records = [SealedRecord(partition: partition, position: position, hash: hash, bytes: bytes)]
         nodes[owners[index]].tap.append(records)

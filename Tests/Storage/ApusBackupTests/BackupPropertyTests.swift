@@ -59,9 +59,8 @@ struct BackupPropertyTests {
     /// Writes a history with idle periods, two failovers, a clock that is a month ahead for one step, and a
     /// clock that is corrected by two minutes.
     private func write(_ history: BackupHistory, _ random: inout SplitMix64) async throws -> [Moment] {
-        let (jump, correction) = (
-            Int.random(in: 1...4, using: &random), Int.random(in: 7...9, using: &random)
-        )
+        let jump = Int.random(in: 1...4, using: &random)
+        let correction = Int.random(in: 7...9, using: &random)
         let failovers = (1...10).shuffled(using: &random).prefix(2)
         var moments: [Moment] = []
         for step in 0..<12 {
@@ -135,8 +134,10 @@ struct BackupPropertyTests {
 
     /// A copy of the cluster with a short retention is reported, and neither deletes nor replaces the backup.
     private func checkSecondCluster(_ history: BackupHistory, _ moments: [Moment]) async throws {
-        let (store, production) = (history.folder, history.nodes[0])
-        let (before, known) = (store.names, problems(production) ?? 0)
+        let store = history.folder
+        let production = history.nodes[0]
+        let before = store.names
+        let known = problems(production) ?? 0
         let trial = history.start(0, in: store, origin: 1, retention: .seconds(5))
         for partition in BackupHistory.partitions { history.serve(partition, on: trial) }
         var auditor = Auditor(trial)
@@ -274,7 +275,8 @@ struct BackupPropertyTests {
     @Test("A time without seconds warns if it selects a backup from later in that period")
     func laterBackupIsReported() async throws {
         let history = try await BackupHistory()
-        let (manifest, store) = (try JSONEncoder().encode(history.nodes[0].manifest().0), MemoryBackupStore())
+        let manifest = try JSONEncoder().encode(history.nodes[0].manifest().0)
+        let store = MemoryBackupStore()
         for time in ["14-29-10", "14-30-40"] { store.write(Array(manifest), to: "2020-01-31T\(time)Z.json") }
         for (time, name, warnings) in [
             ("14:30", "14-30-40", 1), ("14:30:00", "14-29-10", 0), ("15", "14-30-40", 0),
@@ -296,7 +298,8 @@ struct BackupPropertyTests {
         #expect(history.nodes.map(problems) == [0, 0])
         history.nodes[1].stop()
         history.advance(seconds: 2_592_000)
-        let (before, restarted) = (history.folder.names, history.start(0, in: history.folder))
+        let before = history.folder.names
+        let restarted = history.start(0, in: history.folder)
         history.nodes[0].stop()
         defer { restarted.stop() }
         for partition in BackupHistory.partitions { history.serve(partition, on: restarted) }

@@ -93,10 +93,8 @@ struct BackupTests {
             Task {
                 var random = SystemRandomNumberGenerator()
                 while !Task.isCancelled {
-                    let (from, to) = (
-                        Int.random(in: 0..<Self.accountCount, using: &random),
-                        Int.random(in: 0..<Self.accountCount, using: &random)
-                    )
+                    let from = Int.random(in: 0..<Self.accountCount, using: &random)
+                    let to = Int.random(in: 0..<Self.accountCount, using: &random)
                     _ = try? await client.account("a\(from)").pay(Payment(amount: 1 + worker, to: "a\(to)"))
                 }
             }

@@ -24,7 +24,8 @@ private final class ShippingNode {
     init(version: FormatVersion = .current) async throws {
         var configuration = StoreConfiguration(directory: directory)
         configuration.formatVersion = version
-        (configuration.partitionCount, configuration.indexesJournal) = (2, true)
+        configuration.partitionCount = 2
+        configuration.indexesJournal = true
         configuration.journalBytesMax = 64 << 10
         store = try PartitionStore.open(configuration)
         store.start(onDurable: { _ in }, onFailure: { Issue.record("\($0)") })
@@ -42,7 +43,8 @@ private final class ShippingNode {
     func restart(origin: UInt8 = 0, owning partitions: [Int] = [0, 1]) async throws {
         stop()
         var settings = ContinuousBackup.Settings(destination: folder.store)
-        (settings.uploadInterval, settings.bufferBytes) = (.milliseconds(5), 1)
+        settings.uploadInterval = .milliseconds(5)
+        settings.bufferBytes = 1
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         backup = ContinuousBackup(
             settings, store: store, directory: directory, origin: [origin], logger: logger
@@ -77,11 +79,13 @@ private final class ShippingNode {
         var body = TurnBody(actor: nil)
         body.append(.ofPartition(.put(.call, id: TurnOperation.itemID(second), [0])))
         if let extra { body.append(.ofPartition(extra)) }
-        let (partition, position) = (PartitionID(index), ends[index].position.next)
+        let partition = PartitionID(index)
+        let position = ends[index].position.next
         let (bytes, hash) = body.sealed(
             partition: partition, epoch: Epoch(rawValue: 1), position: position, time: second * 1_000_000,
             previousHash: ends[index].hash)
-        (ends[index].position, ends[index].hash) = (position, hash)
+        ends[index].position = position
+        ends[index].hash = hash
         let records = [SealedRecord(partition: partition, position: position, hash: hash, bytes: bytes)]
         backup?.tap.append(records)
         store.append(records)
@@ -253,7 +257,8 @@ struct ContinuousBackupTests {
 
     @Test("Retention deletes expired files and replaced timelines; later times remain restorable")
     func retentionKeepsLaterTimes() async throws {
-        let (node, day) = (try await ShippingNode(), UInt64(86_400))
+        let node = try await ShippingNode()
+        let day = UInt64(86_400)
         try await node.write(1, at: 10)
         node.stop()
         node.setClock(to: 20)
@@ -300,7 +305,8 @@ struct ContinuousBackupTests {
             try plain.write(Array(key.utf8), to: "key")
             return try EncryptedStore(plain, keyFile: plain.path("key"))
         }
-        let (key, text) = (String(repeating: "k", count: 32), Array("{secret}".utf8))
+        let key = String(repeating: "k", count: 32)
+        let text = Array("{secret}".utf8)
         try await store(key).write(text, to: "Z.json")
         let stored = try #require(await plain.read("Z.json"))
         #expect(!stored.contains(text))

@@ -33,7 +33,8 @@ struct PackPlanTests {
     @Test("Every version is complete, and the space and the number of packs stay bounded", arguments: 1...4)
     func packsStayCompleteAndBounded(seed: UInt64) {
         var random = SplitMix64(seed: seed)
-        var (archive, pages) = (Archive(), Self.pages(0..<300))
+        var archive = Archive()
+        var pages = Self.pages(0..<300)
         for round in 0..<80 {
             switch Int.random(in: 0..<20, using: &random) {
             case 0: pages.removeLast(pages.count / 2)
@@ -54,7 +55,8 @@ struct PackPlanTests {
 
     @Test("Only changed pages are written, and merging packs adds few writes")
     func onlyChangedPagesAreWritten() {
-        var (archive, pages) = (Archive(), Self.pages(0..<640))
+        var archive = Archive()
+        var pages = Self.pages(0..<640)
         #expect(archive.save(pages) == 640)
         #expect(archive.save(pages.reversed()) == 0)
         var written: [Int] = []

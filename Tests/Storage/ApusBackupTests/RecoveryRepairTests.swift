@@ -59,11 +59,13 @@ struct RecoveryRepairTests {
         let directory = NSTemporaryDirectory() + "apus-repair-\(UUID())"
         try StoreFile.createDirectory(directory)
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        let (folder, keys) = (BackupFolder(path: directory + "/backups"), (0..<8).map { "k\($0)" })
+        let folder = BackupFolder(path: directory + "/backups")
+        let keys = (0..<8).map { "k\($0)" }
         var node = try await start(directory + "/first", shippingTo: folder)
         var client = try Client(Family.self, node: "http://127.0.0.1:\(node.port)")
         for key in keys { _ = try await client.parent(key).outcome() }
-        var (point, files) = (RestorePoint?.none, [PartitionID: ScratchFile]())
+        var point = RestorePoint?.none
+        var files = [PartitionID: ScratchFile]()
         func count(_ space: ItemSpace, _ include: (StoredItem) -> Bool) throws -> Int {
             try files.values.flatMap { try StateStoreCopy(path: $0.path).items(of: .partition, space: space) }
                 .count(where: include)
@@ -141,7 +143,8 @@ struct RecoveryRepairTests {
                 logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, announce: { _ in },
                 onFailure: { Issue.record("\($0)") })
         }
-        let (first, second) = (try await start("1"), try await start("2"))
+        let first = try await start("1")
+        let second = try await start("2")
         _ = try await first.administrator.perform(.initialize, Payload(#"{"partitions":2,"nodes":2}"#))
         let token = try #require(
             try await first.administrator.perform(.createToken, Payload("{}"))["token"]?.string)
@@ -166,7 +169,8 @@ struct RecoveryRepairTests {
     func newestTokensWin() throws {
         var random = SplitMix64(seed: 1)
         for _ in 0..<200 {
-            var (table, history) = (AccessTable(), [AccessTable]())
+            var table = AccessTable()
+            var history = [AccessTable]()
             for version in 0..<UInt8(6) {
                 if let old = table.grants.randomElement(using: &random), random.next() % 2 == 0 {
                     table.remove(old.digest)
@@ -178,7 +182,8 @@ struct RecoveryRepairTests {
                 history.append(table)
             }
             // An idle cluster writes no records, and older backups have no map version.
-            let (versions, isIdle) = ([random.next() % 6, random.next() % 6], random.next() % 2 == 0)
+            let versions = [random.next() % 6, random.next() % 6]
+            let isIdle = random.next() % 2 == 0
             let hasVersions = random.next() % 2 == 0
             let sources = try versions.map {
                 try AccessSource(

@@ -33,7 +33,8 @@ final class S3RenewalTests: Sendable {
     }
 
     private func respond(to request: StubRequest) -> (status: Int, body: String) {
-        let (key, authorization) = (validKey.withLock { $0 }, request.headers["authorization"] ?? "")
+        let key = validKey.withLock { $0 }
+        let authorization = request.headers["authorization"] ?? ""
         guard request.method == "PUT" else {
             guard
                 authorization == key

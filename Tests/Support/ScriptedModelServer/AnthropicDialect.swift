@@ -19,7 +19,8 @@ struct AnthropicDialect: ModelDialect {
         try require(body["max_tokens"]?.integer ?? 0 > 0, "max_tokens must be a positive integer")
         try require(body["tool_choice"] == nil || body["tools"] != nil, "tool_choice requires tools")
         for tool in body["tools"]?.elements ?? [] {
-            let (name, schema) = (tool["name"]?.string, tool["input_schema"])
+            let name = tool["name"]?.string
+            let schema = tool["input_schema"]
             try require(isIdentifier(name, lengthMax: 128), "invalid tool: \(tool)")
             try require(schema?["type"] == "object", "input_schema must have the type object")
             try require(!conversation.tools.contains { $0.name == name }, "tool names must be unique")
@@ -31,7 +32,8 @@ struct AnthropicDialect: ModelDialect {
         let messages = body["messages"]?.elements ?? []
         try require(messages.last?["role"] == "user", "the conversation must end with a user message")
         conversation.messageCount = messages.count
-        var (unanswered, ids) = ([String](), Set<String>())
+        var unanswered = [String]()
+        var ids = Set<String>()
         for (index, message) in messages.enumerated() {
             let blocks = message["content"].map(Self.blocks) ?? []
             try require(!blocks.isEmpty, "messages.\(index) has no content")
@@ -72,7 +74,8 @@ struct AnthropicDialect: ModelDialect {
 
     private func callIDs(of blocks: [RawJSON], earlier: inout Set<String>) throws(Rejection) -> [String] {
         try require(blocks.last?["type"] != "thinking", "an assistant message cannot end with thinking")
-        var (ids, hasThinking) = ([String](), false)
+        var ids = [String]()
+        var hasThinking = false
         for block in blocks {
             if block["type"] == "thinking" {
                 let isValid = block["thinking"]?.string.map { signer.verify(block["signature"], of: $0) }

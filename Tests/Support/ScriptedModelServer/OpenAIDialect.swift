@@ -21,7 +21,8 @@ struct OpenAIDialect: ModelDialect {
         try require(body["tools"] != [], "tools must not be an empty array")
         try require(body["tool_choice"] == nil || body["tools"] != nil, "tool_choice requires tools")
         for tool in body["tools"]?.elements ?? [] {
-            let (name, schema) = (tool["function"]?["name"]?.string, tool["function"]?["parameters"])
+            let name = tool["function"]?["name"]?.string
+            let schema = tool["function"]?["parameters"]
             try require(
                 tool["type"] == "function" && isIdentifier(name, lengthMax: 64), "invalid tool: \(tool)")
             try require(schema?["type"] == "object", "the parameters of a tool must have the type object")
@@ -38,7 +39,8 @@ struct OpenAIDialect: ModelDialect {
             switch role {
             case "system", "developer": conversation.system += text ?? ""
             case "user":
-                (conversation.prompts, conversation.results) = (conversation.prompts + [text ?? ""], [])
+                conversation.prompts = conversation.prompts + [text ?? ""]
+                conversation.results = []
             case "assistant": unanswered = try callIDs(of: message)
             case "tool":
                 guard let place = unanswered.firstIndex(of: message["tool_call_id"]?.string ?? "") else {
@@ -148,7 +150,8 @@ struct OpenAIDialect: ModelDialect {
     }
 
     private func usage(_ generation: Generation) -> RawJSON {
-        let (input, output) = (generation.inputTokens, generation.outputTokens)
+        let input = generation.inputTokens
+        let output = generation.outputTokens
         return [
             "prompt_tokens": .integer(input), "completion_tokens": .integer(output),
             "total_tokens": .integer(input + output),

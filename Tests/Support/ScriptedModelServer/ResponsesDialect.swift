@@ -30,14 +30,16 @@ struct ResponsesDialect: ModelDialect {
         conversation.system = body["instructions"]?.string ?? ""
         conversation.outputSchema = body["text"]?["format"]?["schema"]
         conversation.messageCount = items.count
-        var (unanswered, hasReasoning) = (Set<String>(), false)
+        var unanswered = Set<String>()
+        var hasReasoning = false
         for item in items {
             let id = item["call_id"]?.string ?? ""
             switch item["type"]?.string ?? "message" {
             case "message" where item["role"] == "user":
                 try require(unanswered.isEmpty, "tool calls lack their results: \(unanswered)")
                 conversation.prompts.append(item["content"].flatMap(OpenAIDialect.text) ?? "")
-                (conversation.results, hasReasoning) = ([], false)
+                conversation.results = []
+                hasReasoning = false
             case "message": break
             case "reasoning":
                 hasReasoning = signer.verify(item["encrypted_content"], of: item["id"]?.string ?? "")

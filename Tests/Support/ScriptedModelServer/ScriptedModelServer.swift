@@ -52,7 +52,10 @@ package final class ScriptedModelServer: Sendable {
         return ScriptedModelServer(http: http, routes: routes)
     }
 
-    private init(http: StubHTTPServer, routes: ScriptedRoutes) { (self.http, self.routes) = (http, routes) }
+    private init(http: StubHTTPServer, routes: ScriptedRoutes) {
+        self.http = http
+        self.routes = routes
+    }
 
     package var port: Int { http.port }
 
@@ -154,7 +157,8 @@ private final class ScriptedRoutes: Sendable {
             throw Rejection(message: "invalid API key", status: 401)
         }
         try require(body["model"]?.string != nil, "the body must be a JSON object with a model")
-        let (tokens, limit) = (request.body.count / 4, configuration.contextTokensMax)
+        let tokens = request.body.count / 4
+        let limit = configuration.contextTokensMax
         guard tokens <= limit else { throw dialect.contextRejection(tokens: tokens, limit: limit) }
         if configuration.imagesMax < .max {
             let images = body.description.ranges(of: "image/png").count
@@ -170,7 +174,9 @@ private final class ScriptedRoutes: Sendable {
         }
         if reply.text == nil, reply.reasoning == nil, reply.calls == nil {
             let content = configuration.responder(conversation)
-            (reply.text, reply.reasoning, reply.calls) = (content.text, content.reasoning, content.calls)
+            reply.text = content.text
+            reply.reasoning = content.reasoning
+            reply.calls = content.calls
         }
         return reply
     }

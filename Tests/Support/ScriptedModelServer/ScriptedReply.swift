@@ -47,9 +47,16 @@ package struct ScriptedReply: Codable, Sendable {
         status: Int? = nil, errorCode: String? = nil, headers: [String: String]? = nil, fault: Fault? = nil,
         afterPieces: Int? = nil, delayMs: Int? = nil
     ) {
-        (self.text, self.reasoning, self.calls, self.isTruncated) = (text, reasoning, calls, isTruncated)
-        (self.status, self.errorCode, self.headers) = (status, errorCode, headers)
-        (self.fault, self.afterPieces, self.delayMs) = (fault, afterPieces, delayMs)
+        self.text = text
+        self.reasoning = reasoning
+        self.calls = calls
+        self.isTruncated = isTruncated
+        self.status = status
+        self.errorCode = errorCode
+        self.headers = headers
+        self.fault = fault
+        self.afterPieces = afterPieces
+        self.delayMs = delayMs
     }
 }
 

@@ -28,8 +28,12 @@ package struct ControlPlaneLoad {
 
     package init(nodes: Int, partitions: Int, seed: UInt64) throws {
         var settings = SimulationSettings(seed: seed)
-        (settings.machineCount, settings.partitionCount, settings.clientCount) = (nodes, partitions, 0)
-        (settings.faults, settings.hasOperator, settings.faultyMicros) = (.none, false, 300_000_000)
+        settings.machineCount = nodes
+        settings.partitionCount = partitions
+        settings.clientCount = 0
+        settings.faults = .none
+        settings.hasOperator = false
+        settings.faultyMicros = 300_000_000
         settings.extremes.latePercent = 0
         settings.extremes.awaitTicks = Controller.Settings().downGraceTicks
         settings.extremes.raftHeartbeatTicks = 3
@@ -58,7 +62,8 @@ package struct ControlPlaneLoad {
         messagesPerSecond = idle.messages / 5 + keepalives
         bytesPerSecond = idle.bytes / 5 + keepalives * Self.bytesPerMessage
 
-        let (victim, killedAt) = ((leader.index + nodes - 1) % nodes, simulation.now)
+        let victim = (leader.index + nodes - 1) % nodes
+        let killedAt = simulation.now
         let failover = try simulation.busiestTraffic {
             simulation.stop(victim, "it is killed")
             _ = try simulation.advance { map in
@@ -66,7 +71,8 @@ package struct ControlPlaneLoad {
                     && !map.partitions.contains { $0.inSync.includes(Simulation.node(victim)) }
             }
         }
-        (failoverMillis, failoverBytes) = (Int(simulation.now - killedAt) / 1_000, failover.bytes)
+        failoverMillis = Int(simulation.now - killedAt) / 1_000
+        failoverBytes = failover.bytes
     }
 }
 

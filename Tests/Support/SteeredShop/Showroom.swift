@@ -58,7 +58,8 @@ struct Shipment: DurableActor {
     typealias Input = Int
 
     func run(_ workflow: inout Workflow<Self>) async throws -> String {
-        let (id, parcels) = (workflow.key.description, try workflow.input ?? 1)
+        let id = workflow.key.description
+        let parcels = try workflow.input ?? 1
         guard parcels > 1 else {
             try await workflow.step("print-label") { _ = try await HTTP.post("\(services)/labels", json: id) }
             return "shipped"

@@ -110,9 +110,11 @@ package final class RecordingTracer: Tracer {
         _ operationName: String, context: @autoclosure () -> ServiceContext, ofKind kind: SpanKind,
         at instant: @autoclosure () -> Instant, function: String, file fileID: String, line: UInt
     ) -> Span {
-        let (context, start) = (context(), instant().nanosecondsSinceEpoch)
+        let context = context()
+        let start = instant().nanosecondsSinceEpoch
         return startedSpans.withLock { started in
-            let (number, parent) = (UInt64(started.count + 1), context[Position.self])
+            let number = UInt64(started.count + 1)
+            let parent = context[Position.self]
             let record = Record(
                 name: operationName, traceID: parent?.traceID ?? Self.hexadecimal(number, digits: 32),
                 id: Self.hexadecimal(number, digits: 16), parentID: parent?.spanID, kind: kind,

@@ -27,7 +27,9 @@ struct CountedNodes {
             let node = try await Node.start(kinds, configuration: configuration, logger: logger) {
                 fatalError("the journal failed: \($0)")
             }
-            (owner, hosts, retainedNodes) = (node.host, [node.host], [node])
+            owner = node.host
+            hosts = [node.host]
+            retainedNodes = [node]
             return
         }
         var members: [MemberNode] = []

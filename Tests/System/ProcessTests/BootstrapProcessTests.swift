@@ -13,7 +13,8 @@ extension ProcessTests {
             var setup = ClusterFixture.Setup()
             setup.isBootstrapped = false
             try await ClusterFixture.with(setup) { fixture in
-                let (first, members) = (fixture.allMembers[0], fixture.allMembers)
+                let first = fixture.allMembers[0]
+                let members = fixture.allMembers
                 try await fixture.postCommand(
                     client, first, "/cluster/init", #"{"partitions": 16, "nodes": 3}"#)
                 let token = try await fixture.createJoinToken(client)

@@ -12,7 +12,8 @@ extension ProcessTests {
         @Test("A41: event streams continue without gaps or duplicates when the owner is killed")
         func streamSurvivesOwnerKill() async throws {
             try await ClusterFixture.with { fixture in
-                let (client, port) = (HTTPClient(), fixture.allMembers[0].port)
+                let client = HTTPClient()
+                let port = fixture.allMembers[0].port
                 var listeners: [(key: String, listener: EventListener)] = []
                 for key in Self.keys {
                     listeners.append(

@@ -24,7 +24,8 @@ extension ProcessTests {
         private func exitsUntilQuarantine(
             of path: String, _ fixture: ProcessFixture
         ) async throws -> (count: Int, port: Int) {
-            var (exits, port) = (0, try await fixture.port())
+            var exits = 0
+            var port = try await fixture.port()
             while await run(of: path, port: port)["status"] as? String != "quarantined", exits < 12 {
                 try await Task.sleep(for: .milliseconds(50))
                 guard fixture.process?.isRunning == false else { continue }

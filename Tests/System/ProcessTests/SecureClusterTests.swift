@@ -48,7 +48,8 @@ extension ProcessTests {
 
         private func connect(_ url: String, caFile: String?) throws -> ApusConnection {
             var configuration = ClientConfiguration()
-            (configuration.accessToken, configuration.caFile) = (Self.token, caFile)
+            configuration.accessToken = Self.token
+            configuration.caFile = caFile
             return try ApusConnection(nodes: [url], configuration: configuration)
         }
 
@@ -64,7 +65,8 @@ extension ProcessTests {
                 let cluster = ["--mesh", "127.0.0.1:\(try FreePorts.take())", "--ca-file", identity.file]
                 return "https://127.0.0.1:\(try await start(identity, cluster + arguments))"
             }
-            let (first, tokenFile) = (try await member(), scratchDirectory + "/join-token")
+            let first = try await member()
+            let tokenFile = scratchDirectory + "/join-token"
             let second = try await member()
             let third = try await member(["--join", first, "--token-file", tokenFile])
             let trust = ["--ca-file", identity.file, "--node"]
@@ -94,9 +96,11 @@ extension ProcessTests {
 
         @Test("Both clients verify the authority and the host name, and report the cause")
         func clientsVerifyCertificates() async throws {
-            let (identity, other) = (try TestCertificate(), try TestCertificate(names: "DNS:localhost"))
+            let identity = try TestCertificate()
+            let other = try TestCertificate(names: "DNS:localhost")
             defer { for identity in [identity, other] { identity.deleteFiles() } }
-            let (port, named) = (try await start(identity), try await start(other))
+            let port = try await start(identity)
+            let named = try await start(other)
             for (url, caFile, cause) in [
                 ("https://127.0.0.1:\(port)", other.file, "authority is not trusted"),
                 // The certificate is valid for 127.0.0.1, but not for the name `localhost`.

@@ -31,7 +31,8 @@ struct FailoverReportTests {
         let lost = try #require(owned.indices.max { owned[$0] < owned[$1] })
         await deployment.crash([lost])
         try await deployment.settle()
-        let (one, two) = (deployment.ports[0], deployment.ports[1])
+        let one = deployment.ports[0]
+        let two = deployment.ports[1]
         let failovers = "apus_failover_duration_seconds_count"
         try await waitUntil("a failover is counted", within: Deployment.timeout, every: .milliseconds(20)) {
             try await metric(failovers, at: one) + metric(failovers, at: two) > 0

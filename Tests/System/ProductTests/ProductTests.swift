@@ -38,7 +38,9 @@ struct ProductTests {
         let features = Self.setting("FEATURES")?.split(separator: ",").map(String.init)
         let chosenFeatures = Self.setting("FEATURES").map { " FEATURES=\($0)" } ?? ""
         let shrinkSeconds = Self.setting("SHRINK_SECONDS").flatMap { Int($0) } ?? 60
-        var (finished, lines, reported) = ([UInt64](), 0, Set<String>())
+        var finished = [UInt64]()
+        var lines = 0
+        var reported = Set<String>()
         for seed in Self.seeds(nodes: nodes) {
             let script = try Script(seed: seed, nodes: nodes, only: features)
             if let finding = try await ScriptRunner.run(script) {

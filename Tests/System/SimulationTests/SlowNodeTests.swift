@@ -9,9 +9,13 @@ import Testing
         seed: UInt64, seconds: UInt64, _ script: [ScriptedEvent]
     ) -> SimulationSettings {
         var settings = SimulationSettings(seed: seed)
-        (settings.faults, settings.hasOperator, settings.measuresHealth) = (.none, false, true)
-        (settings.clientCount, settings.recordsHistory) = (2, true)
-        (settings.faultyMicros, settings.script) = (seconds * second, script)
+        settings.faults = .none
+        settings.hasOperator = false
+        settings.measuresHealth = true
+        settings.clientCount = 2
+        settings.recordsHistory = true
+        settings.faultyMicros = seconds * second
+        settings.script = script
         return settings
     }
 
@@ -49,7 +53,8 @@ import Testing
         let repair = 95 * Self.second
         var settings = Self.settings(
             seed: 1, seconds: 170, Slowness.disk.script(2, from: Self.faultStart, to: repair))
-        (settings.clientCount, settings.partitionCount) = (1, 4)
+        settings.clientCount = 1
+        settings.partitionCount = 4
         let report = try Simulation.run(settings)
         let returns = Self.times(report, .gainedReplica, of: 2) + Self.times(report, .gainedOwnership, of: 2)
         #expect(try #require(returns.min()) > repair + 60 * Self.second)
@@ -99,7 +104,8 @@ import Testing
 
     @Test("R22: a new cluster waits for its nodes, and then survives the loss of any", arguments: 0..<3)
     func newClusterSurvivesAnyLoss(lost: Int) throws {
-        let (lastJoin, failure) = (5 * Self.second, 7 * Self.second)
+        let lastJoin = 5 * Self.second
+        let failure = 7 * Self.second
         var settings = Self.settings(
             seed: UInt64(lost), seconds: 20,
             [
@@ -108,7 +114,8 @@ import Testing
                 ScriptedEvent(.join(2, at: 0), atMicros: lastJoin),
                 ScriptedEvent(.stop([lost]), atMicros: failure),
             ])
-        (settings.isBootstrapped, settings.bootstrapNodeCount) = (false, 3)
+        settings.isBootstrapped = false
+        settings.bootstrapNodeCount = 3
         let report = try Simulation.run(settings)
         #expect(try (lastJoin..<failure).contains(#require(report.history.first).returnedAt))
         let early = report.placementChanges.filter { $0.atMicros < failure }

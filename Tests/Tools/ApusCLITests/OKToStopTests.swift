@@ -9,8 +9,12 @@ import Testing
         inSyncMin: Int = 1, others: Set<UInt64>, isOutdated: Bool? = nil
     ) -> String? {
         var cluster = ClusterDocument(member: true)
-        (cluster.node, cluster.voters, cluster.voterTarget) = (1, voters, voterTarget)
-        (cluster.replicationFactor, cluster.inSyncMin, cluster.isOutdated) = (factor, inSyncMin, isOutdated)
+        cluster.node = 1
+        cluster.voters = voters
+        cluster.voterTarget = voterTarget
+        cluster.replicationFactor = factor
+        cluster.inSyncMin = inSyncMin
+        cluster.isOutdated = isOutdated
         var partition = PartitionsDocument.Partition()
         partition.inSync = inSync
         return ClusterText.reasonNotToStop(

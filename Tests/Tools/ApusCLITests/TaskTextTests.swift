@@ -8,7 +8,9 @@ struct TaskTextTests {
     func tableShowsBacklogAndWorkers() {
         let unserved = TaskDocument { ($0.name, $0.waiting, $0.oldestWaitSeconds) = ("embed", 3, 12) }
         let served = TaskDocument {
-            ($0.name, $0.running, $0.slots) = ("transcode", 1, 2)
+            $0.name = "transcode"
+            $0.running = 1
+            $0.slots = 2
             $0.workers = [TaskDocument.Worker { ($0.name, $0.running, $0.slots) = ("w-1", 1, 2) }]
         }
         let lines = TaskDocument.table(of: [unserved, served], listsWorkers: true)
@@ -22,7 +24,9 @@ struct TaskTextTests {
     @Test("The limit of a task is in use without a declared rule", arguments: [false, true])
     func taskLimitHasNoDeclaredRule(isCapped: Bool) {
         let limit = LimitDocument {
-            ($0.key, $0.waiting, $0.task) = ("apus:task/embed", 8, TaskDocument())
+            $0.key = "apus:task/embed"
+            $0.waiting = 8
+            $0.task = TaskDocument()
             if isCapped { ($0.concurrency, $0.override) = (0, LimitDocument.Rule { $0.concurrency = 0 }) }
         }
         let allowed = isCapped ? "0 at once" : "as many as the workers have slots"

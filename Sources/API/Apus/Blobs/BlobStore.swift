@@ -20,7 +20,10 @@ public struct BlobStore: Sendable {
     let isBinary: Bool
     let send: Transport
 
-    package init(isBinary: Bool, send: @escaping Transport) { (self.isBinary, self.send) = (isBinary, send) }
+    package init(isBinary: Bool, send: @escaping Transport) {
+        self.isBinary = isBinary
+        self.send = send
+    }
 
     /// Stores bytes as a new blob.
     public func store(
@@ -69,7 +72,8 @@ public struct BlobStore: Sendable {
     /// Reads a whole blob into memory.
     /// - Throws: `message.too_large` if the blob has more than `limit` bytes, or `blob.not_found`.
     public func bytes(of blob: Blob, upTo limit: Int = 64 << 20) async throws -> [UInt8] {
-        var (bytes, chunks) = ([UInt8](), read(blob).makeAsyncIterator())
+        var bytes = [UInt8]()
+        var chunks = read(blob).makeAsyncIterator()
         guard try await chunks.remainingRange().count <= limit else {
             throw ActorError.tooLarge("the blob", limit: limit)
         }
@@ -149,7 +153,8 @@ public struct BlobChunks: AsyncSequence, Sendable {
         fileprivate var unreadRange: Range<Int>?
 
         @concurrent public mutating func next() async throws -> [UInt8]? {
-            let (range, isBinary) = (try await remainingRange(), source.store.isBinary)
+            let range = try await remainingRange()
+            let isBinary = source.store.isBinary
             guard !range.isEmpty else { return nil }
             let reply = try await send(
                 .read(id: source.blob.id, offset: range.lowerBound, isBinary: isBinary))

@@ -81,7 +81,10 @@ public struct FormPart: Hashable, Sendable {
     }
 
     private init(name: String, bytes: [UInt8]) {
-        (self.name, self.bytes, fileName, contentType) = (name, bytes, nil, nil)
+        self.name = name
+        self.bytes = bytes
+        fileName = nil
+        contentType = nil
     }
 
     fileprivate init?(_ part: ArraySlice<UInt8>) {
@@ -112,9 +115,12 @@ public struct FormPart: Hashable, Sendable {
 
     /// Returns the parameters of a header value by their lowercase names.
     fileprivate static func parameters(of value: String) -> [String: String] {
-        var (parameters, rest) = ([String: String](), value.unicodeScalars[...])
+        var parameters = [String: String]()
+        var rest = value.unicodeScalars[...]
         while !rest.isEmpty {
-            var (name, text, isQuoted) = (nil as String?, "", false)
+            var name = nil as String?
+            var text = ""
+            var isQuoted = false
             while let scalar = rest.popFirst(), isQuoted || scalar != ";" {
                 switch scalar {
                 case "\"": isQuoted.toggle()
@@ -206,8 +212,10 @@ extension ActorHTTPRequest {
     /// Returns the offset after the next delimiter. The search never backtracks, because a CR occurs only as
     /// the first byte of the delimiter.
     private func endOffset(of delimiter: [UInt8], from start: Int) -> Int? {
-        var (offset, matched) = (start, 0)
-        let (count, length) = (body.count, delimiter.count)
+        var offset = start
+        var matched = 0
+        let count = body.count
+        let length = delimiter.count
         while offset < count, matched < length {
             let byte = body[offset]
             matched = byte == 0x0D ? 1 : matched > 0 && byte == delimiter[matched] ? matched + 1 : 0

@@ -7,7 +7,10 @@ struct JSONContainer {
     var values: [[UInt8]]
 
     /// Creates an empty object.
-    init() { (names, values) = ([], []) }
+    init() {
+        names = []
+        values = []
+    }
 
     /// Parses the top level of a JSON object or array. Returns nil for any other value.
     init?(_ json: [UInt8]) {

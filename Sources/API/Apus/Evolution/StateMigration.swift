@@ -27,7 +27,8 @@ public struct StateMigration: Sendable {
     public init<Source: DurableState, Target: DurableState>(
         from source: Source.Type, _ convert: @escaping @Sendable (Source) throws -> Target
     ) {
-        (self.source, target) = (source, Target.self)
+        self.source = source
+        target = Target.self
         self.convert = { state in
             guard let state = state as? Source else {
                 throw EvolutionError("the migration from \(Source.self) received \(type(of: state))")

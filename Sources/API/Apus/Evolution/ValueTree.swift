@@ -50,7 +50,10 @@ struct ValueTree: Sendable {
         outer: ObjectIdentifier? = nil
     ) throws {
         guard let parsed = JSONContainer(json) else { return nil }
-        (container, self.path, form, type) = (parsed, path, trace?.form ?? .plain, trace?.type ?? outer)
+        container = parsed
+        self.path = path
+        form = trace?.form ?? .plain
+        type = trace?.type ?? outer
         ignoresUnknownMembers = parsed.names != nil && trace?.listsKeys == false
         if parsed.names == nil, trace?.entryCount ?? .max < parsed.values.count / 2 {
             throw EvolutionError("this code decodes several keys of \"\(path.dotted)\" as the same key")
@@ -65,11 +68,13 @@ struct ValueTree: Sendable {
         var sorted = container
         for (index, value) in container.values.enumerated() {
             let name = container.names?[index]
-            let (inner, place) = (trace?.children[name ?? "\(index)"], form == .plain ? name ?? "*" : "*")
+            let inner = trace?.children[name ?? "\(index)"]
+            let place = form == .plain ? name ?? "*" : "*"
             guard var child = try Self(value, inner, removed: removed, path: path + [place], outer: type)
             else { continue }
             if removed != nil, let decoded = inner?.value as? any Codable { child.identify(by: decoded) }
-            (container.values[index], sorted.values[index]) = (child.container.json, child.content)
+            container.values[index] = child.container.json
+            sorted.values[index] = child.content
             if form == .dictionary {
                 child.key = try name.map(PayloadCoding.encode) ?? sorted.values[index - index % 2]
                 child.identity = [child.key, child.id, name == nil ? [UInt8(index % 2)] : nil]
@@ -79,7 +84,8 @@ struct ValueTree: Sendable {
             children[index] = child
         }
         if form != .plain, container.names == nil { sorted.sort(groupsOf: form == .set ? 1 : 2) }
-        (content, id) = (sorted.json, isCollection || sorted["id"] == Payload.null.bytes ? nil : sorted["id"])
+        content = sorted.json
+        id = isCollection || sorted["id"] == Payload.null.bytes ? nil : sorted["id"]
     }
 
     /// Identifies a stored value by its new encoding, which includes the defaults of added properties.
@@ -87,7 +93,8 @@ struct ValueTree: Sendable {
         guard let json = try? PayloadCoding.encode(decoded), json != container.json,
             let tree = try? ValueTree(encoded: json, by: Value.self)
         else { return }
-        (content, id) = (tree.content, tree.id)
+        content = tree.content
+        id = tree.id
     }
 
     /// Adds the set-aside values to the first object that ignores them. Returns false if there is none.

@@ -32,7 +32,8 @@ enum ProgramSymbols {
         guard let table = stringTableRange(in: UnsafeRawBufferPointer(start: start, count: count)) else {
             return []
         }
-        var (symbols, offset) = ([String](), table.lowerBound)
+        var symbols = [String]()
+        var offset = table.lowerBound
         let length = prefix.utf8.count
         prefix.withCString { prefix in
             while offset < table.upperBound {
@@ -60,9 +61,10 @@ enum ProgramSymbols {
         }
         // The numeric offsets below address the ELF fields e_shoff, e_shnum, sh_type, sh_link, sh_offset and
         // sh_size.
-        let (sections, count, headerBytes, symbolTable) = (
-            field(40, UInt64.self), field(60, UInt16.self), 64, 2
-        )
+        let sections = field(40, UInt64.self)
+        let count = field(60, UInt16.self)
+        let headerBytes = 64
+        let symbolTable = 2
         let headers = (0..<count).lazy.map { sections + $0 * headerBytes }
         guard let table = headers.first(where: { field($0 + 4, UInt32.self) == symbolTable }) else {
             return nil

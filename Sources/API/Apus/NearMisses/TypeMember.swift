@@ -70,7 +70,9 @@ package struct TypeMember: Sendable {
     }
 
     private static func withoutGenericArguments(_ text: String) -> String {
-        var (result, depth, previous) = ("", 0, Character(" "))
+        var result = ""
+        var depth = 0
+        var previous = Character(" ")
         for character in text {
             if character == "<" { depth += 1 }
             if depth == 0 { result.append(character) }

@@ -125,7 +125,8 @@ struct RetryState: Codable, Sendable {
             return .zero
         } else {
             if !reason.isRetryable, let transient { reason = transient }
-            (fallback, transient) = (nil, nil)
+            fallback = nil
+            transient = nil
             failures += 1
             if reason.isRetryable, !policy.isExhausted(after: UInt64(failures)) {
                 // Back off longer than the default policy would, because rate limits usually reset once per

@@ -11,13 +11,15 @@ extension ModelRequest {
     mutating func loadFiles(in step: StepAttempt) async throws {
         let files = messages.flatMap(\.files)
         var occurrences = Dictionary(files.map { ($0.id, 1) }, uniquingKeysWith: +)
-        var (bytesLeft, filesLeft) = (Self.fileBytesMax, Self.filesMax)
+        var bytesLeft = Self.fileBytesMax
+        var filesLeft = Self.filesMax
         for file in files.reversed() where fileContents[file.id] == nil {
             guard let count = occurrences.removeValue(forKey: file.id), count <= filesLeft else { continue }
             do {
                 let bytes = try await step.blobs.bytes(of: file, upTo: bytesLeft / count)
                 fileContents[file.id] = bytes
-                (bytesLeft, filesLeft) = (bytesLeft - count * bytes.count, filesLeft - count)
+                bytesLeft = bytesLeft - count * bytes.count
+                filesLeft = filesLeft - count
                 step.heartbeat()
             } catch let error as ActorError {
                 guard error.typedCode.isRetryable else { continue }

@@ -37,7 +37,8 @@ extension String {
 
     /// Splits the text between Unicode scalars into pieces of at most `bytesMax` bytes.
     func pieces(bytesMax: Int) -> [String] {
-        var (rest, pieces) = (self[...], [String]())
+        var rest = self[...]
+        var pieces = [String]()
         while !rest.isEmpty {
             let head = rest.utf8Prefix(bytesMax: bytesMax)
             pieces.append(String(head))

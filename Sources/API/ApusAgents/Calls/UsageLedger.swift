@@ -176,7 +176,8 @@ struct UsageLedger {
             if name != scope, name != Self.rootScope { callers += 1 }
             guard budget != .unlimited else { continue }
             let usage = try usage(of: name).including(reserved[name])
-            let (steps, stepsMax) = (usage.steps + callers + (isRetry ? 0 : 1), budget.steps ?? .max)
+            let steps = usage.steps + callers + (isRetry ? 0 : 1)
+            let stepsMax = budget.steps ?? .max
             if usage.totalTokens >= budget.tokens ?? .max || !isRetry && steps > stepsMax {
                 return .denied(error: BudgetExceeded(budget: budget, usage: usage))
             }
@@ -187,7 +188,8 @@ struct UsageLedger {
             }
         }
         var charge = Usage()
-        (charge.steps, charge.attempts) = (isRetry ? 0 : 1, 1)
+        charge.steps = isRetry ? 0 : 1
+        charge.attempts = 1
         charge.inputTokens = request.estimatedInputTokens
         try add(charge, to: scopes.map(\.name))
         let id = try db.execute(

@@ -69,7 +69,8 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
         let toolbox = try await Toolbox(tools, name: "\(name)-tools", in: &workflow)
         try toolbox.rejectApprovals()
         try await workflow.checkSchema(toolbox.schemaProblem, unlessRecorded: "\(name)-budget")
-        let (scope, outer) = ("generate-\(workflow.uuid())", UsageLedger.toolScope)
+        let scope = "generate-\(workflow.uuid())"
+        let outer = UsageLedger.toolScope
         try await workflow.turn("\(name)-budget") { turn in
             let ledger = UsageLedger(db: turn.db)
             try ledger.open(scope, parent: try ledger.enclosingScope(outer), budget: budget)

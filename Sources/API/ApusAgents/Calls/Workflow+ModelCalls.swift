@@ -43,7 +43,8 @@ extension Workflow {
         scope: String?, runsTools: Bool = false, accept: @escaping @Sendable (ModelResponse) throws -> Value
     ) async throws -> Value {
         let result: CallResult<Value> = try await loop(name, state: RetryState()) { loop, retries in
-            let (attempt, isRetry) = (ModelAttempt(), retries.attemptCount > 0)
+            let attempt = ModelAttempt()
+            let isRetry = retries.attemptCount > 0
             let request = request.revised(after: retries)
             try await loop.reserveModelCall(options, before: "count")
             let admission: UsageLedger.Admission = try await loop.turn("count") { turn in

@@ -39,7 +39,8 @@ struct AnswerCursor {
         sentParts = parts.map {
             if case .tool(let use) = $0 { Self.placeholderCall(use.id, use.name) } else { $0 }
         }
-        (hasStarted, isStored) = (true, true)
+        hasStarted = true
+        isStored = true
     }
 
     mutating func apply(_ event: LiveEvent) -> [AnswerEvent] {
@@ -84,7 +85,8 @@ struct AnswerCursor {
                 if old != part { events.append(.tool(use: use)) }
             }
         }
-        (sentParts, isStored) = (stored, true)
+        sentParts = stored
+        isStored = true
         return events
     }
 

@@ -29,7 +29,8 @@ public struct Omission: Hashable, Sendable, Codable {
 extension [Omission] {
     /// Adds an omission, and merges it with an adjacent or overlapping omission of the same kind.
     mutating func add(_ kind: Omission.Kind, _ exchanges: ClosedRange<Int>, blobIDs: [String]? = nil) {
-        let (first, last) = (exchanges.lowerBound, exchanges.upperBound)
+        let first = exchanges.lowerBound
+        let last = exchanges.upperBound
         let found = firstIndex {
             $0.kind == kind && $0.firstExchange <= last + 1 && first <= $0.lastExchange + 1
         }
@@ -81,7 +82,8 @@ struct AnswerNotes: Codable, Sendable {
         pendingOmissions = (pendingOmissions ?? []) + (more ?? [])
         pending?.reportedTokens = reportedTokens
         (accepted, acceptedOmissions) = (pending ?? accepted, omissions)
-        (pending, pendingOmissions) = (nil, nil)
+        pending = nil
+        pendingOmissions = nil
     }
 
     static func update(of exchange: Int, in db: Database, _ change: (inout Self) throws -> Void) throws {

@@ -115,10 +115,12 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             try await summarize(attempt, id, through: last, tokens, canReduce == true, &progress, &workflow)
             return .again
         case .respond(let id, let key, let tokens, let repair, let hasImages):
-            (progress.repair, progress.rejection) = (repair, nil)
+            progress.repair = repair
+            progress.rejection = nil
             switch try await respond(attempt, id, at: key, progress, toolbox, &workflow) {
             case .success(let reply):
-                (calls, isPaused) = (reply.calls(in: key), reply.response.isPaused == true)
+                calls = reply.calls(in: key)
+                isPaused = reply.response.isPaused == true
             case .failure(let reason):
                 // If the request has too many bytes rather than tokens, omit images before summarizing text.
                 if reason.code == .contextTooLong, planner.options.compaction != nil,
@@ -141,7 +143,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 return .again
             }
         }
-        (progress.retries, progress.rejectedTokens, progress.repair) = (RetryState(), .max, nil)
+        progress.retries = RetryState()
+        progress.rejectedTokens = .max
+        progress.repair = nil
         if isPaused, calls.isEmpty { return .again }
         guard !calls.isEmpty, !calls.contains(where: \.isWorkflow) else { return .done(calls) }
         try await CallRunner(toolbox: toolbox, watchesForStop: false).run(calls, in: &workflow)
@@ -269,7 +273,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 )
             })
         guard case .failure(let reason) = result else {
-            (progress.retries, progress.summaryRejections) = (RetryState(), nil)
+            progress.retries = RetryState()
+            progress.summaryRejections = nil
             return
         }
         let isTooLong = reason.code == .contextTooLong
@@ -283,7 +288,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         do {
             try await workflow.backOff(after: reason, &progress.retries, options.model)
         } catch is ModelCallFailed {
-            (progress.retries, progress.skipsCompaction) = (RetryState(), true)
+            progress.retries = RetryState()
+            progress.skipsCompaction = true
         }
     }
 

@@ -56,15 +56,18 @@ struct SummaryRequest: Equatable {
         let excerpt = Self.excerpt(
             of: first, bytesMax: truncates ? 4 * thresholdTokens - text.utf8.count : .max)
         text += excerpt
-        var (files, last) = (first.modelMessages.flatMap(\.files), first.key)
+        var files = first.modelMessages.flatMap(\.files)
+        var last = first.key
         for stored in older.dropFirst() {
-            let (more, all) = (Self.excerpt(of: stored), files + stored.modelMessages.flatMap(\.files))
+            let more = Self.excerpt(of: stored)
+            let all = files + stored.modelMessages.flatMap(\.files)
             let bytes = all.reduce(text.utf8.count + more.utf8.count) { $0 + $1.textEquivalentBytes }
             guard estimatedTokens(bytes: bytes) <= thresholdTokens, all.count <= ModelRequest.filesMax,
                 all.reduce(0, { $0 + $1.size }) <= ModelRequest.fileBytesMax
             else { break }
             text += more
-            (files, last) = (all, stored.key)
+            files = all
+            last = stored.key
         }
         request = ModelRequest(system: instructions, messages: [.user(text, files: files)])
         lastCovered = last

@@ -27,8 +27,11 @@ struct ContextRepair: Codable, Sendable {
     private var step: MessageKey { MessageKey(exchange: exchange, position: position) }
 
     init(at step: MessageKey, _ exclusions: Exclusions, rank: Int? = nil) {
-        (exchange, position, omitsFrom) = (step.exchange, step.position, .start(of: step.exchange))
-        (self.exclusions, self.rank) = (exclusions, rank)
+        exchange = step.exchange
+        position = step.position
+        omitsFrom = .start(of: step.exchange)
+        self.exclusions = exclusions
+        self.rank = rank
     }
 
     /// Returns the rows of `agent_repairs` as exclusions.
@@ -103,9 +106,11 @@ struct ContextRepair: Codable, Sendable {
         guard isTooLong ? compacts || answer.exchange < step.exchange - 1 : step.position == 1 else {
             return candidates
         }
-        let (end, first) = (MessageKey.start(of: step.exchange), context.applying(known).firstExchange)
+        let end = MessageKey.start(of: step.exchange)
+        let first = context.applying(known).firstExchange
         let middle = MessageKey.start(of: min(step.exchange, (first + step.exchange + 1) / 2))
-        let (failed, older) = (MessageKey.start(of: answer.exchange + 1)..<end, .start(of: 1)..<middle)
+        let failed = MessageKey.start(of: answer.exchange + 1)..<end
+        let older = .start(of: 1)..<middle
         let recent = isTooLong ? [] : [answer..<end, .start(of: answer.exchange)..<end, middle..<end]
         let files = isTooLong ? candidates[candidates.count - 1].files : known.files
         return candidates

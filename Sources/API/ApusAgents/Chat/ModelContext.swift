@@ -81,7 +81,8 @@ struct ModelContext {
         let files = Set(exclusions.files)
         func reduced(_ original: StoredMessage) -> StoredMessage? {
             var stored = original
-            let (key, exchange) = (stored.key, stored.key.exchange)
+            let key = stored.key
+            let exchange = stored.key.exchange
             if exclusions.messages.contains(where: { $0.contains(key) }) {
                 omissions.add(.messages, exchange...exchange)
                 return stored.placeholder
@@ -134,10 +135,13 @@ struct ModelContext {
 
     /// Returns the context with only the most valuable files that fit into one request.
     var withinFileLimits: Self {
-        var (exclusions, bytes, count) = (Exclusions(), ModelRequest.fileBytesMax, ModelRequest.filesMax)
+        var exclusions = Exclusions()
+        var bytes = ModelRequest.fileBytesMax
+        var count = ModelRequest.filesMax
         for (key, blob, _) in rankedFiles.reversed() {
             if blob.size <= bytes, count > 0 {
-                (bytes, count) = (bytes - blob.size, count - 1)
+                bytes = bytes - blob.size
+                count = count - 1
             } else {
                 exclusions.files.append(key)
             }
@@ -178,7 +182,8 @@ struct ModelContext {
         let introduction = summary.map {
             [ChatMessage.user("Summary of the earlier conversation:\n\($0.text)")]
         }
-        var (messages, updates) = ((introduction ?? []) + (coveredPrompt?.modelMessages ?? []), updates)
+        var messages = (introduction ?? []) + (coveredPrompt?.modelMessages ?? [])
+        var updates = updates
         // Append the update to the last tool result if there is one, because a separate user message would
         // end the model's turn.
         func add(_ update: ContextVersion) {

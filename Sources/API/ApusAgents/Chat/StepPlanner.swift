@@ -97,10 +97,10 @@ struct StepPlanner: Sendable {
         _ row: ExchangeRow, _ progress: CallProgress, _ tools: [ToolDefinition], _ attempt: ModelAttempt,
         in turn: inout Turn<Definition>
     ) throws -> Plan {
-        let (step, db) = (row.step, turn.db)
-        let (whole, last) = (
-            try ModelContext(exchange: row.number, db: db), try AnswerNotes.lastAccepted(in: db)
-        )
+        let step = row.step
+        let db = turn.db
+        let whole = try ModelContext(exchange: row.number, db: db)
+        let last = try AnswerNotes.lastAccepted(in: db)
         var repair = progress.repair
         let earlier = row.notes?.accepted?.exclusions ?? Exclusions()
         if let reason = progress.rejection {
@@ -132,7 +132,8 @@ struct StepPlanner: Sendable {
                 step: step, exclusions: exclusions, contextTokens: whole.tokenEstimate,
                 estimatedTokens: request.estimatedInputTokens)
             try AnswerNotes.update(of: row.number, in: db) { notes in
-                (notes.pending, notes.wait) = (summary == nil ? pending : nil, nil)
+                notes.pending = summary == nil ? pending : nil
+                notes.wait = nil
                 notes.pendingOmissions = summary?.omissions ?? context.omissions
             }
             turn.publish(.reset, in: step)
@@ -171,7 +172,8 @@ struct StepPlanner: Sendable {
             context.tokenEstimate(before: last.step) == last.contextTokens,
             context.coveredPrompt?.message.files.isEmpty ?? true
         {
-            let (estimate, missed) = (context.tokenEstimate, min(reported, 1 << 32) - last.estimatedTokens)
+            let estimate = context.tokenEstimate
+            let missed = min(reported, 1 << 32) - last.estimatedTokens
             threshold = min(threshold, 1 << 30) * estimate / (estimate + missed)
         }
         threshold = min(threshold, progress.contextTokensMax ?? .max)
@@ -182,7 +184,8 @@ struct StepPlanner: Sendable {
         }
         // The whole conversation determines whether a summary is due, even if a reduced one would fit.
         guard context.tokenEstimate > threshold, let complete = request(Exclusions()) else { return [] }
-        let (messages, files) = (last?.exclusions.messages ?? [], last?.exclusions.files ?? [])
+        let messages = last?.exclusions.messages ?? []
+        let files = last?.exclusions.files ?? []
         var reductions = [Exclusions(messages: messages, files: files + context.imageKeys)]
         // Summarize without a document only if the conversation cannot continue otherwise.
         if progress.rejectedTokens < .max {

@@ -129,7 +129,8 @@ extension Database {
     /// If one exchange is larger than that, its tool results are shortened to 4 KiB each.
     public func transcript(_ page: TranscriptPage = TranscriptPage()) throws -> [Exchange] {
         guard try AgentSchema.chat.exists(in: self) else { return [] }
-        var (exchanges, bytes) = ([Exchange](), 0)
+        var exchanges = [Exchange]()
+        var bytes = 0
         for row in try query(ExchangeRow.self, page.query) where bytes < TranscriptPage.bytesMax {
             let messages = try Transcript(db: self).messages(where: "exchange = \(row.number)")
             let usage = try UsageLedger(db: self).usage(of: UsageLedger.scope(ofExchange: row.number))

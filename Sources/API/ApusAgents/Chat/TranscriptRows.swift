@@ -139,7 +139,8 @@ struct StoredMessage: Sendable {
         return messages.map { row in
             let key = MessageKey(exchange: row.exchange, position: row.position)
             let message = ChatMessage(role: row.position == 0 ? .user : .assistant, parts: row.parts)
-            let (calls, own) = (message.toolCalls, rows[key] ?? [])
+            let calls = message.toolCalls
+            let own = rows[key] ?? []
             let relayed = own.dropFirst(calls.count).compactMap { row in
                 (try? PayloadCoding.decode(RelayedCall.self, from: Array((row.output ?? "").utf8))).map {
                     ($0, row)
@@ -188,11 +189,15 @@ struct StoredMessage: Sendable {
         for (call, row) in relayedCalls {
             guard let parent = calls.first(where: { $0.row.place == call.parentPlace })?.row else { continue }
             var use = call.use
-            (use.id, use.parentID) = (row.key.publicID(tag: row.tag), parent.key.publicID(tag: parent.tag))
-            (use.state, use.isApproved) = (row.state, row.approved)
-            (use.decidedBy, use.decidedAt) = (row.decidedBy, row.decidedAt)
+            use.id = row.key.publicID(tag: row.tag)
+            use.parentID = parent.key.publicID(tag: parent.tag)
+            use.state = row.state
+            use.isApproved = row.approved
+            use.decidedBy = row.decidedBy
+            use.decidedAt = row.decidedAt
             if parent.state == .failed, !use.state.isFinished {
-                (use.state, use.output) = (.failed, parent.output)
+                use.state = .failed
+                use.output = parent.output
             }
             parts.append(.tool(use: use))
         }

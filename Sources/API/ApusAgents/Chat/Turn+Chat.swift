@@ -23,7 +23,8 @@ extension Turn where Definition: ChatAgent {
     public mutating func submit(_ prompt: Prompt) throws -> String {
         try Self.validate(prompt)
         try AgentSchema.chat.create(in: db)
-        let (transcript, message) = (Transcript(db: db), try message(of: prompt))
+        let transcript = Transcript(db: db)
+        let message = try message(of: prompt)
         if let withdrawn = try prompt.id.flatMap(transcript.exchange(id:)),
             try transcript.prompt(of: withdrawn) == nil
         {

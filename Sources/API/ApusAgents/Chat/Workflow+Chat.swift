@@ -107,7 +107,8 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
             try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
             // Release any leftover budget grants. No tool is running, so none is in use.
             try turn.releaseGrants()
-            let (ledger, root) = (UsageLedger(db: turn.db), UsageLedger.rootScope)
+            let ledger = UsageLedger(db: turn.db)
+            let root = UsageLedger.rootScope
             try ledger.open(root, parent: nil, budget: options.totalBudget)
             let scope = UsageLedger.scope(ofExchange: number)
             let requested = try ledger.budget(of: scope) ?? .unlimited

@@ -131,12 +131,16 @@ extension Turn where Definition: ChatAgent {
         var uses = try transcript.messages(where: "exchange = \(row.number)").flatMap(\.visibleParts.toolUses)
             .filter { $0.state == .awaitingApproval || $0.isApproved != nil }
         // Remove the tool results, which the parent chat's users are not allowed to see.
-        for index in uses.indices { (uses[index].output, uses[index].files) = (nil, nil) }
+        for index in uses.indices {
+            uses[index].output = nil
+            uses[index].files = nil
+        }
         return SubAgentRequest.Status(uses: uses, usage: try transcript.answer(of: row).usage)
     }
 
     fileprivate mutating func relay(_ uses: [ToolUse], of link: String, beside call: CallKey) throws {
-        let (transcript, step) = (Transcript(db: db), call.message)
+        let transcript = Transcript(db: db)
+        let step = call.message
         guard !uses.isEmpty, let stored = try transcript.message(step) else { return }
         var place = stored.calls.count + stored.relayedCalls.count
         for use in uses {

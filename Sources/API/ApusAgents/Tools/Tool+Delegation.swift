@@ -88,12 +88,14 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
     func stop(
         _ task: String, _ site: ToolCallContext<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws {
-        let (id, timeout) = (site.delegationID, Self.stopTimeout)
+        let id = site.delegationID
+        let timeout = Self.stopTimeout
         let reserved: Budget? = try await workflow.turn("grant") {
             try UsageLedger(db: $0.db).grantBudget(id)
         }
         guard let reserved else { return }
-        let (prompt, key) = (Prompt(task, id: id, budget: reserved), key ?? id)
+        let prompt = Prompt(task, id: id, budget: reserved)
+        let key = key ?? id
         do {
             // Submit the prompt first: it may still be in the queue, where `stop` cannot find it.
             guard

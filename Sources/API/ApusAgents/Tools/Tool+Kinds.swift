@@ -158,7 +158,9 @@ extension Tool {
             ToolDefinition(name: name, description: description, inputSchema: schema.json),
             isWorkflow: operation == .join, approval: approval, decode: { try schema.decode($0) },
             execute: execute)
-        (function.operation, function.isAgent, function.schemaProblem) = (operation, isAgent, schema.problem)
+        function.operation = operation
+        function.isAgent = isAgent
+        function.schemaProblem = schema.problem
         function.validate = { try schema.validate($0) }
         return Tool(content: .function(function))
     }

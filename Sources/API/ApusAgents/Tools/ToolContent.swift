@@ -14,5 +14,8 @@ public struct ToolContent: Hashable, Codable, Sendable {
     public var files: [Blob]
 
     /// Creates a result from text and files.
-    public init(_ text: String, files: [Blob]) { (self.text, self.files) = (text, files) }
+    public init(_ text: String, files: [Blob]) {
+        self.text = text
+        self.files = files
+    }
 }

@@ -96,12 +96,16 @@ struct ToolOutput: Codable, Sendable {
     let isError: Bool
     private(set) var files: [Blob]?
 
-    init(error message: String) { (content, isError) = (message.truncated(to: 8 << 10), true) }
+    init(error message: String) {
+        content = message.truncated(to: 8 << 10)
+        isError = true
+    }
 
     /// Converts a tool's return value. A value that cannot be encoded becomes an error result.
     init(_ value: some Encodable) {
         if let value = value as? ToolContent {
-            (content, isError) = (value.text.truncated(to: Self.bytesMax), false)
+            content = value.text.truncated(to: Self.bytesMax)
+            isError = false
             files = value.files.isEmpty ? nil : value.files
             return
         }
@@ -110,9 +114,11 @@ struct ToolOutput: Codable, Sendable {
         encoder.dateEncodingStrategy = .iso8601
         do {
             let text = try value as? String ?? String(decoding: encoder.encode(value), as: UTF8.self)
-            (content, isError) = (text.truncated(to: Self.bytesMax), false)
+            content = text.truncated(to: Self.bytesMax)
+            isError = false
         } catch {
-            (content, isError) = ("The tool ran, but its result cannot be encoded as JSON: \(error)", true)
+            content = "The tool ran, but its result cannot be encoded as JSON: \(error)"
+            isError = true
         }
     }
 

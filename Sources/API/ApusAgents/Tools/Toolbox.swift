@@ -116,7 +116,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     private func execute(
         _ site: ToolCallContext<Definition>, in workflow: inout Workflow<Definition>, supervisor: Supervisor
     ) async throws -> ToolOutput? {
-        let (call, endDelegation) = (site.call, functions[site.call.name]?.endDelegation)
+        let call = site.call
+        let endDelegation = functions[site.call.name]?.endDelegation
         var prepared = site
         if endDelegation != nil { prepared.delegationID = "\(workflow.uuid())" }
         let site = prepared

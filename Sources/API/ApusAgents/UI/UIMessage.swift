@@ -85,7 +85,8 @@ extension AnswerReader {
         _ row: ExchangeRow, continuing: MessageKey? = nil, announced: Set<String> = [], endsAtPause: Bool,
         output: ([RawJSON]) async throws -> Void
     ) async throws {
-        var (encoder, sentWait) = (UIMessageEncoder(announced: announced), Answer.Wait?.none)
+        var encoder = UIMessageEncoder(announced: announced)
+        var sentWait = Answer.Wait?.none
         func send(_ wait: Answer.Wait?) async throws {
             guard wait != sentWait else { return }
             sentWait = wait
@@ -100,13 +101,15 @@ extension AnswerReader {
 
     /// Returns a page of UI messages, and the IDs of the assistant messages that are unfinished.
     func uiMessages(_ page: TranscriptPage) async throws -> RawJSON {
-        var (exchanges, bytes) = ([Exchange](), 0)
+        var exchanges = [Exchange]()
+        var bytes = 0
         for row in try await self.exchanges(page.query) where bytes < TranscriptPage.bytesMax {
             let stored = try await self.messages(where: "exchange = \(row.number)")
             exchanges.append(Exchange(row, stored, usage: try await usage(of: row)))
             bytes += stored.contentBytes
         }
-        var (messages, pending) = ([RawJSON](), [RawJSON]())
+        var messages = [RawJSON]()
+        var pending = [RawJSON]()
         for exchange in exchanges.reversed() {
             messages.append(UIMessage.prompt(of: exchange))
             let isFinished = exchange.answer.status.isFinished

@@ -22,7 +22,9 @@ final class JobLease: Sendable {
     private let reports: Mutex<(valueCount: Int, last: Task<Void, any Error>?)> = Mutex((0, nil))
 
     init(_ id: Lease, _ actor: ActorAddress, _ connection: ApusConnection) {
-        (self.id, self.actor, self.connection) = (id, actor, connection)
+        self.id = id
+        self.actor = actor
+        self.connection = connection
     }
 
     /// Runs the job and reports its outcome. Returns the handler's task if it was cancelled and still runs.
@@ -40,7 +42,8 @@ final class JobLease: Sendable {
             }
         }
         let task: Task<Void, Never> = Task.detached { [self] in
-            let (job, input) = (WorkerJob(lease: self, facts: facts), facts["input"] ?? .null)
+            let job = WorkerJob(lease: self, facts: facts)
+            let input = facts["input"] ?? .null
             let outcome: JobRequest.Outcome
             do { outcome = .output(try await handler(job, input)) } catch { outcome = failure(error) }
             hasExited.store(true, ordering: .relaxed)
@@ -72,7 +75,8 @@ final class JobLease: Sendable {
         try await reports.withLock { reports in
             var beat: JobRequest.Beat = JobRequest.Beat()
             (beat.values, beat.offset) = (values, UInt64(reports.valueCount))
-            (beat.checkpoint, beat.isProgress) = (checkpoint, true)
+            beat.checkpoint = checkpoint
+            beat.isProgress = true
             let task: Task<Void, any Error> = Task { [beat, previous = reports.last] in
                 try await previous?.value
                 try await send(.beat(id, beat))

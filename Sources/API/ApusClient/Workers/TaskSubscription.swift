@@ -32,8 +32,11 @@ actor TaskSubscription: TaskExecutor {
         _ task: String, _ slots: Int, worker: String, _ connection: ApusConnection,
         handler: @escaping JobLease.Handler
     ) {
-        (self.task, self.slots, self.worker) = (task, slots, worker)
-        (self.connection, self.handler) = (connection, handler)
+        self.task = task
+        self.slots = slots
+        self.worker = worker
+        self.connection = connection
+        self.handler = handler
     }
 
     func open(onRejection: @escaping @Sendable (ActorError) -> Void) {

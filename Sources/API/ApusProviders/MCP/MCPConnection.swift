@@ -11,7 +11,8 @@ final class MCPConnection: Sendable {
     private let session: Mutex<MCPSession?> = .init(nil)
 
     init(_ transport: any MCPTransport, headers: [String: String] = [:]) {
-        (self.transport, self.headers) = (transport, headers)
+        self.transport = transport
+        self.headers = headers
     }
 
     deinit { process?.stop() }
@@ -93,7 +94,8 @@ final class MCPConnection: Sendable {
         _ request: MCPRequest, in session: MCPSession?
     ) async throws -> (result: RawJSON, sessionID: String?) {
         let id = RawJSON.integer(requestCounter.add(1, ordering: .relaxed).newValue)
-        var (parameters, headers) = (request.parameters, headers(in: session))
+        var parameters = request.parameters
+        var headers = headers(in: session)
         if session == .stateless {
             let meta: RawJSON = [
                 "io.modelcontextprotocol/protocolVersion": .string(MCPSession.stateless.version),

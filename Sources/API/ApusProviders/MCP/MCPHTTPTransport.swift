@@ -36,7 +36,9 @@ struct MCPHTTPTransport: MCPTransport {
     private func follow(
         _ first: HTTPStream, to id: RawJSON?, _ headers: [String: String]
     ) async throws -> [String: RawJSON] {
-        var (resuming, delayMillis, failures) = (headers, UInt32(1_000), 0)
+        var resuming = headers
+        var delayMillis = UInt32(1_000)
+        var failures = 0
         var failure: any Error = HTTPCallError.brokenOff("the event stream ended without a result")
         for round in 0..<Self.resumptionsMax where failures < Self.failuresMax {
             var parser = EventStreamParser(eventBytesMax: Self.bytesMax)

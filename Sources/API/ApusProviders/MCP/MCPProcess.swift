@@ -27,7 +27,8 @@ final class MCPProcess: MCPTransport {
             variables[name] = getenv(name).map { String(cString: $0) }
         }
         let child = try Self.spawn(command, variables.map { "\($0)=\($1)" })
-        (name, socket) = (command[0], child.socket)
+        name = command[0]
+        socket = child.socket
         DispatchQueue(label: "apus.mcp.read").async {
             self.readMessages()
             self.stop()
@@ -71,7 +72,8 @@ final class MCPProcess: MCPTransport {
     }
 
     private func readMessages() {
-        var (buffer, line) = ([UInt8](repeating: 0, count: 64 << 10), [UInt8]())
+        var buffer = [UInt8](repeating: 0, count: 64 << 10)
+        var line = [UInt8]()
         while line.count <= Self.lineBytesMax {
             let count = read(socket, &buffer, 64 << 10)
             guard count > 0 || count < 0 && errno == EINTR else { return }
@@ -107,7 +109,8 @@ final class MCPProcess: MCPTransport {
         #if canImport(Darwin)
         var (actions, attributes): (posix_spawn_file_actions_t?, posix_spawnattr_t?) = (nil, nil)
         #else
-        var (actions, attributes) = (posix_spawn_file_actions_t(), posix_spawnattr_t())
+        var actions = posix_spawn_file_actions_t()
+        var attributes = posix_spawnattr_t()
         #endif
         #if canImport(Glibc)
         let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
@@ -118,7 +121,8 @@ final class MCPProcess: MCPTransport {
         guard socketpair(AF_UNIX, type, 0, &pair) == 0 else {
             throw MCPError("cannot start \(program): \(String(cString: strerror(errno)))")
         }
-        let (arguments, variables) = (command.map { strdup($0) }, environment.map { strdup($0) })
+        let arguments = command.map { strdup($0) }
+        let variables = environment.map { strdup($0) }
         posix_spawn_file_actions_init(&actions)
         posix_spawnattr_init(&attributes)
         defer {
@@ -135,7 +139,8 @@ final class MCPProcess: MCPTransport {
         where fcntl(file, F_GETFD) == 0 {
             posix_spawn_file_actions_addclose(&actions, file)
         }
-        var (signals, process) = (sigset_t(), pid_t())
+        var signals = sigset_t()
+        var process = pid_t()
         posix_spawnattr_setsigmask(&attributes, &signals)
         sigfillset(&signals)
         posix_spawnattr_setsigdefault(&attributes, &signals)

@@ -32,7 +32,8 @@ public struct MCPTool: Hashable, Sendable, Codable {
                 (prefix + tool.name).map {
                     $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_"
                 })
-            var (name, number) = (String(valid.prefix(64)), used.count)
+            var name = String(valid.prefix(64))
+            var number = used.count
             while name.isEmpty || !used.insert(name).inserted {
                 number += 1
                 name = "\(valid.prefix(56))_\(number)"

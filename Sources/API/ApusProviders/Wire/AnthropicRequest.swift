@@ -84,7 +84,8 @@ package struct AnthropicRequest {
     private static func blocks(
         of parts: [MessagePart], in request: ModelRequest, ids: inout CallIDs
     ) -> [RawJSON] {
-        var (results, blocks) = ([RawJSON](), [RawJSON]())
+        var results = [RawJSON]()
+        var blocks = [RawJSON]()
         for (index, part) in parts.enumerated() {
             switch part {
             case .text(let text) where !isBlank(text):

@@ -42,15 +42,19 @@ package struct OpenAIRequest {
     /// Other IDs are kept, because some servers store data in them.
     func withValidCallIDs(_ request: ModelRequest) -> ModelRequest {
         let isMistral = ["stral", "mixtral", "pixtral"].contains { model.lowercased().contains($0) }
-        var (request, used, replacements) = (request, Set<String>(), [String: String]())
+        var request = request
+        var used = Set<String>()
+        var replacements = [String: String]()
         func assign(_ id: String) -> String {
             let isPortable = id.count == 9 && id.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) }
             // The decoder generates IDs such as `call_2_0` if the server sends none.
             let isGenerated = id.hasPrefix("call_") && id.dropFirst(5).allSatisfy { $0.isNumber || $0 == "_" }
             let isValid = isPortable || !(isMistral || isGenerated || id.isEmpty || isStrict && id.count > 40)
-            var (valid, number) = (isValid ? id : "", 10_000_000 + used.count)
+            var valid = isValid ? id : ""
+            var number = 10_000_000 + used.count
             while valid.isEmpty || !used.insert(valid).inserted {
-                (valid, number) = ("c\(number)", number + 1)
+                valid = "c\(number)"
+                number = number + 1
             }
             replacements[id] = valid
             return valid
@@ -72,7 +76,8 @@ package struct OpenAIRequest {
     }
 
     private static func messages(of request: ModelRequest) -> [RawJSON] {
-        var (all, files) = ([RawJSON](), [Blob]())
+        var all = [RawJSON]()
+        var files = [Blob]()
         for (index, message) in request.messages.enumerated() {
             all += messages(message, in: request)
             files += message.toolResults.flatMap { $0.files ?? [] }
@@ -108,7 +113,8 @@ package struct OpenAIRequest {
     }
 
     private static func assistantMessage(_ message: ChatMessage) -> RawJSON? {
-        let (text, calls) = (message.text, message.toolCalls.map(toolCall))
+        let text = message.text
+        let calls = message.toolCalls.map(toolCall)
         guard !text.isEmpty || !calls.isEmpty else { return nil }
         var json: RawJSON = [
             "role": "assistant", "content": text.isEmpty ? RawJSON.null : .string(text),

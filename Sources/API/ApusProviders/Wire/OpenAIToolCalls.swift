@@ -27,8 +27,10 @@ struct OpenAIToolCalls: Sendable {
     mutating func consume(_ json: RawJSON) throws(ModelError) -> [ModelDelta] {
         let piece = json.fields
         let function = piece["function"]?.fields ?? [:]
-        let (index, id) = (piece["index"]?.integer, piece["id"]?.nonEmptyString)
-        let (name, arguments) = (function["name"]?.nonEmptyString, function["arguments"] ?? "")
+        let index = piece["index"]?.integer
+        let id = piece["id"]?.nonEmptyString
+        let name = function["name"]?.nonEmptyString
+        let arguments = function["arguments"] ?? ""
         let place =
             continuedCallIndex(index: index, id: id, name: name, hasArguments: arguments != "") ?? calls.count
         if place == calls.count {

@@ -9,7 +9,8 @@ package struct ResponsesRequest {
     private let extraBody: RawJSON
 
     package init(model: String, extraBody: RawJSON = [:]) {
-        (self.model, self.extraBody) = (model, extraBody)
+        self.model = model
+        self.extraBody = extraBody
     }
 
     package func body(of request: ModelRequest) -> RawJSON {

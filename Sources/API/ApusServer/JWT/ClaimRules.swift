@@ -148,7 +148,8 @@ struct ClaimRules {
     /// are escaped, so `*` and `/` in them match literally. Returns nil if a claim is missing or empty, or if
     /// the template is invalid.
     private static func patterns(_ template: String, claim: (String) -> String?) -> [KeyPattern]? {
-        var (text, rest) = ("", template[...])
+        var text = ""
+        var rest = template[...]
         while let open = rest.firstIndex(of: "{") {
             guard let close = rest[open...].firstIndex(of: "}"),
                 let value = claim(String(rest[open..<close].dropFirst())), !value.isEmpty

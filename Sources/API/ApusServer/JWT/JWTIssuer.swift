@@ -51,7 +51,8 @@ public struct JWTIssuer: Sendable {
 
     /// Creates an issuer whose tokens are verified with `keys`.
     public init(_ keys: Keys, issuer: String? = nil, audience: String? = nil) {
-        (self.keys, self.issuer) = (keys, issuer)
+        self.keys = keys
+        self.issuer = issuer
         self.audience = audience
     }
 

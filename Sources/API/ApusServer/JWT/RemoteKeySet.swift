@@ -41,9 +41,13 @@ final class RemoteKeySet: Sendable {
         url: String, issuer: String?, algorithms: [String], timing: TrustedIssuers.Timing, logger: Logger,
         download: @escaping KeySetDownload
     ) {
-        (self.url, self.algorithms, self.download, self.logger) = (url, algorithms, download, logger)
+        self.url = url
+        self.algorithms = algorithms
+        self.download = download
+        self.logger = logger
         let (stream, requests) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
-        (self.issuer, self.reloadRequests) = (issuer, requests)
+        self.issuer = issuer
+        self.reloadRequests = requests
         recheckInterval = timing.recheckInterval
         requests.yield()
         Task { [weak self] in
@@ -90,8 +94,10 @@ final class RemoteKeySet: Sendable {
         let earlier = state.withLock { $0.waiters.count }
         let loaded = await load()
         let served = state.withLock { state in
-            (state.keys, state.isReachable) = (loaded ?? state.keys, loaded != nil)
-            var (served, waiting) = ([Waiter](), [Waiter]())
+            state.keys = loaded ?? state.keys
+            state.isReachable = loaded != nil
+            var served = [Waiter]()
+            var waiting = [Waiter]()
             for (index, waiter) in state.waiters.enumerated() {
                 let hasKey = state.keys.contains {
                     $0.matches(algorithm: waiter.algorithm, keyID: waiter.keyID)

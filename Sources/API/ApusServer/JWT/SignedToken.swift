@@ -27,8 +27,11 @@ struct SignedToken {
         guard ["jwt", "at+jwt", "jose", "jws"].contains(type) else {
             throw .invalidJWT("has the type \"\(type.prefix(40))\"; use an access token or an ID token")
         }
-        (self.algorithm, keyID) = (SigningKey.canonical(algorithm), header.nonEmptyString("kid"))
-        (self.claims, claimsJSON, self.signature) = (claims, json, signature)
+        self.algorithm = SigningKey.canonical(algorithm)
+        keyID = header.nonEmptyString("kid")
+        self.claims = claims
+        claimsJSON = json
+        self.signature = signature
         signedBytes = Array(text.utf8[..<parts[1].endIndex])
     }
 

@@ -15,7 +15,8 @@ struct SchemaComparison {
     private(set) var breakingChanges: [String] = []
 
     init(from recorded: [String: String], to schema: KindSchema) {
-        (old, new) = (recorded, schema.table)
+        old = recorded
+        new = schema.table
         let version = old.removeValue(forKey: KindSchema.versionKey).flatMap { Int($0) } ?? 0
         guard schema.states.indices.contains(version) else {
             breakingChanges = [
@@ -114,7 +115,8 @@ struct SchemaComparison {
     private static func nonOptional(_ type: String) -> String { String(type.prefix { $0 != "?" }) }
 
     private static func canDecode(_ before: String, as after: String) -> Bool {
-        let (source, target) = (nonOptional(before), nonOptional(after))
+        let source = nonOptional(before)
+        let target = nonOptional(after)
         // Assume that a type with a custom decoder is compatible, because only real data could show
         // otherwise.
         if source == "unknown" || target == "unknown" { return true }

@@ -99,7 +99,8 @@ package struct ConnectionCursor: Sendable {
 
     private mutating func snapshot(of feed: inout PresenceFeed) -> Payload? {
         let values = feed.snapshot()
-        (pendingValues, presence) = (values.count > 1 ? values.dropFirst() : [], .batch(feed.nextBatchIndex))
+        pendingValues = values.count > 1 ? values.dropFirst() : []
+        presence = .batch(feed.nextBatchIndex)
         return values.first
     }
 }

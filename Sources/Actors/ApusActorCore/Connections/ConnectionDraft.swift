@@ -43,7 +43,8 @@ package struct ConnectionDraft: Sendable {
     /// subject of the request that started the turn. They determine `sender`.
     package init(_ table: ConnectionTable, session: ConnectionID? = nil, subject: String? = nil) {
         self.table = table
-        (lastEvent, lastPresenceRevision) = (table.lastEvent, table.lastPresenceRevision)
+        lastEvent = table.lastEvent
+        lastPresenceRevision = table.lastPresenceRevision
         count = table.openRecords.count
         senderID = session.flatMap { table.openRecords[$0]?.key.subject?.exact == subject?.exact ? $0 : nil }
     }
@@ -76,7 +77,8 @@ package struct ConnectionDraft: Sendable {
 
     /// Resolves an audience to its recipients, or returns nil if the audience is empty.
     private func recipients(_ audience: ConnectionAudience) -> Recipients? {
-        let (own, total) = ((joiningRecord ?? sender)?.ordinal, count + (joiningRecord == nil ? 0 : 1))
+        let own = (joiningRecord ?? sender)?.ordinal
+        let total = count + (joiningRecord == nil ? 0 : 1)
         switch audience {
         case .all: return total > 0 ? .all(except: nil) : nil
         case .others: return total > (own == nil ? 0 : 1) ? .all(except: own) : nil

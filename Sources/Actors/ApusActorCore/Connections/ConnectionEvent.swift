@@ -35,7 +35,8 @@ package struct ConnectionEvent: Hashable, Sendable {
     let position: String
 
     package init(number: UInt64, _ content: Content) {
-        (self.number, self.content) = (number, content)
+        self.number = number
+        self.content = content
         let checksum: UInt64 = if case .value(let value, _) = content { XXH64.hash(value.bytes) } else { 0 }
         position = "\(number).\(String(checksum & 0xFFF_FFFF, radix: 36))"
     }

@@ -12,7 +12,9 @@ package struct ConnectionKey: Hashable, Sendable {
     package var subject: String?
 
     package init(id: ConnectionID, number: UInt64, subject: String? = nil) {
-        (self.id, self.number, self.subject) = (id, number, subject)
+        self.id = id
+        self.number = number
+        self.subject = subject
     }
 
     package static func == (left: Self, right: Self) -> Bool {
@@ -43,7 +45,9 @@ package struct ConnectionRecord: Hashable, Sendable {
     package var disconnectReason: DisconnectReason?
 
     package init(_ key: ConnectionKey, user: String, since: Timestamp) {
-        (self.key, self.user, self.connectedAt) = (key, user, since)
+        self.key = key
+        self.user = user
+        self.connectedAt = since
     }
 
     package var id: ConnectionID { key.id }
@@ -96,7 +100,8 @@ package struct ConnectionRecord: Hashable, Sendable {
         let start = try reader.varint().validatedCounter("an event's number")
         let since = Timestamp(rawValue: try reader.varint())
         var record = ConnectionRecord(key, user: try reader.string(), since: since)
-        (record.ordinal, record.startEventNumber) = (ordinal, start)
+        record.ordinal = ordinal
+        record.startEventNumber = start
         for _ in 0..<(try reader.count("tags", limit: ConnectionLimits.tagsMax)) {
             record.tags.insert(try reader.string())
         }

@@ -178,7 +178,8 @@ package struct ConnectionTable: Sendable {
         }
         // Keep at least the last event, so that event numbering continues from it when the actor is next
         // loaded.
-        var (count, bytes) = (0, eventBytes)
+        var count = 0
+        var bytes = eventBytes
         while count < events.count - 1,
             events.count - count > eventsMax || bytes > ConnectionLimits.replayBytesMax
         {

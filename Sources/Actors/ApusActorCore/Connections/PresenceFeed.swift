@@ -53,7 +53,8 @@ package struct PresenceFeed: Sendable {
         guard !changes.isEmpty else { return }
         cachedSnapshot = nil
         guard hasReaders else {
-            (batches, retainedBytes) = ([], 0)
+            batches = []
+            retainedBytes = 0
             return
         }
         // Evict old batches before appending, so that up-to-date readers never miss the new batch.
@@ -80,7 +81,8 @@ package struct PresenceFeed: Sendable {
     }
 
     private static func encode(_ users: [(user: String, value: [UInt8]?)], isSnapshot: Bool) -> [Payload] {
-        var (values, rest) = ([Payload](), users[...])
+        var values = [Payload]()
+        var rest = users[...]
         repeat {
             var bytes = 0
             let part = rest.prefix { user, value in

@@ -15,9 +15,10 @@ package struct ClaimBacklog: Sendable {
 
         package init(_ sequence: UInt64, _ record: ClaimRecord, _ group: LimitDemand.Group, isInherited: Bool)
         {
-            (self.sequence, self.record, self.group, self.isInherited) = (
-                sequence, record, group, isInherited
-            )
+            self.sequence = sequence
+            self.record = record
+            self.group = group
+            self.isInherited = isInherited
         }
 
         package var place: [UInt8] {
@@ -78,7 +79,8 @@ package struct ClaimBacklog: Sendable {
     /// - Parameter place: The place under which the claim is stored, or nil if it is not stored yet.
     package mutating func set(_ entry: Entry, exists: Bool, place: inout [UInt8]?) {
         let actor: [UInt8] = TurnOperation.itemID(entry.record.actor.rawValue)
-        var (claim, summary) = (ByteWriter(capacity: 96), ByteWriter(capacity: 24))
+        var claim = ByteWriter(capacity: 96)
+        var summary = ByteWriter(capacity: 24)
         claim.byte(1)
         claim.blob(entry.record.encoded())
         claim.raw(entry.group.bytes)

@@ -58,8 +58,12 @@ package struct ClaimRecord: Hashable, Sendable {
         _ stage: Stage, actor: ActorID, address: ActorAddress, step: String, limit: String?,
         number: UInt64 = 0
     ) {
-        (self.stage, self.actor, self.address) = (stage, actor, address)
-        (self.step, self.limitKey, self.number) = (step, limit, number)
+        self.stage = stage
+        self.actor = actor
+        self.address = address
+        self.step = step
+        self.limitKey = limit
+        self.number = number
     }
 
     /// Adds the slot just granted to `heldSlots` and moves on to the next limit. Returns the demand to send

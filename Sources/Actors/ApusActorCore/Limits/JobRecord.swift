@@ -38,7 +38,9 @@ package struct JobRecord: Hashable, Sendable {
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
-        (secret, worker, idempotencyKey) = (try reader.string(), try reader.string(), try reader.string())
+        secret = try reader.string()
+        worker = try reader.string()
+        idempotencyKey = try reader.string()
         attempt = StreamRegistry.Writer(step: try reader.string(), number: try reader.int())
         leaseMillis = try reader.varint().validatedCounter("a lease period")
         timeoutMillis = try reader.varint().validatedCounter("a timeout")

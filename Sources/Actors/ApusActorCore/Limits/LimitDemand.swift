@@ -16,7 +16,8 @@ package struct LimitDemand: Hashable, Sendable {
         package init() {}
 
         init(from reader: inout ByteReader) throws(WireError) {
-            (isCompensation, priority) = (try reader.bool(), try reader.signed())
+            isCompensation = try reader.bool()
+            priority = try reader.signed()
             fairnessKey = try reader.string().exact
         }
 

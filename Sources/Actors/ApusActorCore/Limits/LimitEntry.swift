@@ -9,7 +9,10 @@ package struct LimitEntry: Hashable, Sendable {
         package var source: PartitionID
         package var number: UInt64
 
-        package init(source: PartitionID, number: UInt64) { (self.source, self.number) = (source, number) }
+        package init(source: PartitionID, number: UInt64) {
+            self.source = source
+            self.number = number
+        }
 
         /// The suffix of the step's item identifier: both values in big-endian order.
         var bytes: [UInt8] {
@@ -43,8 +46,12 @@ package struct LimitEntry: Hashable, Sendable {
     var isReserving: Bool { demand?.isReserving == true }
 
     package init(_ id: ID, actor: ActorID, address: ActorAddress, step: String, cost: UInt64, since: UInt64) {
-        (self.id, self.actor, self.address) = (id, actor, address)
-        (self.step, self.cost, self.enteredAt) = (step, cost, since)
+        self.id = id
+        self.actor = actor
+        self.address = address
+        self.step = step
+        self.cost = cost
+        self.enteredAt = since
     }
 
     /// Returns the step's cost for each of `rates`. The cost is 1 for a rate that this step did not declare.
@@ -78,15 +85,15 @@ package struct LimitEntry: Hashable, Sendable {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitEntry {
         var reader = ByteReader(bytes)
         let version = try reader.expect(version: 3, of: "limit entry")
-        let (isHolder, sequence) = (
-            try reader.bool(), try reader.varint().validatedCounter("a limit's sequence")
-        )
+        let isHolder = try reader.bool()
+        let sequence = try reader.varint().validatedCounter("a limit's sequence")
         let source = PartitionID(try reader.count("a partition", limit: Int(UInt32.max)))
         var entry = LimitEntry(
             ID(source: source, number: try reader.varint()), actor: ActorID(rawValue: try reader.varint()),
             address: try reader.address(), step: try reader.string(), cost: try LimitRule.readCount(&reader),
             since: try reader.varint().validatedCounter("a time"))
-        (entry.isHolder, entry.sequence) = (isHolder, sequence)
+        entry.isHolder = isHolder
+        entry.sequence = sequence
         if version > 1 {
             entry.demand = try LimitDemand(from: &reader)
             entry.groupPosition = try reader.optional { reader throws(WireError) in

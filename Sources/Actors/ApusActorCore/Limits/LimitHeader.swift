@@ -61,7 +61,8 @@ package struct LimitHeader: Hashable, Sendable {
         guard declared != self.declaredRule || override != self.override else { return }
         expire(at: now)
         let old = self
-        (self.declaredRule, self.override) = (declared, override)
+        self.declaredRule = declared
+        self.override = override
         let sources = old.declaredRule.fallingBack(to: old.override).indices(matching: countedRates)
         windows = zip(sources, rule.rates).map { source, rate in
             guard let source else { return RateWindow() }

@@ -12,10 +12,15 @@ extension LimitQueue {
             return document
         }
         let document = LimitDocument {
-            ($0.key, $0.concurrency, $0.rate) = (key, bounds.concurrency, rates.first?.rate)
-            ($0.periodSeconds, $0.rateUsed) = (rates.first?.periodSeconds, rates.first?.rateUsed)
+            $0.key = key
+            $0.concurrency = bounds.concurrency
+            $0.rate = rates.first?.rate
+            $0.periodSeconds = rates.first?.periodSeconds
+            $0.rateUsed = rates.first?.rateUsed
             $0.otherRates = rates.count > 1 ? Array(rates.dropFirst()) : nil
-            ($0.declared, $0.used, $0.waiting) = (header.declaredRule.document, holderCount, waitingCount)
+            $0.declared = header.declaredRule.document
+            $0.used = holderCount
+            $0.waiting = waitingCount
             $0.override = header.override.isEmpty ? nil : header.override.document
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
             $0.holders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count).map(Self.step)
@@ -33,12 +38,15 @@ extension LimitQueue {
         let workers: [TaskDocument.Worker] = pool.workers.compactMap { name, worker in
             guard let slots = worker.slots else { return nil }
             return TaskDocument.Worker {
-                ($0.name, $0.slots, $0.running) = (name, slots, worker.running.count)
+                $0.name = name
+                $0.slots = slots
+                $0.running = worker.running.count
             }
         }
         return TaskDocument {
             $0.name = String(key.dropFirst(ActorAddress.taskKeyPrefix.count))
-            ($0.waiting, $0.running) = (waitingCount + unstarted.count, holderCount - unstarted.count)
+            $0.waiting = waitingCount + unstarted.count
+            $0.running = holderCount - unstarted.count
             ($0.oldestWaitSeconds, $0.slots) = (
                 Double(now - oldest) / 1e6, workers.reduce(0) { $0 + $1.slots }
             )
@@ -48,8 +56,11 @@ extension LimitQueue {
 
     private static func step(_ entry: LimitEntry) -> LimitDocument.Step {
         LimitDocument.Step {
-            ($0.actor, $0.step) = (entry.address.description, entry.step)
-            ($0.since, $0.cost, $0.worker) = (entry.enteredAt.instant, entry.cost, entry.worker)
+            $0.actor = entry.address.description
+            $0.step = entry.step
+            $0.since = entry.enteredAt.instant
+            $0.cost = entry.cost
+            $0.worker = entry.worker
             $0.priority = entry.group.priority == 0 ? nil : Int(entry.group.priority)
             $0.fairnessKey = entry.group.fairnessKey.text.isEmpty ? nil : entry.group.fairnessKey.text
             $0.awaitsOtherLimit = entry.isHolder && entry.isReserving ? true : nil

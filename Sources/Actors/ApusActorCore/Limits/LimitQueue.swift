@@ -52,7 +52,8 @@ package struct LimitQueue: Sendable {
     package var pool: WorkerPool?
 
     package init(key: String, items: PagedItems = PagedItems(.limitBacklog) { _, _ in [] }) {
-        (self.key, backlog) = (key, LimitBacklog(items: items, key: key))
+        self.key = key
+        backlog = LimitBacklog(items: items, key: key)
         if key.hasPrefix(ActorAddress.taskKeyPrefix) { pool = WorkerPool() }
     }
 
@@ -73,7 +74,8 @@ package struct LimitQueue: Sendable {
     /// The bounds to enforce for the current holders and waiters. Each rate is paired with its index in
     /// `header.windows`.
     var bounds: (concurrency: UInt64?, rates: [(offset: Int, element: LimitRule.Rate)]) {
-        let (rule, isEmpty) = (header.rule, holders.isEmpty && waitingCount == 0)
+        let rule = header.rule
+        let isEmpty = holders.isEmpty && waitingCount == 0
         return (
             isEmpty || declarationCounts.concurrency > 0 ? rule.concurrency : header.override.concurrency,
             rule.rates.enumerated().filter {
@@ -91,7 +93,8 @@ package struct LimitQueue: Sendable {
 
     /// Returns up to `count` waiting steps, in the order in which they will be granted.
     func nextWaiters(_ count: Int) throws -> [LimitEntry] {
-        var (queue, entries) = (self, [LimitEntry]())
+        var queue = self
+        var entries = [LimitEntry]()
         while entries.count < count, let entry = try queue.firstWaiter() {
             try queue.dequeue(entry, isGranted: true)
             entries.append(entry)
@@ -150,7 +153,8 @@ package struct LimitQueue: Sendable {
 
     private mutating func enqueue(_ entry: LimitEntry, isFull: Bool = false, hasPagedGroup: Bool) {
         var entry = entry
-        (entry.sequence, entry.groupPosition) = (nextSequence, nil)
+        entry.sequence = nextSequence
+        entry.groupPosition = nil
         nextSequence += 1
         guard backlog.count > 0 || isFull && !waiters.isEmpty else {
             order.append(entry)
@@ -188,13 +192,15 @@ package struct LimitQueue: Sendable {
     /// changes.
     package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) throws {
         guard var entry = try waiter(id), entry.demand != demand else { return }
-        let (changesGroup, hasPagedGroup) = (entry.group != demand.group, try backlog.contains(demand.group))
+        let changesGroup = entry.group != demand.group
+        let hasPagedGroup = try backlog.contains(demand.group)
         if changesGroup {
             try dequeue(entry)
             dirtyIDs.append(id)
         }
         adjustDeclarationCounts(entry, -1)
-        (entry.demand, entry.cost) = (demand, demand.costs.first ?? 1)
+        entry.demand = demand
+        entry.cost = demand.costs.first ?? 1
         adjustDeclarationCounts(entry, 1)
         if changesGroup { enqueue(entry, hasPagedGroup: hasPagedGroup) } else { store(waiter: entry) }
         header.set(
@@ -215,7 +221,8 @@ package struct LimitQueue: Sendable {
     /// Assigns a remote step to the worker that has started it.
     package mutating func startJob(_ id: LimitEntry.ID, on worker: String, at now: UInt64) {
         guard var entry = holders[id], entry.worker == nil else { return }
-        (entry.worker, entry.enteredAt) = (worker, now)
+        entry.worker = worker
+        entry.enteredAt = now
         holders[id] = entry
         dirtyIDs.append(id)
         pool?.add(entry)
@@ -319,7 +326,8 @@ package struct LimitQueue: Sendable {
                 break
             }
             try dequeue(entry, isGranted: true)
-            (entry.isHolder, progress.deadline) = (true, nil)
+            entry.isHolder = true
+            progress.deadline = nil
             // A remote step still counts as waiting until a worker starts it.
             if pool == nil { entry.enteredAt = now }
             holders[id] = entry

@@ -8,7 +8,10 @@ package struct LimitRequest: Hashable, Sendable {
     package let key: String
     package var demand: LimitDemand
 
-    package init(key: String, demand: LimitDemand) { (self.key, self.demand) = (key, demand) }
+    package init(key: String, demand: LimitDemand) {
+        self.key = key
+        self.demand = demand
+    }
 
     /// Sorts a step's requests into the order in which it must acquire them.
     ///

@@ -18,13 +18,17 @@ package struct PagedItems: Sendable {
     /// The changes that the owner must move to the partition's next record.
     package var operations: [TurnOperation] = []
 
-    package init(_ space: ItemSpace, read: @escaping Reader) { (self.space, self.read) = (space, read) }
+    package init(_ space: ItemSpace, read: @escaping Reader) {
+        self.space = space
+        self.read = read
+    }
 
     package var changeCount: Int { recent.count + earlier.count }
 
     /// Stores an item, or deletes it if `body` is nil.
     mutating func set(_ id: [UInt8], _ body: [UInt8]?) {
-        let (index, isListed) = (index(of: id), change(of: id)?.isEmpty == false)
+        let index = index(of: id)
+        let isListed = change(of: id)?.isEmpty == false
         if body == nil, isListed { changedIDs.remove(at: index) }
         if body != nil, !isListed { changedIDs.insert(id, at: index) }
         recent[id] = body ?? []
@@ -34,7 +38,9 @@ package struct PagedItems: Sendable {
     /// Forgets the changes that the state store has applied. `end` is the last position of the log.
     package mutating func discardChanges(appliedThrough applied: LogPosition, end: LogPosition) {
         guard applied >= earlierEnd, operations.isEmpty else { return }
-        (earlier, recent, earlierEnd) = (applied >= end ? [:] : recent, [:], end)
+        earlier = applied >= end ? [:] : recent
+        recent = [:]
+        earlierEnd = end
         changedIDs = changedIDs.filter { earlier[$0] != nil }
     }
 
@@ -51,7 +57,8 @@ package struct PagedItems: Sendable {
             let page: [Item] = try read(next, size).filter { $0.id.starts(with: prefix) }
             found += page.filter { change(of: $0.id) == nil }
             guard page.count == size, let last = page.last else { break }
-            (next, size) = (last.id + [0], min(4 * size, 256))
+            next = last.id + [0]
+            size = min(4 * size, 256)
         }
         found += changed.map { ($0, change(of: $0) ?? []) }
         return Array(found.sorted { $0.id.lexicographicallyPrecedes($1.id) }.prefix(limit))

@@ -54,7 +54,8 @@ struct RateWindow: Hashable, Sendable {
     /// permanently.
     func earliestGrantTime(for cost: UInt64, reserved: UInt64, under rate: LimitRule.Rate) -> UInt64? {
         guard rate.count > 0, reserved <= rate.count - min(cost, rate.count) else { return nil }
-        var (left, time) = (buckets.reduce(reserved) { $0 + $1.cost }, 0 as UInt64)
+        var left = buckets.reduce(reserved) { $0 + $1.cost }
+        var time = 0 as UInt64
         for bucket in buckets where left + cost > rate.count {
             left -= bucket.cost
             time = max(time, bucket.lastGrantTime + rate.periodMicros)

@@ -102,7 +102,9 @@ struct MessageQueue: Sendable {
     private static func firstIndex(
         in messages: Deque<QueuedMessage>, _ examinedCount: inout Int, where matches: (QueuedMessage) -> Bool
     ) -> Int {
-        var (low, high, probe) = (0, messages.count, messages.count - 1)
+        var low = 0
+        var high = messages.count
+        var probe = messages.count - 1
         while low < high {
             examinedCount += 1
             if matches(messages[probe]) { high = probe } else { low = probe + 1 }

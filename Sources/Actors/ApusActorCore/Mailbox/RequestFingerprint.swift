@@ -51,7 +51,8 @@ package struct RequestFingerprint: Hashable, Sendable {
 
     /// Hashes JSON in one pass. Malformed input produces an arbitrary hash instead of trapping.
     private static func hash(json: [UInt8]) -> UInt64 {
-        var (open, parents) = (Container(), [Container]())
+        var open = Container()
+        var parents = [Container]()
         var index = 0
         while index < json.count {
             var end = index + 1
@@ -62,7 +63,8 @@ package struct RequestFingerprint: Hashable, Sendable {
                 open = Container(isObject: json[index] == UInt8(ascii: "{"))
             case ",":
                 if open.isObject {
-                    (open.memberHashSum, open.runningHash) = (open.memberHashSum &+ open.runningHash, 0)
+                    open.memberHashSum = open.memberHashSum &+ open.runningHash
+                    open.runningHash = 0
                 }
             case "}", "]":
                 let value = combine(open.isObject ? 1 : 2, open.memberHashSum &+ open.runningHash)

@@ -32,8 +32,11 @@ package struct CronExpression: Hashable, Sendable {
         for (field, word) in zip([CronField.minute, .hour, .monthDay, .month, .weekday], words) {
             do { fields.append(try field.parse(word)) } catch { throw Fault(error.reason, in: text) }
         }
-        (minutes, hours) = (fields[0].bits, fields[1].bits)
-        (monthDays, months, weekdays) = (fields[2], fields[3], fields[4])
+        minutes = fields[0].bits
+        hours = fields[1].bits
+        monthDays = fields[2]
+        months = fields[3]
+        weekdays = fields[4]
         isExtended = fields.contains(where: \.isExtended) || plain.contains(", ")
         requiresBothDayFields = Self.isWildcard(words[2]) || Self.isWildcard(words[4])
         guard matchesSomeDate else { throw Fault("none of its months has that day", in: text) }

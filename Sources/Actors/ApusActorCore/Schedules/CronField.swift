@@ -115,7 +115,8 @@ enum CronField {
             step = number
             if step > range.upperBound { values.isExtended = true }
         }
-        var (first, last) = (range.lowerBound, range.lowerBound + distinctValueCount - 1)
+        var first = range.lowerBound
+        var last = range.lowerBound + distinctValueCount - 1
         if sides[0] != "*", sides[0] != "?" || (self != .monthDay && self != .weekday) {
             let ends = sides[0].split(separator: "-", maxSplits: 1, omittingEmptySubsequences: false)
             first = try value(ends[0], &values)

@@ -44,8 +44,13 @@ package struct Schedule: Hashable, Sendable {
         name: String, action: String, input: [UInt8], rule: ScheduleRule, missed: MissedTimes = .once,
         overlap: OverlappingTimes = .skip, next: Timestamp
     ) {
-        (self.name, self.action, self.input, self.rule) = (name, action, input, rule)
-        (self.missedPolicy, self.overlap, self.nextDueTime) = (missed, overlap, next)
+        self.name = name
+        self.action = action
+        self.input = input
+        self.rule = rule
+        self.missedPolicy = missed
+        self.overlap = overlap
+        self.nextDueTime = next
     }
 
     /// Returns whether both schedules have the same definition, ignoring their next due times.
@@ -76,9 +81,12 @@ package struct Schedule: Hashable, Sendable {
 
     static func decode(_ bytes: [UInt8]) throws(WireError) -> Schedule {
         var reader = try ByteReader(versioned: bytes, "schedule", newest: Self.version)
-        let (name, action, input) = (try reader.string(), try reader.string(), try reader.blob())
+        let name = try reader.string()
+        let action = try reader.string()
+        let input = try reader.blob()
         let rule = try ScheduleRule.read(&reader)
-        let (missed, overlap) = (try reader.byte(), try reader.byte())
+        let missed = try reader.byte()
+        let overlap = try reader.byte()
         guard let missed = MissedTimes(rawValue: missed), let overlap = OverlappingTimes(rawValue: overlap)
         else { throw .invalid("invalid policy for missed or overlapping firings") }
         let next = Timestamp(rawValue: try reader.varint())
@@ -135,7 +143,10 @@ package struct Firing: Hashable, Sendable {
     }
 
     mutating func end(_ outcome: Outcome, at time: Timestamp) {
-        (self.outcome, endedAt, input, keyIncludesWorkID) = (outcome, time, [], false)
+        self.outcome = outcome
+        endedAt = time
+        input = []
+        keyIncludesWorkID = false
         switch outcome {
         case .completed(let output?) where output.count > Self.outputBytesMax:
             self.outcome = .completed(output: nil)

@@ -82,7 +82,8 @@ package struct ScheduleTable: Sendable {
         for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
             guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
             if declared.action == old.action, declared.hasSameRule(as: old) {
-                (declared.rule, declared.nextDueTime) = (old.rule, old.nextDueTime)
+                declared.rule = old.rule
+                declared.nextDueTime = old.nextDueTime
             } else if old.nextDueTime <= now {
                 schedules[Self.id(old.name)] = old
                 changes += queueDueFirings(of: old.name, at: now, includingWorkID: includingWorkID)
@@ -175,7 +176,8 @@ package struct ScheduleTable: Sendable {
     }
 
     private mutating func begin(_ schedule: Schedule, at now: Timestamp, includingWorkID: Bool) -> DueResult {
-        var (time, following) = (schedule.nextDueTime, schedule.rule.next(after: schedule.nextDueTime))
+        var time = schedule.nextDueTime
+        var following = schedule.rule.next(after: schedule.nextDueTime)
         if schedule.missedPolicy != .all, let second = following, second <= now {
             time = schedule.rule.last(through: now, from: schedule.nextDueTime)
             following = schedule.rule.next(after: time)

@@ -32,11 +32,13 @@ package struct StreamCursor: Sendable {
             let last = min(index + count, log.committedOffset.index)
             for entry in try log.entries((index + 1)...last, fetch) where !log.isSuperseded(entry) {
                 guard hasCredit() else { return false }
-                (offset, index) = (entry.offset, entry.offset.index)
+                offset = entry.offset
+                index = entry.offset.index
                 deliver(entry)
                 if entry.isEnd { return true }
             }
-            (index, count) = (last, min(2 * count, Self.pageEventsMax))
+            index = last
+            count = min(2 * count, Self.pageEventsMax)
         }
         return false
     }

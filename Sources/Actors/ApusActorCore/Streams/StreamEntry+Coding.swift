@@ -58,7 +58,8 @@ extension StreamEntry {
             return .value(try reader.blob(), attempt: attempt == 0 ? nil : attempt)
         case 3: return .completed(attempt: try reader.int())
         case 4:
-            let (attempt, code) = (try reader.int(), try reader.int())
+            let attempt = try reader.int()
+            let code = try reader.int()
             guard code < reasons.count else { throw .unknown(what: "abandonment", value: UInt64(code)) }
             return .abandoned(attempt: attempt, reason: reasons[code])
         case 5: return .end(.finished)

@@ -54,8 +54,11 @@ package struct StreamHeader: Hashable, Sendable {
     package var runningAttempts: [Int] = []
 
     init(_ settings: StreamSettings, number: UInt64, start: StreamOffset) {
-        (self.settings, self.number) = (settings, number)
-        (self.start, oldest, last) = (start, start, start)
+        self.settings = settings
+        self.number = number
+        self.start = start
+        oldest = start
+        last = start
     }
 
     /// When the events of an ended stream are to be deleted; nil if the stream is open or has no events.
@@ -113,7 +116,8 @@ package struct StreamHeader: Hashable, Sendable {
         var reader = try ByteReader(versioned: bytes, "a stream header", newest: version)
         let settings = StreamSettings(
             name: try reader.string(), bytesMax: try reader.int(), retentionMicros: try reader.varint())
-        let (number, code) = (try reader.varint().validatedCounter("a stream's number"), try reader.byte())
+        let number = try reader.varint().validatedCounter("a stream's number")
+        let code = try reader.byte()
         guard let state = State(rawValue: code) else {
             throw .unknown(what: "stream state", value: UInt64(code))
         }

@@ -25,7 +25,9 @@ package struct StreamLog: Sendable {
     private static let segmentCount = 8
 
     init(_ header: StreamHeader) {
-        (self.header, committedOffset, storedIndex) = (header, header.last, header.last.index)
+        self.header = header
+        committedOffset = header.last
+        storedIndex = header.last.index
     }
 
     /// Loads a stream from its stored header, and updates the header with any events that were written after
@@ -76,7 +78,8 @@ package struct StreamLog: Sendable {
     }
 
     mutating func deleteEvents(through offset: StreamOffset, _ operations: inout [TurnOperation]) {
-        let (from, through) = (header.id(ofEvent: header.oldest.index), header.id(ofEvent: offset.index))
+        let from = header.id(ofEvent: header.oldest.index)
+        let through = header.id(ofEvent: offset.index)
         operations.append(.deleteRange(.stream, from: from, through: through))
         header.oldest = offset
         evict(through: min(offset.index, committedOffset.index))

@@ -45,7 +45,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
 
     func restore(_ host: any PartHost) throws {
         guard host.admission.version >= .v4 else { return }
-        let (storage, prefix) = (host.storage, BlobRecord.Prefix.pending)
+        let storage = host.storage
+        let prefix = BlobRecord.Prefix.pending
         sharedState.withLock { $0.storage = storage }
         var unheld: [BlobRecord] = []
         for item in try storage.items(from: prefix.itemID(""), through: prefix.lastID, in: .blob) {
@@ -153,7 +154,10 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         }
         var operations = record.append(write.bytes.dropFirst(record.size - write.offset))
         if record.expiresAt != nil { record.expiresAt = (host.now + Self.uploadIdleTimeout).rawValue }
-        if write.isLast { (record.stage, record.fingerprint) = (.held, write.fingerprint) }
+        if write.isLast {
+            record.stage = .held
+            record.fingerprint = write.fingerprint
+        }
         if write.isLast, record.holder == nil {
             operations += publish(record, host)
         } else {
@@ -175,7 +179,10 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             .reference(in: host.address)
         var record = BlobRecord(id: blob.id, name: blob.name, contentType: blob.contentType)
         record.expiresAt = host.now.rawValue
-        if case .attempt(let holder) = write.origin { (record.holder, record.expiresAt) = (holder, nil) }
+        if case .attempt(let holder) = write.origin {
+            record.holder = holder
+            record.expiresAt = nil
+        }
         if case .webhook(let holder, _, _) = write.origin { record.holder = holder }
         return record
     }
@@ -213,7 +220,9 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     private func publish(_ record: BlobRecord, _ host: any PartHost) -> [TurnOperation] {
         let removal = set(pendingBlobs.removeValue(forKey: record.id)?.itemIDs ?? [], to: nil, host)
         var record = record
-        (record.stage, record.holder, record.expiresAt) = (.published, nil, nil)
+        record.stage = .published
+        record.holder = nil
+        record.expiresAt = nil
         return removal + set(record.itemIDs, to: record, host)
     }
 
@@ -237,7 +246,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         host.scheduleNextRound { [self] in
             isTrimScheduled = false
             guard host.id != .partition, host.pendingByteCount == 0 else { return }
-            let (storage, end) = (host.storage, host.partition.position)
+            let storage = host.storage
+            let end = host.partition.position
             let applied = host.partition.shard.store.appliedPosition(of: host.partition.id)
             sharedState.withLock { shared in
                 shared.storage = storage

@@ -10,7 +10,8 @@ struct ConnectionCall {
     let position: String?
 
     init(_ use: ConnectionRequest, _ request: ShardRequest) throws(ActorError) {
-        let (context, stream) = (request.request.context, request.request.stream)
+        let context = request.request.context
+        let stream = request.request.stream
         guard let session = context?.connection else { throw .connectionNeedsSession }
         guard stream != nil || use.command != .connect else { throw .streamRequired }
         self.request = request

@@ -23,8 +23,11 @@ final class ConnectionGroup: @unchecked Sendable {
             _ request: ShardRequest, _ output: any ReplyStream, _ record: ConnectionRecord,
             _ cursor: ConnectionCursor
         ) {
-            (self.request, self.output, self.cursor) = (request, output, cursor)
-            (id, ordinal) = (record.id, record.ordinal)
+            self.request = request
+            self.output = output
+            self.cursor = cursor
+            id = record.id
+            ordinal = record.ordinal
         }
 
         func send(_ value: Payload, _ table: ConnectionTable) {
@@ -64,8 +67,13 @@ final class ConnectionGroup: @unchecked Sendable {
         _ table: ConnectionTable, of address: ActorAddress, _ actor: ActorID, _ rules: ConnectionRules,
         in partition: OwnedPartition
     ) {
-        (self.table, self.address, self.actor, self.rules) = (table, address, actor, rules)
-        (self.partition, feed, lastDeliveredEvent) = (partition, PresenceFeed(table), table.lastEvent)
+        self.table = table
+        self.address = address
+        self.actor = actor
+        self.rules = rules
+        self.partition = partition
+        feed = PresenceFeed(table)
+        lastDeliveredEvent = table.lastEvent
         for record in table.openRecords.values.sorted(by: { $0.ordinal < $1.ordinal }) {
             startGrace(record.id)
         }
@@ -202,14 +210,16 @@ final class ConnectionGroup: @unchecked Sendable {
 
     func close(with error: ActorError) {
         for reader in exchange(&readers, with: [:]).values { reader.request.reply(.failure(error)) }
-        (presenceReaders, partition) = ([:], nil)
+        presenceReaders = [:]
+        partition = nil
     }
 
     // MARK: Signals
 
     /// Passes a client's signal to all other connections.
     func relay(_ call: ConnectionCall) throws(ActorError) {
-        let (name, rate) = (call.input.name, rules.options.signalsPerSecond)
+        let name = call.input.name
+        let rate = rules.options.signalsPerSecond
         guard rules.signals.contains(name) else {
             throw .signalUnknown(name, kind: address.kind.name, known: rules.signals)
         }
@@ -265,7 +275,8 @@ final class ConnectionGroup: @unchecked Sendable {
     private func requestExpiry() {
         guard let partition else { return }
         nextExpiry = .distantFuture
-        let (shard, expire) = (partition.shard, ConnectionRequest(.expire))
+        let shard = partition.shard
+        let expire = ConnectionRequest(.expire)
         // Use token 0, which is never issued to a client, so that no client can abandon this request.
         let request = ShardRequest(
             token: RequestToken(rawValue: 0),

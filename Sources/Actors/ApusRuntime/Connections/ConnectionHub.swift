@@ -39,7 +39,8 @@ final class ConnectionHub {
         let address = request.request.target
         let rules = try shard.kind(address).connectionRules
         if use.command == .list {
-            let (page, group) = (try ConnectionPage(use.document), try group(at: address))
+            let page = try ConnectionPage(use.document)
+            let group = try group(at: address)
             let document = page.document(of: group?.table ?? ConnectionTable()) {
                 group?.isOnline($0) ?? false
             }
@@ -51,7 +52,8 @@ final class ConnectionHub {
         guard shard.store.formatVersion >= .v3 else {
             throw ActorError.upgradePending("connecting to an actor", needs: .v3)
         }
-        let (call, group) = (try ConnectionCall(use, request), try group(at: address))
+        let call = try ConnectionCall(use, request)
+        let group = try group(at: address)
         let isOpen = group?.table[call.key] != nil
         switch use.command {
         case .signal:

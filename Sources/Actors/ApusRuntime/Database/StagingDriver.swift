@@ -23,7 +23,9 @@ final class StagingDriver {
     init(
         _ database: DatabasePart, _ host: any DatabaseHost, done: @escaping (_ failure: (any Error)?) -> Void
     ) {
-        (self.database, self.host, self.completion) = (database, host, done)
+        self.database = database
+        self.host = host
+        self.completion = done
         pagesPerRecord = host.settings.stagedPagesPerRecord
         host.beginTurnWithoutThread(.hook("a large database change"))
     }
@@ -46,7 +48,8 @@ final class StagingDriver {
             do {
                 guard let marker = try database.pages.stagingMarker() else { return finish(nil) }
                 var cleanup = StagingCleanup(marker)
-                let (pages, pagesPerRecord) = (database.pages, pagesPerRecord)
+                let pages = database.pages
+                let pagesPerRecord = pagesPerRecord
                 let next = { try cleanup.nextRecord(pagesMax: pagesPerRecord, read: pages.items) }
                 writeRecords(from: next) { [self] failure in
                     host.whenApplied(host.lastPosition) { [self] in finish(failure) }

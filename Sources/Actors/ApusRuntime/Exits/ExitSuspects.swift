@@ -181,16 +181,21 @@ struct SuspectQueue {
     private(set) var trial: Set<ExitMark> = []
     private var trialEnd: UInt64?
 
-    init(_ history: ExitSuspects) { (self.history, waiting) = (history, Set(history.suspects.keys)) }
+    init(_ history: ExitSuspects) {
+        self.history = history
+        waiting = Set(history.suspects.keys)
+    }
 
     /// Returns whether an actor may run. A suspect that is admitted becomes part of the `trial`.
     mutating func admit(_ mark: ExitMark, now: UInt64, isOnThread: (Set<ExitMark>) -> Bool) -> Bool {
         guard waiting.contains(mark) else { return true }
         let start = start ?? now
         self.start = start
-        let (opening, isOverdue) = (trialEnd ?? start + Self.quietMicros, now >= start + Self.isolationMicros)
+        let opening = trialEnd ?? start + Self.quietMicros
+        let isOverdue = now >= start + Self.isolationMicros
         let first = history.firstSuspects
-        let (isFirst, wasFirst) = (first.contains(mark), trial.isSubset(of: first))
+        let isFirst = first.contains(mark)
+        let wasFirst = trial.isSubset(of: first)
         if now >= opening, !isOnThread(trial) {
             // Reserve the turn for the first suspects, but only briefly, because they may be idle.
             let yields = !isFirst && wasFirst && !waiting.isDisjoint(with: first)

@@ -18,8 +18,11 @@ final class WorkerStream: @unchecked Sendable {
             let task: String = request.request.target.taskName ?? ""
             let lease: Lease = Lease(task: task, secret: entry.secret ?? "", worker: worker)
             let value: WorkEvent = WorkEvent {
-                ($0.type, $0.lease, $0.reason) = (type, lease.description, reason)
-                ($0.kind, $0.key) = (entry.address.kind.name, entry.address.key.parts)
+                $0.type = type
+                $0.lease = lease.description
+                $0.reason = reason
+                $0.kind = entry.address.kind.name
+                $0.key = entry.address.key.parts
             }
             backlog.append(Payload(encoding: value))
             flush()

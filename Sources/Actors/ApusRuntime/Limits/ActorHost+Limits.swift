@@ -33,7 +33,10 @@ extension ActorHost {
     }
 
     package func flowControlMetrics() async -> [NodeMetric] {
-        var (running, forNode, forLimit, isShort) = (0, 0, 0, false)
+        var running = 0
+        var forNode = 0
+        var forLimit = 0
+        var isShort = false
         var tasks: [TaskDocument] = []
         for shard in shards {
             tasks += await shard.executor.run { shard.partitions.values.flatMap(\.limiter.tasks) }
@@ -44,7 +47,9 @@ extension ActorHost {
                     capacity.isShortOfMemory
                 )
             }
-            (running, forNode, forLimit) = (running + own.0, forNode + own.1, forLimit + own.2)
+            running = running + own.0
+            forNode = forNode + own.1
+            forLimit = forLimit + own.2
             isShort = isShort || own.3
         }
         let waiting = [("limit", forLimit), ("node", forNode)].map { cause, count in

@@ -53,7 +53,9 @@ struct ClaimChanges {
         @discardableResult func send(_ message: LimitMessage, to key: String?) -> UInt64 {
             Self.send(message, to: key, for: claim, in: &body, outbox)
         }
-        let (key, number, held) = (claim.record.limitKey, claim.record.number, claim.record.heldSlots)
+        let key = claim.record.limitKey
+        let number = claim.record.number
+        let held = claim.record.heldSlots
         switch change {
         case .acquire(let message): claim.record.number = send(message, to: key)
         case .acquireNext(let heldCount):

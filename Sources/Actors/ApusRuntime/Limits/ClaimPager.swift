@@ -19,7 +19,8 @@ final class ClaimPager {
     private var isTimerScheduled: Bool = false
 
     init(_ partition: OwnedPartition) {
-        (self.partition, backlog) = (partition, ClaimBacklog(partition.pagedItems(in: .claimBacklog)))
+        self.partition = partition
+        backlog = ClaimBacklog(partition.pagedItems(in: .claimBacklog))
     }
 
     private var claims: StepClaims { partition.claims }
@@ -53,7 +54,8 @@ final class ClaimPager {
         scheduleTimer()
         guard claim.record.limitKey == nil else { return }
         claims.capacity.move(claim, to: .waitingForNode)
-        let (kind, queue) = (claim.record.address.kind.name, Array(claim.entry.place.dropLast(8)))
+        let kind = claim.record.address.kind.name
+        let queue = Array(claim.entry.place.dropLast(8))
         guard queuedKinds.insert(kind).inserted else { return }
         claims.capacity.enqueue(.init(sequence: claim.sequence, partition: partition, queue: queue), in: kind)
     }
@@ -69,7 +71,9 @@ final class ClaimPager {
         guard !loadedActors.contains(actor), !partition.hasEnded else { return claims[actor] }
         for entry in try backlog.entries(of: actor) {
             let claim: StepClaim = claims.insert(entry.record, sequence: entry.sequence)
-            (claim.group, claim.isInherited, claim.place) = (entry.group, entry.isInherited, entry.place)
+            claim.group = entry.group
+            claim.isInherited = entry.isInherited
+            claim.place = entry.place
             add(claim)
             countUnloaded(claim.phase, -1)
         }

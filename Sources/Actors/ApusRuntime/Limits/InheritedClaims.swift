@@ -21,7 +21,10 @@ final class InheritedClaims {
         pending.append(claim)
     }
 
-    func removeAll() { (pending, batch) = ([], []) }
+    func removeAll() {
+        pending = []
+        batch = []
+    }
 
     func schedule(in partition: OwnedPartition) {
         guard !pending.isEmpty || cursor != nil else { return }

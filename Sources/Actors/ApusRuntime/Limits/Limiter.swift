@@ -16,7 +16,10 @@ final class Limiter {
     /// The number of steps that wait in memory, in all queues.
     private var residentCount: Int = 0
 
-    init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
 
     private var now: UInt64 { partition.now(shard.reading).rawValue }
 
@@ -49,7 +52,8 @@ final class Limiter {
                 var entry = LimitEntry(
                     id(place.number + (place.flow == .limit ? LimitMessage.flowOffset : 0)),
                     actor: message.actorID, address: message.sender, step: step, cost: cost, since: now)
-                (entry.demand, entry.secret) = (demand, secret)
+                entry.demand = demand
+                entry.secret = secret
                 try queue.acquire(entry, declaring: rule, isFull: shard.pagesWaiters(beyond: residentCount))
             }
             switch content {
@@ -92,7 +96,8 @@ final class Limiter {
             guard shard.store.formatVersion >= .v3 else { throw .upgradePending("a limit", needs: .v3) }
             let rule = input == .null ? nil : try LimitRule(document: input)
             let body = XXH64.hash(input.bytes)
-            var (key, isRepeated) = (UInt64?.none, false)
+            var key = UInt64?.none
+            var isRepeated = false
             if case .key(let text)? = request.request.identity, shard.store.formatVersion >= .v4 {
                 key = XXH64.hash(Array(text.utf8))
             }
@@ -121,7 +126,8 @@ final class Limiter {
         guard let output = request.request.stream else { throw .streamRequired }
         guard !partition.isMessagingDamaged else { throw .internalError }
         guard workerStreams[address]?.count ?? 0 < shard.settings.waitersMax else { throw .overloaded }
-        let (stream, partition) = (WorkerStream(request), partition)
+        let stream = WorkerStream(request)
+        let partition = partition
         workerStreams[address, default: [:]].updateValue(stream, forKey: worker)?.send(
             .disconnect, to: worker)
         _ = output.attach { [weak stream, weak partition, executor = shard.executor] signal in
@@ -178,7 +184,8 @@ final class Limiter {
             queues.removeValue(forKey: address)
             ?? LimitQueue(key: address.limitKey, items: partition.pagedItems(in: .limitBacklog))
         partition.discardAppliedChanges(of: &queue.backlog.items)
-        let (now, oldCount) = (now, queue.residentCount)
+        let now = now
+        let oldCount = queue.residentCount
         var extra: [TurnOperation] = []
         do { extra = try change(&queue, now) } catch { partition.logReadFailure(error) }
         let progress = queue.advance(at: now, canNotify: partition.outbox.hasRoomForResponse)
@@ -210,7 +217,8 @@ final class Limiter {
         guard let next = timers.nextDeadline(), next < timerDeadline ?? .max else { return }
         timerDeadline = next
         // Convert the deadline to this node's clock, which can be behind partition time after a failover.
-        let (now, wall) = (now, shard.reading.wall.rawValue)
+        let now = now
+        let wall = shard.reading.wall.rawValue
         partition.timers.schedule(ComponentTimer.limiter.id, at: wall + (next - min(next, now)))
         if next <= now { shard.checkTimersSoon() }
     }

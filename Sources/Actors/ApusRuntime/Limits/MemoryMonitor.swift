@@ -17,7 +17,9 @@ enum MemoryMonitor {
     {
         guard let initialLimit = settings.memoryBytesMax else { return nil }
         return Task {
-            var (wasShort, limit, round) = (false, initialLimit, 0)
+            var wasShort = false
+            var limit = initialLimit
+            var round = 0
             var peak = (bytes: 0, round: 0)
             while let resident = settings.memory.residentBytes {
                 if settings.followsMemoryLimit, round % intervalsPerLimitRead == 0 {

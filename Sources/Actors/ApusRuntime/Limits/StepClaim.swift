@@ -44,6 +44,8 @@ final class StepClaim {
     var needsStep: Bool { phase == .offered || phase != .removed && jobState?.needsStep == true }
 
     init(_ record: ClaimRecord, sequence: UInt64, in partition: OwnedPartition) {
-        (self.record, self.sequence, self.partition) = (record, sequence, partition)
+        self.record = record
+        self.sequence = sequence
+        self.partition = partition
     }
 }

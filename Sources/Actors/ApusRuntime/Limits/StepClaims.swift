@@ -32,7 +32,9 @@ final class StepClaims {
     private var isAuditScheduled = false
 
     init(_ partition: OwnedPartition) {
-        (self.partition, shard, capacity) = (partition, partition.shard, partition.shard.liveActors.capacity)
+        self.partition = partition
+        shard = partition.shard
+        capacity = partition.shard.liveActors.capacity
     }
 
     subscript(actor: ActorID) -> [StepClaim] { claimsByActor.isEmpty ? [] : claimsByActor[actor] ?? [] }
@@ -73,7 +75,10 @@ final class StepClaims {
         inheritedClaims.removeAll()
         pager.end()
         for claim in claimsByActor.values.joined() { capacity.move(claim, to: .removed) }
-        (claimsByActor, offeredClaims, changes, audit) = ([:], [], ClaimChanges(), ClaimAudit())
+        claimsByActor = [:]
+        offeredClaims = []
+        changes = ClaimChanges()
+        audit = ClaimAudit()
     }
 
     // MARK: Changes
@@ -157,7 +162,9 @@ final class StepClaims {
     func lease(_ claim: StepClaim, _ job: JobRecord) {
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
         addChange(claim.isLeased ? .store : .startJob, of: claim)
-        (claim.record.stage, claim.record.job, claim.isPaged) = (.leased, job, false)
+        claim.record.stage = .leased
+        claim.record.job = job
+        claim.isPaged = false
         capacity.move(claim, to: .running)
         resumeFollowers(of: claim)
         partition.leases.add(claim)
@@ -238,7 +245,8 @@ final class StepClaims {
         } else if !claim.record.remainingLimits.isEmpty {
             return addChange(.acquireNext(heldCount: claim.record.heldSlots.count), of: claim)
         }
-        (claim.record.stage, claim.isPaged) = (.ready, false)
+        claim.record.stage = .ready
+        claim.isPaged = false
         addChange(.store, of: claim)
         capacity.enqueue(claim)
     }

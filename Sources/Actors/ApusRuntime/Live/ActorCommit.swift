@@ -34,11 +34,15 @@ struct ActorCommit {
 
     /// Prepares the first record of a new actor.
     init(creating run: RunRecord) {
-        (self.run, wake, state) = (run, .never, StoredState(whole: []))
+        self.run = run
+        wake = .never
+        state = StoredState(whole: [])
     }
 
     init(after stored: StoredActor, _ run: RunRecord) {
-        (self.run, wake, state) = (run, WakeTime(stored: stored.wakeAt), StoredState(stored))
+        self.run = run
+        wake = WakeTime(stored: stored.wakeAt)
+        state = StoredState(stored)
     }
 
     var isEmpty: Bool { operations.isEmpty }
@@ -62,7 +66,10 @@ struct ActorCommit {
         add(operation)
     }
 
-    mutating func removeAll() { (operations, byteCount) = ([], 0) }
+    mutating func removeAll() {
+        operations = []
+        byteCount = 0
+    }
 
     /// Builds the actor's next record and clears the pending operations.
     /// - Parameters:
@@ -95,7 +102,10 @@ struct ActorCommit {
         try RecordAdmission(version: version, storedFeature: storedFeature).admit(&body)
         operations.removeAll(keepingCapacity: true)
         byteCount = 0
-        if run.isChanged { (self.run, run.isChanged) = (run.record, false) }
+        if run.isChanged {
+            self.run = run.record
+            run.isChanged = false
+        }
         self.wake = wake ?? .never
         storedAwaitsDeploy = awaitsDeploy
         return body

@@ -149,7 +149,8 @@ extension LiveActor: ScheduleHost {
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition.id, deadline: nil
         ) { [self] result in shard.executor.perform { self.whenOutsideTurn { done(result) } } }
-        (work.scheduledAt, work.workID) = (scheduledAt, workID)
+        work.scheduledAt = scheduledAt
+        work.workID = workID
         work.begin(in: partition)
         return { [self] in
             whenOutsideTurn { if self.lifecycle.isActive { self.perform(work) } else { work.abandon() } }

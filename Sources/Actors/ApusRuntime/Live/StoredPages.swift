@@ -68,7 +68,8 @@ final class StoredPages: PageSource {
             readAhead.nextPage = page &+ 1
             if let body = readAhead.pages.removeValue(forKey: page) { return body }
             guard isNext else {
-                (readAhead.windowSize, readAhead.pages) = (1, [:])
+                readAhead.windowSize = 1
+                readAhead.pages = [:]
                 return try store.item(PageItems.id(of: page), of: id, in: partition, space: .page)
             }
             readAhead.windowSize = min(Self.readAheadPagesMax, 2 * readAhead.windowSize)

@@ -21,7 +21,10 @@ final class Outbox {
     /// maps to the recipient of one such message.
     private var overflows: [PartitionID: [ActorID: ActorAddress]] = [:]
 
-    init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
 
     /// Loads the messages that the previous owner left.
     func load() throws {

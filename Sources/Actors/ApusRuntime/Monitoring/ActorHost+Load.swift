@@ -12,7 +12,8 @@ extension ActorHost {
 
 extension Shard {
     fileprivate func topLoad(limit: Int) -> LoadDocument {
-        let (node, now) = (store.identity.node, time.clock.reading().monotonic)
+        let node = store.identity.node
+        let now = time.clock.reading().monotonic
         let active = liveActors.values.compactMap { actor in
             actor.slot.load.entry(partition: actor.partition.id, node: node, at: now).map { (actor, $0) }
         }

@@ -32,7 +32,8 @@ struct LoadMeter {
     func entry(partition: PartitionID, node: NodeID, at now: UInt64) -> LoadDocument.Entry? {
         var meter = self
         meter.advance(to: now)
-        let (current, previous) = (meter.current, meter.previous)
+        let current = meter.current
+        let previous = meter.previous
         let seconds = Double(Self.windowMicros + now % Self.windowMicros) / 1e6
         let entry = LoadDocument.Entry(
             partition: partition.rawValue, node: node.rawValue,
@@ -46,6 +47,7 @@ struct LoadMeter {
         let window = now / Self.windowMicros
         guard window > self.window else { return }
         previous = window == self.window + 1 ? current : Counts()
-        (self.window, current) = (window, Counts())
+        self.window = window
+        current = Counts()
     }
 }

@@ -87,12 +87,14 @@ struct ChangeReport {
     func delivery(of address: ActorAddress) -> EventDelivery {
         let ranges = Payload(encoding: retainedSequences.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
         let room = max(Self.bytesMax - view.document.count - ranges.bytes.count - 200, Self.entryBytesMin)
-        let (always, shown) = (cancelledEntries.map(encode), entries.filter { !$0.operation.kind.isHidden })
+        let always = cancelledEntries.map(encode)
+        let shown = entries.filter { !$0.operation.kind.isHidden }
         let page = shown.lazy.map(encode).prefix(encodedWithin: room - Payload(encoding: always).bytes.count)
         let isPartial = page.count < shown.count
         var place = endCursor
         if isPartial, let last = shown.prefix(page.count).last {
-            (place.time, place.sequence) = (last.recordedAt, last.sequence)
+            place.time = last.recordedAt
+            place.sequence = last.sequence
         }
         let payload = Payload.object([
             "actor": Payload(view.document).verbatim, "entries": always + page, "retained": ranges.verbatim,

@@ -40,7 +40,10 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
 
     init?(_ text: String) {
         guard let numbers = text.dottedNumbers(4) else { return nil }
-        (actorID, lastCommandTime, time, sequence) = (numbers[0], numbers[1], numbers[2], numbers[3])
+        actorID = numbers[0]
+        lastCommandTime = numbers[1]
+        time = numbers[2]
+        sequence = numbers[3]
     }
 
     var description: String { "\(actorID).\(lastCommandTime).\(time).\(sequence)" }

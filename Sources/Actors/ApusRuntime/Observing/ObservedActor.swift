@@ -40,7 +40,9 @@ final class ObservedActor {
 
     /// Discards pending changes and restarts change tracking from the full history.
     func reset(_ history: [HistoryEntry]) {
-        (changedEntries, hasDeletions, needsReload) = ([:], false, false)
+        changedEntries = [:]
+        hasDeletions = false
+        needsReload = false
         retainedSequences = Self.sequences(of: history)
         cancelledBranches = BranchCancellation.cancelledBranches(history)
         newestEntryTime = history.map(\.recordedAt).max() ?? 0

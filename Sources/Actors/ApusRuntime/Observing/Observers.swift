@@ -18,7 +18,10 @@ final class Observers {
     private var cachedHistory: (id: ActorID, history: [HistoryEntry])?
     private var cacheVersion = 0
 
-    init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
 
     /// Sends a new observer the actor's state and history. If they do not fit in one event, the observer
     /// receives the first page and must resubscribe for the rest.
@@ -53,7 +56,8 @@ final class Observers {
         stopTracking(address)
         let actor = ObservedActor(actorID: view.actorID)
         actor.reset(history)
-        (actor.document, actor.lastCommandTime) = (view.document, view.lastCommandTime)
+        actor.document = view.document
+        actor.lastCommandTime = view.lastCommandTime
         observedActors[address] = actor
         if view.actorID > 0 { addresses[ActorID(rawValue: view.actorID)] = address }
     }
@@ -179,7 +183,8 @@ final class Observers {
             report.removeHiddenEntries()
             actor.document = view.document
         }
-        let (delivery, list) = (report.delivery(of: address), partition.subscriptions)
+        let delivery = report.delivery(of: address)
+        let list = partition.subscriptions
         // If the changes do not fit in one event, unregister the observers. They resubscribe to fetch the
         // rest.
         send(delivery, to: delivery.isPartial ? list.takeObservers(of: address) : list.observers(of: address))
@@ -208,9 +213,9 @@ final class Observers {
             if actor.lifecycle.isActive, actor.turnSite == nil, !actor.isParked, !actor.commit.isEmpty {
                 actor.record([]) {}
             }
-            (view.actorID, view.hasPendingOperations, view.run) = (
-                actor.id.rawValue, !actor.commit.isEmpty, actor.run.record
-            )
+            view.actorID = actor.id.rawValue
+            view.hasPendingOperations = !actor.commit.isEmpty
+            view.run = actor.run.record
             view.document = Payload(encoding: ActorDocument(actor)).bytes
         } else {
             guard let stored = try shard.store.actor(at: address, in: partition.id), !stored.isTombstone
@@ -221,7 +226,8 @@ final class Observers {
             view.document =
                 Payload(encoding: try DescribedActor.stored(stored, partition).description()).bytes
         }
-        let (id, lineage) = (ActorID(rawValue: view.actorID), view.lineage)
+        let id = ActorID(rawValue: view.actorID)
+        let lineage = view.lineage
         view.runName = LiveActor.runName(shard.store.identity, address, id, lineage)
         view.history = { [self] in
             // The history is not in memory if the run has ended or the actor is still loading.

@@ -38,7 +38,10 @@ final class Subscriptions {
     /// The entries of `subscribers` by token.
     private var subscribersByToken: [RequestToken: Subscriber] = [:]
 
-    init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
 
     /// Sends the retained events, and then every later event (A40).
     func start(_ request: ShardRequest) {

@@ -31,13 +31,15 @@ final class Handover {
         case .begin(let done):
             guard onDone == nil else { return }
             guard partition.isServing else { return done() }
-            (onDone, partition.defersSteps) = (done, true)
+            onDone = done
+            partition.defersSteps = true
             partition.shard.partitions.pendingHandovers.insert(partition.id)
         case .watchDelay(let report): if defersSteps { delayWatcher = (report, .zero) }
         case .insist:
             if partition.isServing, defersSteps { unloadActors() }
         case .cancel:
-            (delayWatcher, partition.defersSteps) = (nil, false)
+            delayWatcher = nil
+            partition.defersSteps = false
             guard exchange(&onDone, with: nil) != nil else { return }
             for actor in partition.actors.sortedActors {
                 actor.run.beginHeldSteps()

@@ -82,12 +82,15 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Starts an epoch, and appends its first record.
     init(id: PartitionID, end: LogEnd, epoch: Epoch, shard: Shard) {
-        (self.id, self.epoch, self.shard) = (id, epoch, shard)
+        self.id = id
+        self.epoch = epoch
+        self.shard = shard
         // Treat the existing log as committed. This is safe because no turn runs until `PartitionEvent.serve`
         // confirms the commit.
-        (startPosition, position, committedPosition, hash) = (
-            end.position, end.position, end.position, end.hash
-        )
+        startPosition = end.position
+        position = end.position
+        committedPosition = end.position
+        hash = end.hash
         waitingSince = shard.reading.monotonic
         clock = PartitionClock(last: Timestamp(rawValue: end.time), reading: shard.reading)
         guard end.position > .zero || shard.store.startsEmptyLogs else { return }
@@ -152,7 +155,8 @@ final class OwnedPartition: @unchecked Sendable {
 
     func commit(_ position: LogPosition, _ reading: ClockReading) {
         guard position > committedPosition else { return }
-        (committedPosition, waitingSince) = (position, reading.monotonic)
+        committedPosition = position
+        waitingSince = reading.monotonic
         if let micros = meter.didCommit(through: position, at: reading.monotonic) {
             shard.counters.commitDurations.observe(micros: micros)
             shard.settings.latencyObserver?(.commits, "", micros)
@@ -218,7 +222,8 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Continues the epoch after a cancelled handover.
     func resume() {
-        (startPosition, phase) = (position, .catchingUp)
+        startPosition = position
+        phase = .catchingUp
         catchUp()
     }
 
@@ -324,7 +329,8 @@ final class OwnedPartition: @unchecked Sendable {
     /// Ends the epoch: aborts the actors, discards uncommitted output, and fails open requests and
     /// subscriptions.
     func endEpoch() {
-        (phase, applyCallbacks) = (.over, [])
+        phase = .over
+        applyCallbacks = []
         let starts = exchange(&overdueActors, with: []).count + (hasServed ? 0 : 1)
         shard.partitions.pendingStartCount.subtract(starts, ordering: .relaxed)
         shard.round.withdraw(id)

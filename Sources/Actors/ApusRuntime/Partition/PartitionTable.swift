@@ -76,7 +76,8 @@ final class PartitionTable {
     /// unload thousands of actors, so the work may span several event loop rounds. A partition may then
     /// receive positions out of order, which is safe.
     func didApply(_ marks: ArraySlice<DurableMark>, on shard: Shard) {
-        var (marks, limit) = (marks, shard.counters.hibernations + Self.unloadsPerRound)
+        var marks = marks
+        var limit = shard.counters.hibernations + Self.unloadsPerRound
         while shard.counters.hibernations < limit, let mark = marks.popFirst() {
             self[mark.partition]?.didApply(through: mark.position)
         }

@@ -63,7 +63,8 @@ final class ActorParts {
     /// Recomputes `wakeTime` and `deadline`. Every turn calls this, so it avoids the dynamic dispatch of
     /// `visit`.
     func refreshTimes() {
-        (wakeTime, deadline) = (nil, .max)
+        wakeTime = nil
+        deadline = .max
         includeTimes(of: schedules)
         includeTimes(of: actions)
         includeTimes(of: streaming)

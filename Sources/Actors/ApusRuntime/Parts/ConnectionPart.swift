@@ -171,7 +171,8 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     func stop(with error: ActorError, _ host: any PartHost) {
         guard error.is(.actorDestroyed), wasUsed, let host = host as? any ConnectionHost else { return }
-        (wasUsed, wakeTime) = (false, nil)
+        wasUsed = false
+        wakeTime = nil
         host.whenCommitted { host.connectionHub.didDestroy(host.address, host.id) }
     }
 }

@@ -36,7 +36,9 @@ final class DatabasePart: ActorPart {
     private let deduplication: DeduplicationPart
 
     init(_ connection: LiveDatabase, _ pages: StoredPages, _ deduplication: DeduplicationPart) {
-        (self.connection, self.pages, self.deduplication) = (connection, pages, deduplication)
+        self.connection = connection
+        self.pages = pages
+        self.deduplication = deduplication
     }
 
     func isBusy(at time: Timestamp) -> Bool { connection.isTransferring(at: time) }
@@ -90,7 +92,8 @@ final class DatabasePart: ActorPart {
                 if let failure { done(failure) } else { migrate(isInterrupted: false, host, done: done) }
             }.recover()
         }
-        let (migrations, threshold) = (host.kind.migrations, stagingThreshold(host))
+        let migrations = host.kind.migrations
+        let threshold = stagingThreshold(host)
         do {
             guard !migrations.isEmpty, try isRetry || !connection.isMigrated(migrations.count) else {
                 return done(nil)

@@ -23,7 +23,8 @@ final class EventPart: ActorPart {
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
-        (turn.broadcasts, turn.decisions) = (effects.broadcasts, effects.decisions)
+        turn.broadcasts = effects.broadcasts
+        turn.decisions = effects.decisions
         for (event, payload) in effects.broadcasts {
             guard let count = host.kind.retainedEventCounts[event] else { continue }
             let kept = retainedEvents.add(event, payload, count: count)

@@ -42,7 +42,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     let blobs: BlobPart
 
     init(_ deduplication: DeduplicationPart, _ outbox: OutboxPart, _ blobs: BlobPart) {
-        (self.deduplication, self.outbox, self.blobs) = (deduplication, outbox, blobs)
+        self.deduplication = deduplication
+        self.outbox = outbox
+        self.blobs = blobs
     }
 
     var intake: MessageIntake { MessageIntake(queues: self) }
@@ -97,7 +99,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         var arriving: [String: Int] = [:]
         let messages = effects.messages.filter(isNew)
         for message in messages {
-            let (queue, rules) = (message.queue, message.rules)
+            let queue = message.queue
+            let rules = message.rules
             arriving[queue, default: 0] += 1
             guard mailbox.count(in: queue) + arriving[queue, default: 0] <= rules.capacity else {
                 throw .queueFull(queue, capacity: rules.capacity)
@@ -190,7 +193,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// none have expired.
     private func removeExpired(from queue: String, _ host: any TurnHost) -> ([QueuedMessage], ActorError)? {
         guard let retention = host.kind.queues[queue]?.rules.retention else { return nil }
-        let (time, span) = (host.now.rawValue, UInt64(clamping: retention.wholeMicroseconds))
+        let time = host.now.rawValue
+        let span = UInt64(clamping: retention.wholeMicroseconds)
         let expired = time > span ? mailbox.expire(queue, before: time - span) : []
         guard !expired.isEmpty else { return nil }
         return (

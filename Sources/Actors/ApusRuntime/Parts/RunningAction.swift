@@ -54,7 +54,9 @@ final class RunningAction: @unchecked Sendable {
         _ name: String, for request: ShardRequest, number: UInt64, stream: StreamStart? = nil,
         _ host: any PartHost
     ) {
-        (self.name, self.number, self.stream) = (name, number, stream)
+        self.name = name
+        self.number = number
+        self.stream = stream
         deadline = host.now + host.kind.options.actionTimeout
         pauseBaseline = host.settings.runningClock?.pauseBaseline ?? 0
         caller = request.request.context

@@ -66,7 +66,8 @@ final class SchedulePart: ActorPart {
 
     /// Validates a schedule's time zone, unless the schedule is already stored with the same rule.
     private func checkTimeZone(of schedule: Schedule, _ host: any PartHost) throws(ActorError) {
-        let (rule, stored) = (schedule.rule, table[schedule.name]?.rule)
+        let rule = schedule.rule
+        let stored = table[schedule.name]?.rule
         guard let zone = rule.timeZone, rule != stored else { return }
         do { if zone != stored?.timeZone { try rule.rejectAbbreviation() } } catch {
             throw ActorError(.scheduleInvalid, error.description)

@@ -92,7 +92,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         guard !effects.streams.isEmpty else { return }
-        let (writer, now) = (sharedState.withLock { $0.committingWriter.take() }, host.now.rawValue)
+        let writer = sharedState.withLock { $0.committingWriter.take() }
+        let now = host.now.rawValue
         let operations = updateRegistry(host) { registry in
             if let writer { registry.end(writer, nil) }
             // This cannot fail, because `check` has already accepted the changes.
@@ -165,7 +166,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     /// - Parameter discarded: the paths of the operations that will run again.
     func runResumed(discarding discarded: @autoclosure () -> Set<String>, _ host: any PartHost) throws {
         guard isInUse else { return }
-        let (paths, fetch) = (discarded(), Self.fetch(from: host.storage))
+        let paths = discarded()
+        let fetch = Self.fetch(from: host.storage)
         host.addToCommit(try updateRegistry(host) { try $0.resume(fetch, discarding: paths) })
         host.deadlinesChanged()
     }
@@ -179,7 +181,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     func stop(with error: ActorError, _ host: any PartHost) {
         guard error.is(.actorDestroyed), !isDestroyed, let host = host as? any StreamHost else { return }
-        (isDestroyed, wakeTime) = (true, nil)
+        isDestroyed = true
+        wakeTime = nil
         // Send the final events to readers without storing them, because destroying the actor deletes its
         // streams.
         var registry = sharedState.withLock { $0.registry }
@@ -227,7 +230,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
             return shared.registry.takeMarks()
         }
         if !isRecorded { host.record([]) {} }
-        let (position, byteCount) = (host.logPosition, uncommittedBytes)
+        let position = host.logPosition
+        let byteCount = uncommittedBytes
         host.whenCommitted { self.didCommit(marks, at: position, byteCount: byteCount, host) }
     }
 

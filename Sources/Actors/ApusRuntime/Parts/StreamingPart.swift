@@ -27,7 +27,10 @@ final class StreamingPart: ActorPart, ActionOwner {
         /// The reply parts that wait for flow-control credit, each with the closure that resumes its task.
         var blockedParts: Deque<(part: ReplyPart, resume: Resume)> = []
 
-        init(_ action: RunningAction, credit: Int) { (self.action, self.credit) = (action, credit) }
+        init(_ action: RunningAction, credit: Int) {
+            self.action = action
+            self.credit = credit
+        }
     }
 
     private var streams: [UInt64: Stream] = [:]

@@ -51,7 +51,10 @@ struct TurnRunner {
     private let parts: ActorParts
     private let host: any TurnHost
 
-    init(_ parts: ActorParts, _ host: any TurnHost) { (self.parts, self.host) = (parts, host) }
+    init(_ parts: ActorParts, _ host: any TurnHost) {
+        self.parts = parts
+        self.host = host
+    }
 
     /// Runs a turn and applies its effects in memory. The caller must record the returned turn.
     ///
@@ -68,7 +71,8 @@ struct TurnRunner {
         mayExceedOutboxLimit: Bool = false,
         _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
-        let (database, before) = (parts.database.connection, host.instance.encodedState)
+        let database = parts.database.connection
+        let before = host.instance.encodedState
         var change: [UInt8]?
         do {
             database.begin(at: host.now)

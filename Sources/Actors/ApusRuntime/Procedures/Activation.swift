@@ -29,7 +29,9 @@ struct Activation: ActorProcedure {
     /// record. `tombstone` belongs to the previous actor at this address, if there was one.
     func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
         let caller: ShardRequest? = if case .request(let request) = shard.caller { request } else { nil }
-        let (time, input, trace) = (actor.now, run.input, shard.caller?.trace)
+        let time = actor.now
+        let input = run.input
+        let trace = shard.caller?.trace
         try requireFormatOfMigrations()
         run.create(parent: caller?.parent, by: caller?.sender)
         let instance = actor.runUserCode(.state, makeInstance)
@@ -43,7 +45,8 @@ struct Activation: ActorProcedure {
         let (_, woken) = try actor.turns.perform(.hook("onWake"), others: bytes) {
             ((), try instance.wake(now: time))
         }
-        let (posts, events) = (created.posts + woken.posts, created.broadcasts + woken.broadcasts)
+        let posts = created.posts + woken.posts
+        let events = created.broadcasts + woken.broadcasts
         if !posts.isEmpty { try parts.outbox.check(posts, actor) }
         guard !created.destroysActor, !woken.destroysActor else {
             throw ActorError(.actorDestroyed, "actor \(address) destroyed itself during creation")

@@ -161,10 +161,12 @@ struct CodeCompatibility: ActorProcedure {
     private func checkPendingWork(_ check: ReplayFindings.Reporter) {
         let mailbox = parts.queues.mailbox
         let messages = actor.hasRunEnded ? [] : mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
-        let (invocations, kind) = (parts.schedules.table.pendingInvocations, actor.kind)
+        let invocations = parts.schedules.table.pendingInvocations
+        let kind = actor.kind
         let connections = parts.connections.map { Array($0.table.openRecords.values) } ?? []
         let events = parts.events.retainedEvents
-        let (input, output) = (actor.hasRunEnded ? nil : run.input, run.record.output)
+        let input = actor.hasRunEnded ? nil : run.input
+        let output = run.record.output
         actor.runUserCode(.value) {
             var findings = invocations.flatMap {
                 PendingWork.action($0.action, input: $0.input).findings(

@@ -26,7 +26,8 @@ struct CodeFaults: ActorProcedure {
         if isTurn {
             parts.database.connection.close()
             parts.traces.turnTrapped()
-            let (caller, isAction) = (actor.turnCaller, actor.turnSite?.isAction ?? false)
+            let caller = actor.turnCaller
+            let isAction = actor.turnSite?.isAction ?? false
             // End the turn here, because the thread that started it will never return.
             actor.endTurnWithoutThread { if let caller { notifyCaller(caller, isAction: isAction) } }
         }

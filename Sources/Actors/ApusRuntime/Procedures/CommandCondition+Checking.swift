@@ -25,7 +25,8 @@ extension CommandCondition {
         search.now = actor.partition.now(shard.reading).rawValue
         var compiled = try CompiledSearch(search, shard.kinds.mapValues(\.attributeSchema))
         var entry = try actor.indexEntry()
-        let (test, status) = (compiled.filter(for: actor.address.kind.name), entry.run.status)
+        let test = compiled.filter(for: actor.address.kind.name)
+        let status = entry.run.status
         if test?.matches(entry) == true { return nil }
         // A step that keeps failing alternates between `running` and `retrying`, so match either status.
         if status == StoredRunStatus.running.name, entry.run.error != nil {

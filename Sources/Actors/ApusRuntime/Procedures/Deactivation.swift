@@ -137,7 +137,8 @@ struct Deactivation: ActorProcedure {
     func park(_ parking: Parking, recording change: RunChange = RunChange()) {
         if !run.tasks.isEmpty { run.updateStatus() }
         run.interruptSteps()
-        let (rejection, isByHand) = (ActorError.parked(address, parking), parking.cause == .byHand)
+        let rejection = ActorError.parked(address, parking)
+        let isByHand = parking.cause == .byHand
         if actor.admission.allows(.runs) {
             run.park(parking)
         } else {
@@ -300,7 +301,8 @@ struct Deactivation: ActorProcedure {
 
     /// The time at which this process must reactivate the unloaded actor, or nil if it needs no timer.
     var nextWake: UInt64? {
-        let (wake, lifecycle) = (actor.commit.wake, actor.lifecycle)
+        let wake = actor.commit.wake
+        let lifecycle = actor.lifecycle
         // Wait one second after a rejected record, to avoid a busy loop if every activation fails the same
         // way.
         if actor.commit.isDiscarded, !lifecycle.isCommandOnly {

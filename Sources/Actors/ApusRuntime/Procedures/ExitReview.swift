@@ -44,7 +44,8 @@ struct ExitReview: ActorProcedure {
         guard hasNewStrikes, actor.explicitParking == nil, !actor.lifecycle.isCommandOnly else {
             return false
         }
-        let (reasons, isStored) = (newStrikes, actor.admission.allows(.runs))
+        let reasons = newStrikes
+        let isStored = actor.admission.allows(.runs)
         for reason in reasons {
             shard.logger.critical("\(address) \(reason)")
             if isStored { _ = run.addStrike(reason) }

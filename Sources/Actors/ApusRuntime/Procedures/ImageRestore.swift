@@ -56,7 +56,8 @@ struct ImageRestore: ActorProcedure {
         _ text: String, from source: String, _ request: ShardRequest, confirm: (String) -> RunChange
     ) throws {
         try requireParked()
-        let (piece, parking) = (try ActorImage(piece: text, in: partition), parking(restoring: source))
+        let piece = try ActorImage(piece: text, in: partition)
+        let parking = parking(restoring: source)
         guard piece.head != nil || run.record.parking?.reason == parking.reason else {
             throw ActorError.notRestorable("another restore of \(address) has started in the meantime")
         }
@@ -88,10 +89,12 @@ struct ImageRestore: ActorProcedure {
         var restored = try head.runRecord(at: actor.createdAt)
         let origin = restored.lineage.origin ?? head.id.rawValue
         restored.lineage.origin = origin == actor.id.rawValue ? nil : origin
-        (restored.recentCommands, restored.crashWakeCount) = (run.record.recentCommands, 0)
+        restored.recentCommands = run.record.recentCommands
+        restored.crashWakeCount = 0
         if !restored.status.hasEnded { restored.expectChildren(of: run.record) }
         let returned = run.record.status.hasEnded ? [] : run.requeueUncompletedMessages()
-        let (last, mailbox) = (QueuedMessage.lastNumber(at: head.position), parts.queues.mailbox)
+        let last = QueuedMessage.lastNumber(at: head.position)
+        let mailbox = parts.queues.mailbox
         let queued = mailbox.numbers.union(mailbox.movedMessages.map(\.origin))
         actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })
         // Delete messages that were moved to another queue after the backup. The image restores the

@@ -109,7 +109,8 @@ struct ManagementCommand {
     /// Retries the command after the state store has applied the actor's records. Returns false without
     /// deferring it if they are already applied.
     private func deferUntilApplied() -> Bool {
-        let (partition, request) = (actor.partition, request)
+        let partition = actor.partition
+        let request = request
         guard actor.appliedPosition < actor.lastPosition else { return false }
         partition.whenApplied(actor.lastPosition) {
             partition.shard.post { partition.dispatcher.retry(request) }

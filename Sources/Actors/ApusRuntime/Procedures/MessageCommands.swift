@@ -45,11 +45,13 @@ struct MessageCommands {
                 .runEnded, "the run is \(actor.run.status.name); recover or restart it before you redeliver")
         }
         var operations: [TurnOperation] = []
-        var (count, bytes) = (0, 0)
+        var count = 0
+        var bytes = 0
         for letter in letters.prefix(Self.batchMax) where bytes < Self.batchBytesMax {
             guard let put = queues.requeue(letter, in: target, rules, actor) else { break }
             operations += [.deleteMessage(letter.number), put]
-            (count, bytes) = (count + 1, bytes + put.byteCount)
+            count = count + 1
+            bytes = bytes + put.byteCount
         }
         guard count > 0 else { throw .queueFull(target, capacity: rules.capacity) }
         let subject = count == 1 ? "message \(letters[0].number) was" : "\(count) messages were"

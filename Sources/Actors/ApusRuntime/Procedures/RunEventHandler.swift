@@ -16,7 +16,8 @@ struct RunEventHandler {
     }
 
     func handle(_ event: RunEvent) {
-        let (shard, partition) = (actor.shard, actor.partition)
+        let shard = actor.shard
+        let partition = actor.partition
         switch event {
         case .attemptStarted:
             shard.counters.steps += 1

@@ -80,14 +80,17 @@ extension StoredActor {
     /// Returns a copy of the actor that is due immediately and is not parked, paused or stalled.
     func wakeableCopy(reopensRun: Bool = false) throws -> StoredActor {
         var record = try runRecord() ?? RunRecord(status: .pending, since: createdAt, startedAt: createdAt)
-        (record.parking, record.crashWakeCount) = (nil, 0)
+        record.parking = nil
+        record.crashWakeCount = 0
         // The stored status of a run that was executing is outdated.
         let isExecuting: Bool = WakeTime(stored: wakeAt) == .interrupted && record.status == .waiting
         if record.status.isSuspended || isExecuting || reopensRun {
-            (record.status, record.output) = (.running, nil)
+            record.status = .running
+            record.output = nil
         }
         var actor = self
-        (actor.run, actor.wakeAt) = (record.encoded(), WakeTime.atOnce.storedValue)
+        actor.run = record.encoded()
+        actor.wakeAt = WakeTime.atOnce.storedValue
         return actor
     }
 }

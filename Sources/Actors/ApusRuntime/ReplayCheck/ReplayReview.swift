@@ -42,7 +42,9 @@ struct ReplayReview {
     }
 
     func wait(_ request: MessageWaitRequest) {
-        let (name, scope, hasTimeout) = (request.name, request.scope, request.timeout != nil)
+        let name = request.name
+        let scope = request.scope
+        let hasTimeout = request.timeout != nil
         var queues: [String] = request.queues
         switch entry(name, in: scope) {
         case .next(_, let taken?): queues = taken.map { run.host.kind.storedNames.queue($0.queue) }
@@ -69,7 +71,8 @@ struct ReplayReview {
     }
 
     func step(_ request: StepRequest) {
-        let (name, scope) = (run.steps.name(of: request), request.scope)
+        let name = run.steps.name(of: request)
+        let scope = request.scope
         guard run.state.core.rollbackCause == nil,
             case .step(.retrying(_, let uncounted), let attempts, let failures, _) = entry(name, in: scope)
         else { return }

@@ -33,7 +33,10 @@ final class ExpirySweep {
     private var retryTimes: [ActorID: UInt64] = [:]
     private var eventWarnings: LogThrottle = LogThrottle(every: .seconds(60))
 
-    init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
 
     /// When `step` next has work, in microseconds since 1970.
     var nextDueTime: UInt64? {

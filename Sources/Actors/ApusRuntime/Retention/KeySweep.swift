@@ -22,7 +22,8 @@ final class KeySweep {
     private var pendingSweep: [(id: ActorID, from: [UInt8])] = []
 
     init(_ partition: OwnedPartition) {
-        (self.partition, shard) = (partition, partition.shard)
+        self.partition = partition
+        shard = partition.shard
         nextDueTime = (shard.reading.wall + Self.firstDelay).rawValue
     }
 
@@ -54,7 +55,8 @@ final class KeySweep {
     /// - Returns: how many items were read.
     private func sweep(_ id: ActorID, from first: [UInt8]) throws -> Int {
         guard partition.actors[id] == nil else { return 0 }
-        var (core, count) = (DeduplicationCore(), 0)
+        var core = DeduplicationCore()
+        var count = 0
         core.firstUnloadedID = first
         // Load all sessions before sweeping, because one session's entries can span pages and must expire
         // together.

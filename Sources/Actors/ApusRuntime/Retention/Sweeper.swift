@@ -11,7 +11,9 @@ final class Sweeper {
     private(set) var isStepping = false
 
     init(_ partition: OwnedPartition) {
-        (self.partition, expirySweep, keySweep) = (partition, ExpirySweep(partition), KeySweep(partition))
+        self.partition = partition
+        expirySweep = ExpirySweep(partition)
+        keySweep = KeySweep(partition)
     }
 
     /// Schedules the sweeps. Call this whenever the partition starts or resumes serving.

@@ -33,9 +33,11 @@ struct ForkRunner {
             _ request: ForkRequest, at node: Node, ticket: RunCore.Ticket, recorded: [BranchResult]?,
             _ call: OpenOperation<ForkResult>
         ) {
-            (self.request, self.node, self.ticket, self.recordedResults, self.call) = (
-                request, node, ticket, recorded, call
-            )
+            self.request = request
+            self.node = node
+            self.ticket = ticket
+            self.recordedResults = recorded
+            self.call = call
         }
     }
 
@@ -79,16 +81,17 @@ struct ForkRunner {
             let path = run.state.core.history.path(of: node)
             return run.stall(Divergence(path: path, reason: .branches(recorded: found, asked: asked)))
         }
-        var (request, results) = (request, [BranchResult]?.none)
+        var request = request
+        var results = [BranchResult]?.none
         switch recorded {
         case .join(let branches), .race(let branches):
             guard branches.map(\.name) == asked else { throw diverge(from: branches.map(\.name)) }
             // The fork has already finished, so replay only the branches that must register compensations.
             let names = run.state.core.history.branchesToCompensate(of: node)
             request.branches.removeAll { !names.contains($0.name) }
-            (request.rule, request.limit, results) = (
-                .all(failFast: false), nil, branches.map(BranchResult.init)
-            )
+            request.rule = .all(failFast: false)
+            request.limit = nil
+            results = branches.map(BranchResult.init)
         default:
             guard asked.count <= BranchRecord.countMax else {
                 let path = run.state.core.history.path(of: node)
@@ -122,7 +125,8 @@ struct ForkRunner {
     }
 
     private func begin(_ index: Int, of fork: Execution) {
-        let (branch, node) = (fork.request.branches[index], fork.node)
+        let branch = fork.request.branches[index]
+        let node = fork.node
         let scope: Node
         do throws(Divergence) {
             scope = try run.state.core.history.enter(
@@ -178,7 +182,8 @@ struct ForkRunner {
 
     /// Records the outcome of each branch, and cancels the branches that are still running.
     private func end(_ fork: Execution) {
-        let (node, outcomes) = (fork.node, run.state.core.forks[fork.node]?.outcomes ?? [])
+        let node = fork.node
+        let outcomes = run.state.core.forks[fork.node]?.outcomes ?? []
         run.state.forks.activeForks[node] = nil
         guard fork.recordedResults == nil, !run.state.core.history.isReplayOnly(node) else {
             closeBranches(of: node)

@@ -46,7 +46,8 @@ struct LeftoverMessages {
 
     /// Runs `onUnreadMessages`, and removes the messages that it takes. The caller must record the turn.
     func offer(_ messages: [QueuedMessage]) -> RecordableTurn? {
-        let (host, queues) = (run.host, run.host.queues)
+        let host = run.host
+        let queues = run.host.queues
         guard let hooks = host.instance as? any UnreadMessageHook else { return nil }
         var taken: Set<UInt64> = []
         var turn = host.turns.performHook("onUnreadMessages", in: run.traces.trace(at: .root)) {

@@ -10,7 +10,10 @@ final class MessageSelector {
     /// Whether a job that runs the filter is already queued on the shard.
     var isScheduled = false
 
-    init(_ filter: MessageFilter, in queue: String) { (self.filter, self.queue) = (filter, queue) }
+    init(_ filter: MessageFilter, in queue: String) {
+        self.filter = filter
+        self.queue = queue
+    }
 
     var awaitsStopMessage: Bool { filter.staleMessageNumberMax != nil }
 

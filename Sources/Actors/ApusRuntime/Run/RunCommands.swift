@@ -155,7 +155,8 @@ struct RunCommands {
     }
 
     private func recovery() throws -> RunRecovery? {
-        let (status, time) = (run.state.core.record.status, run.now.rawValue)
+        let status = run.state.core.record.status
+        let time = run.now.rawValue
         guard status == .failed || status == .stalled else { return nil }
         try run.execution.loadHistory()
         guard status == .failed else {
@@ -212,9 +213,8 @@ struct RunCommands {
             run.host.record(request.recordCommand("the run will be restarted after its rollback"))
             return nil
         }
-        let (entries, hasEnded) = (
-            run.state.core.entriesIfInterrupted(at: run.now), run.state.core.record.status.hasEnded
-        )
+        let entries = run.state.core.entriesIfInterrupted(at: run.now)
+        let hasEnded = run.state.core.record.status.hasEnded
         let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
         let outcome =
             (input == nil ? "" : " with new input") + summary(discarding: interrupted)

@@ -72,7 +72,8 @@ struct RunExecution {
         if host.settings.replayCheck != nil { run.state.core.history.restrictToReplay() }
         run.state.execution.name = host.runName(run.state.core.record.lineage)
         run.publishPosition(at: .root)
-        let (instance, driver) = (host.instance, WorkflowDriver(run, runName: run.state.execution.name))
+        let instance = host.instance
+        let driver = WorkflowDriver(run, runName: run.state.execution.name)
         run.state.execution.task = Task(executorPreference: host) {
             let result: Result<[UInt8], any Error>
             do {
@@ -123,7 +124,8 @@ struct RunExecution {
         run.state.execution.replayCount += 1
         run.state.execution.isReplayPending = true
         run.state.execution.callsAfterEnd = 0
-        let (number, tasks) = (run.state.execution.replayCount, tasks)
+        let number = run.state.execution.replayCount
+        let tasks = tasks
         run.state.execution.task = Task(executorPreference: host) {
             for task in tasks { await task.value }
             host.executor.perform {

@@ -220,7 +220,8 @@ struct RunMessages {
             throw MessageAlreadyCompleted(number: taken.message.number)
         }
         if place.recorded != nil { return RunChange() }
-        let (message, result) = (taken.message, ActorReply.completed(Payload(reply)))
+        let message = taken.message
+        let result = ActorReply.completed(Payload(reply))
         let entry = run.addEntry(.completion(message: message.number), at: place.node)
         return RunChange(
             operations: [entry] + queues.storeReply(message.requester, .success(result), run.host)

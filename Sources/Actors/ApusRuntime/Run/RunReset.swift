@@ -41,7 +41,8 @@ struct RunReset {
             var operations: [TurnOperation] = ChildRuns(run: run).cancelAll()
             // Delete the history of older runs, because only the most recent previous run is kept.
             if case let first = run.state.core.record.lineage.firstSequence, first > 1 {
-                let (from, through) = (TurnOperation.itemID(0), TurnOperation.itemID(first - 1))
+                let from = TurnOperation.itemID(0)
+                let through = TurnOperation.itemID(first - 1)
                 operations.append(.deleteRange(.history, from: from, through: through))
             }
             run.state.previousEntries = run.state.core.restart(at: run.now)

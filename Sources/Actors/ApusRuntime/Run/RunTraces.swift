@@ -52,7 +52,8 @@ struct RunTraces {
 
     /// Starts the span of a step's or a compensation's attempt.
     func startSpan(of step: StepExecution) -> TraceSpan? {
-        let (host, parent) = (run.host, trace(at: step.node))
+        let host = run.host
+        let parent = trace(at: step.node)
         guard parent != nil || host.settings.tracer != nil else { return nil }
         let span = TraceSpan.start(spanName(of: step), tracer: host.settings.tracer, parent: parent) {
             $0.setActor(host.address)

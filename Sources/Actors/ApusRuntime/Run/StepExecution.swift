@@ -92,7 +92,8 @@ final class StepExecution: @unchecked Sendable {
         guard let progress = run.state.core.steps[ticket], let last = progress.failures.last?.failure,
             progress.attempts >= 3
         else { return }
-        let (path, address) = (run.state.core.history.path(of: node), run.host.address)
+        let path = run.state.core.history.path(of: node)
+        let address = run.host.address
         let message = """
             step "\(path)" of \(address) failed on attempt \(progress.attempts); retrying in \
             \(Timestamp(rawValue: progress.retryAt).since(run.now)): \(last.type): \(last.message)
@@ -105,7 +106,8 @@ final class StepExecution: @unchecked Sendable {
     func endAttempt(error: String? = nil) {
         span.take()?.end(error: error)
         marker.take()?.pointee = 0
-        (task, isRunning) = (nil, false)
+        task = nil
+        isRunning = false
         if let start = effectStart.take() {
             runner.run.host.report(.attemptEnded(micros: SystemClock.uptimeMicros - start))
         }

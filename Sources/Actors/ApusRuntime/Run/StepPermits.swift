@@ -55,10 +55,8 @@ struct StepPermits {
 
     /// Starts the step's attempt if a limit slot and node capacity are available. Otherwise queues the step.
     func request(for step: StepExecution) {
-        let (limit, path) = (
-            step.request.job?.queue ?? step.request.limit,
-            Self.truncatedPath(run.state.core.history.path(of: step.node))
-        )
+        let limit = step.request.job?.queue ?? step.request.limit
+        let path = Self.truncatedPath(run.state.core.history.path(of: step.node))
         if let fault = limit?.validationError {
             return run.steps.perform(
                 .fail(FailureRecord(type: "InvalidLimit", message: fault), timedOut: false), of: step)
@@ -221,7 +219,8 @@ struct StepPermits {
         step.occupiesNode = false
         run.host.claims?.capacity.attemptEnded()
         if let claim = step.claim.take() {
-            let (key, delay) = (step.request.limit?.key ?? "", step.requestedLimitPause.take() ?? pause)
+            let key = step.request.limit?.key ?? ""
+            let delay = step.requestedLimitPause.take() ?? pause
             run.host.claims?.remove(claim, as: .remove(pause: delay.map { (key, $0) }))
         }
     }

@@ -190,7 +190,10 @@ struct StepRunner {
     /// Starts an attempt, using `post` to run its body after the current job.
     private func schedule(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
         let number = run.state.core.beginAttempt(step.ticket, at: run.now)
-        (step.attempt, step.isRunning, step.lastHeartbeat, step.handoverDelay) = (number, true, nil, .zero)
+        step.attempt = number
+        step.isRunning = true
+        step.lastHeartbeat = nil
+        step.handoverDelay = .zero
         step.pauseBaseline = run.host.executor.runningClock.pauseBaseline
         run.host.report(.attemptStarted)
         // Post the body instead of calling it, because it may block the thread.
@@ -202,9 +205,12 @@ struct StepRunner {
     private func begin(_ step: StepExecution, _ number: UInt64) {
         guard isRunning(step, number) else { return }
         var attempt = attempt(number, at: step.node)
-        (attempt.control, attempt.timeout) = (step, step.request.timeout)
-        let (effect, before) = (step.request.effect, run.host.settings.beforeEffect)
-        (step.unsuspendedAttempt, step.effectStart) = (number, SystemClock.uptimeMicros)
+        attempt.control = step
+        attempt.timeout = step.request.timeout
+        let effect = step.request.effect
+        let before = run.host.settings.beforeEffect
+        step.unsuspendedAttempt = number
+        step.effectStart = SystemClock.uptimeMicros
         let span = run.traces.startSpan(of: step)
         step.span = span
         let executor = run.host.executor

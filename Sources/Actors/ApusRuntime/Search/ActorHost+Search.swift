@@ -36,7 +36,8 @@ extension ActorHost: ActorSearching {
             }
         } catch { throw error as? ActorError ?? listingError(error) }
         var result = try await page(of: found.page.positions, search)
-        (result.count, result.groups) = (found.counter?.count ?? 0, found.counter?.groups ?? [:])
+        result.count = found.counter?.count ?? 0
+        result.groups = found.counter?.groups ?? [:]
         (result.unindexedCount, result.searchedPartitions, result.partitionCount) = (
             found.unindexedCount, owned.count, ring.partitionCount
         )
@@ -64,7 +65,8 @@ extension OwnedPartition {
     ///
     /// To keep steps cheap, a run stores its status only when its wake time changes or it hibernates.
     fileprivate func liveEntries(_ compiled: CompiledSearch) -> [IndexEntry] {
-        let (kinds, onlyStatus) = (compiled.search.filter.kinds, compiled.search.needsOnlyCounts)
+        let kinds = compiled.search.filter.kinds
+        let onlyStatus = compiled.search.needsOnlyCounts
         var entries: [IndexEntry] = []
         for slot in actors.allSlots {
             guard let actor = slot.actor, !actor.run.status.hasEnded, actor.isCreated,

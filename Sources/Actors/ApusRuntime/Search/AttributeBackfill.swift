@@ -98,9 +98,8 @@ struct AttributeBackfill {
                 }
                 rest = rest.dropFirst(batch.count)
                 if let blamed = batch.derived.last, blamed.hasTrapped {
-                    let (isHang, isRepeated) = (
-                        apus_traps_count() == trapCount, marked.contains(blamed.actor.id)
-                    )
+                    let isHang = apus_traps_count() == trapCount
+                    let isRepeated = marked.contains(blamed.actor.id)
                     let weight = isHang ? Self.hangWeight : 1
                     if isRepeated { repeatedTrapCounts[kind.name, default: 0] += weight }
                     countTrap(of: blamed.actor.address, weight: weight)
@@ -120,7 +119,8 @@ struct AttributeBackfill {
         let index = try store.index(of: partition)
         let counts = try index.counts(with: []).counts
         return try shards[0].kinds.sorted { $0.key < $1.key }.compactMap { name, kind in
-            let (schema, signatures) = (kind.attributeSchema, counts.bySignature[name] ?? [:])
+            let schema = kind.attributeSchema
+            let signatures = counts.bySignature[name] ?? [:]
             func actors(_ range: IndexRange) throws -> [ActorID] {
                 try index.postings(in: range).map(\.actor)
             }
@@ -138,7 +138,9 @@ struct AttributeBackfill {
     private func derive(
         _ actors: ArraySlice<ActorID>, of kind: any ActorKindDefinition, in partition: PartitionID
     ) throws -> (derived: [DerivedAttributes], count: Int) {
-        var (loaded, count, bytes) = ([(actor: StoredActor, count: Int)](), 0, 0)
+        var loaded = [(actor: StoredActor, count: Int)]()
+        var count = 0
+        var bytes = 0
         for id in actors.prefix(Self.actorsPerBatch) where bytes < Self.bytesPerBatch {
             count += 1
             // Skip parked actors, whose code must not run. They are indexed when they are released.

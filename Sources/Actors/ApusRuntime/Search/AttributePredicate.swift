@@ -33,7 +33,9 @@ struct AttributePredicate {
                 "\(condition.text.prefix(80))"
                 """, field: "attr.\(attribute.name)")
         }
-        var (equal, orNone, ranges) = ([AttributeValue](), false, [IndexRange]())
+        var equal = [AttributeValue]()
+        var orNone = false
+        var ranges = [IndexRange]()
         let whole = attribute.range(of: kind)
         for condition in conditions {
             // Each condition on a list can be met by a different element, so do not merge the ranges.

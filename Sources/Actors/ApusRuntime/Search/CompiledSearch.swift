@@ -78,10 +78,11 @@ extension ActorSearch {
     /// Whether the result depends on the status, current step or error of runs.
     var usesRuns: Bool {
         var others = ActorFilter(fields: filter.fields)
-        (others.kinds, others.keyPrefix, others.attributes) = (
-            filter.kinds, filter.keyPrefix, filter.attributes
-        )
-        (others.createdAfter, others.createdBefore) = (filter.createdAfter, filter.createdBefore)
+        others.kinds = filter.kinds
+        others.keyPrefix = filter.keyPrefix
+        others.attributes = filter.attributes
+        others.createdAfter = filter.createdAfter
+        others.createdBefore = filter.createdBefore
         return filter != others || sort.field == .since
             || groupings?.contains { [.status, .step, .errorType, .error].contains($0) } == true
     }

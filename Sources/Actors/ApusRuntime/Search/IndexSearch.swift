@@ -122,7 +122,8 @@ struct IndexSearch {
         func precedes(_ a: [UInt8], _ b: [UInt8]) -> Bool {
             isDescending ? b.lexicographicallyPrecedes(a) : a.lexicographicallyPrecedes(b)
         }
-        var (rest, limit) = (ranges, page.capacity)
+        var rest = ranges
+        var limit = page.capacity
         while true {
             var window = page.window(of: filter.kind)
             rest = rest.map { $0.clipped(from: window.lower, to: window.upper) }

@@ -22,8 +22,12 @@ struct KindFilter {
 
     /// Compiles the filter. Returns nil if it uses an attribute that the kind does not declare.
     init?(_ search: ActorSearch, kind: String, _ schema: AttributeSchema) throws(ActorError) {
-        let (filter, now) = (search.filter, search.now)
-        (self.kind, self.schema, self.filter, keyPatterns) = (kind, schema, filter, search.keyPatterns)
+        let filter = search.filter
+        let now = search.now
+        self.kind = kind
+        self.schema = schema
+        self.filter = filter
+        keyPatterns = search.keyPatterns
         var tests: [AttributePredicate] = []
         for name in Set(filter.attributes.map(\.name)).sorted() {
             guard let attribute = schema[name] else { return nil }
@@ -35,7 +39,8 @@ struct KindFilter {
             tests += try AttributePredicate.compile(
                 [AttributeCondition(name: name, text: "")], attribute, of: kind)
         }
-        (self.predicates, requiredAttributes) = (tests, search.attributeNames.filter { schema[$0] != nil })
+        self.predicates = tests
+        requiredAttributes = search.attributeNames.filter { schema[$0] != nil }
         func ago(_ seconds: UInt64) -> UInt64 { now - min(now / 1_000_000, seconds) * 1_000_000 }
         // Treat a minimum age of zero as unbounded, so that clock skew cannot exclude recent runs.
         statusChangeTimes = (
@@ -162,7 +167,8 @@ private struct FreeText {
     private let values: [(name: String, value: AttributeValue)]
 
     init(_ text: String, kind: String, _ schema: AttributeSchema) {
-        (self.text, lowercased) = (text, Array(text.lowercased().utf8))
+        self.text = text
+        lowercased = Array(text.lowercased().utf8)
         keyPrefix = KindFilter.encode(keyPrefix: String(text.trimmingPrefix(kind + "/")))
         values = schema.attributes.compactMap { attribute in
             attribute.type.value(of: text).flatMap { attribute.isExact($0) ? (attribute.name, $0) : nil }

@@ -12,7 +12,11 @@ struct PageCollector {
     private let cursor: SearchPosition?
     private(set) var positions: [SearchPosition] = []
 
-    init(_ search: ActorSearch) { (sort, capacity, cursor) = (search.sort, search.limit + 1, search.cursor) }
+    init(_ search: ActorSearch) {
+        sort = search.sort
+        capacity = search.limit + 1
+        cursor = search.cursor
+    }
 
     private var bound: SearchPosition? { positions.count == capacity ? positions.last : nil }
 

@@ -13,7 +13,8 @@ struct ScannedIndex: PartitionIndex {
     private var counts = IndexCounts()
 
     init(_ store: any HostStore, _ partition: PartitionID) throws(StoreError) {
-        (self.store, self.partition) = (store, partition)
+        self.store = store
+        self.partition = partition
         var page: [StoredActor] = []
         repeat {
             page = try store.actorHeaders(

@@ -26,20 +26,28 @@ extension ListFirings: ActorReader {
             ?? actor.store.schedules(of: actor.id, in: actor.partition.id)
         let firings = table.firings.reversed().map { firing in
             Firing {
-                ($0.number, $0.schedule, $0.action) = (firing.number, firing.schedule, firing.action)
-                ($0.due, $0.startedAt) = (firing.dueTime.rawValue.instant, firing.startedAt.rawValue.instant)
+                $0.number = firing.number
+                $0.schedule = firing.schedule
+                $0.action = firing.action
+                $0.due = firing.dueTime.rawValue.instant
+                $0.startedAt = firing.startedAt.rawValue.instant
                 $0.endedAt = firing.endedAt?.rawValue.instant
                 switch firing.outcome {
                 case .running: $0.status = "running"
                 case .completed(let output):
-                    ($0.status, $0.value) = ("completed", output.map(JSONValue.encoded))
-                case .failed(let reason): ($0.status, $0.reason) = ("failed", reason)
+                    $0.status = "completed"
+                    $0.value = output.map(JSONValue.encoded)
+                case .failed(let reason):
+                    $0.status = "failed"
+                    $0.reason = reason
                 case .skipped: $0.status = "skipped"
                 }
             }
         }
         return Output {
-            ($0.kind, $0.key, $0.firings) = (actor.address.kind.name, actor.address.key.parts, firings)
+            $0.kind = actor.address.kind.name
+            $0.key = actor.address.key.parts
+            $0.firings = firings
         }
     }
 }
@@ -47,13 +55,14 @@ extension ListFirings: ActorReader {
 extension ListQueues: ActorReader {
     /// Lists the declared queues, plus any undeclared queues that still contain messages.
     func read(_ actor: DescribedActor) throws -> Output {
-        let (declared, mailbox) = (try actor.kind.queues, try actor.mailbox())
+        let declared = try actor.kind.queues
+        let mailbox = try actor.mailbox()
         let queues = Set(declared.keys).union(mailbox.counts.map(\.queue)).sorted().map { name in
             Queue {
-                ($0.name, $0.count) = (name, mailbox.count(in: name))
-                ($0.capacity, $0.deadLetter) = (
-                    declared[name]?.rules.capacity, declared[name]?.rules.deadLetterQueue
-                )
+                $0.name = name
+                $0.count = mailbox.count(in: name)
+                $0.capacity = declared[name]?.rules.capacity
+                $0.deadLetter = declared[name]?.rules.deadLetterQueue
             }
         }
         return Output { $0.queues = queues }
@@ -62,18 +71,20 @@ extension ListQueues: ActorReader {
 
 extension ListMessages: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
-        let (declared, all) = (try actor.kind.queues, try actor.mailbox().messages(in: queue))
+        let declared = try actor.kind.queues
+        let all = try actor.mailbox().messages(in: queue)
         guard declared[queue] != nil || !all.isEmpty else {
             throw ActorError.queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
         let remaining = all.drop { $0.number <= after }
         let page = remaining.prefix(limit).map { message in
             Message {
-                ($0.id, $0.body, $0.enqueuedAt) = (
-                    message.number, .encoded(message.body), message.enqueuedAt.instant
-                )
+                $0.id = message.number
+                $0.body = .encoded(message.body)
+                $0.enqueuedAt = message.enqueuedAt.instant
                 $0.availableAt = message.visibleAt > 0 ? message.visibleAt.instant : nil
-                ($0.priority, $0.delivery) = (message.priority, UInt64(message.deliveryCount))
+                $0.priority = message.priority
+                $0.delivery = UInt64(message.deliveryCount)
                 $0.sender = message.sender.flatMap { try? RequestContext.decode($0) }?.name
             }
         }.prefix(encodedWithin: 1 << 20)
@@ -95,13 +106,14 @@ extension ListStreams: ActorReader {
             }
         }
         let streams = registry.streams.sorted { $0.key < $1.key }.map { _, stream in
-            let (header, end) = (stream.header, stream.committedOffset.index)
+            let header = stream.header
+            let end = stream.committedOffset.index
             return Stream {
-                ($0.name, $0.status) = (header.settings.name, header.state == .open ? "open" : "ended")
+                $0.name = header.settings.name
+                $0.status = header.state == .open ? "open" : "ended"
                 $0.events = end - min(max(header.start.index, header.oldest.index), end)
-                ($0.endedAt, $0.expiresAt) = (
-                    header.state == .open ? nil : header.endedAt.instant, header.expiry?.instant
-                )
+                $0.endedAt = header.state == .open ? nil : header.endedAt.instant
+                $0.expiresAt = header.expiry?.instant
             }
         }
         return Output { $0.streams = streams }

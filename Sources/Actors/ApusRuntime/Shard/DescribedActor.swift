@@ -98,7 +98,9 @@ enum DescribedActor {
         var status: StoredRunStatus = run?.statusOfEntries ?? .pending
         if isPrevious, let last = current.previous?.status { status = last.hasEnded ? last : .cancelled }
         return HistoryDocument {
-            ($0.kind, $0.key, $0.steering) = (address.kind.name, address.key.parts, run?.commandDocuments)
+            $0.kind = address.kind.name
+            $0.key = address.key.parts
+            $0.steering = run?.commandDocuments
             $0.entries = entries.filter { !$0.operation.kind.isHidden }.map {
                 EntryDocument(
                     $0, run: lineage.stepKeySeed(name, $0.sequence), cancelled: cancelled, runStatus: status)

@@ -10,7 +10,10 @@ final class GracefulStop {
     private var onStepsEnded: (@Sendable () -> Void)?
 
     /// Blocks new steps. `done` is called once, when running steps finish or `stopWaitingForSteps` is called.
-    func endSteps(_ done: @escaping @Sendable () -> Void) { (defersSteps, onStepsEnded) = (true, done) }
+    func endSteps(_ done: @escaping @Sendable () -> Void) {
+        defersSteps = true
+        onStepsEnded = done
+    }
 
     /// Checks whether all running steps have finished. Called at the end of each round.
     func advance(_ live: LiveActors) {

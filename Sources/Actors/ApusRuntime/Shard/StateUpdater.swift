@@ -51,7 +51,8 @@ struct StateUpdater {
     private func update(
         _ kind: any ActorKindDefinition, in partition: PartitionID, on shard: Shard
     ) async throws {
-        var (last, count) = (nil as ActorAddress?, 0)
+        var last = nil as ActorAddress?
+        var count = 0
         repeat {
             try Task.checkCancellation()
             let page = try await Thread.run(name: "apus-backfill") { [last] in

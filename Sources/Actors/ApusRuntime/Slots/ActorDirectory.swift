@@ -35,7 +35,10 @@ final class ActorDirectory {
     /// status is not stored.
     func statusOverride(of id: ActorID) -> Parking? { unreadableActors[id] ?? incompatibleActors[id] }
 
-    init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
 
     // MARK: Lookup
 
@@ -256,7 +259,8 @@ final class ActorDirectory {
     private func vacateSlot(of actor: LiveActor) {
         let slot = actor.slot
         guard exchange(&slot.actor, with: nil) != nil else { return }
-        (slots[slot.address], slotsByID[actor.id]) = (nil, nil)
+        slots[slot.address] = nil
+        slotsByID[actor.id] = nil
         shard.liveActors.remove(slot)
         for work in exchange(&slot.queue.afterUnload, with: []) { shard.post(work) }
         guard slot.queue.isInUse else { return }

@@ -17,7 +17,8 @@ final class ActorSlot: OpenEntry {
     var load = LoadMeter()
 
     init(_ address: ActorAddress, _ lifecycle: Lifecycle = .unloaded(.enabled)) {
-        (self.address, exitMark) = (address, address.exitMark)
+        self.address = address
+        exitMark = address.exitMark
         self.lifecycle = lifecycle
     }
 }

@@ -55,7 +55,9 @@ struct StepEmitter {
             return call.failAtEpochEnd()
         }
         let holder: String = "\(step.ticket)"
-        (write.origin, write.fingerprint, step.blobHolder) = (.attempt(holder: holder), nil, holder)
+        write.origin = .attempt(holder: holder)
+        write.fingerprint = nil
+        step.blobHolder = holder
         BlobService.perform(.write(write), at: nil, for: host, call)
     }
 

@@ -20,7 +20,8 @@ final class StreamReaders {
         var cursor: StreamCursor?
 
         init(_ request: ShardRequest, _ output: any ReplyStream) {
-            (self.request, self.output) = (request, output)
+            self.request = request
+            self.output = output
         }
 
         var address: ActorAddress { request.request.target }
@@ -60,7 +61,8 @@ final class StreamReaders {
     /// Starts a reader. Errors that this method throws may depend on uncommitted records.
     func add(_ request: ShardRequest, _ document: Payload) throws {
         guard let output = request.request.stream else { throw ActorError.streamRequired }
-        let (reader, partition) = (Reader(request, output), partition)
+        let reader = Reader(request, output)
+        let partition = partition
         guard readers[reader.address]?.count ?? 0 < partition.shard.settings.waitersMax else {
             throw ActorError.overloaded
         }
@@ -161,7 +163,8 @@ final class StreamReaders {
     }
 
     private func source(of address: ActorAddress) throws -> Source {
-        let (store, id) = (partition.shard.store, partition.id)
+        let store = partition.shard.store
+        let id = partition.id
         func fetch(_ actor: ActorID) -> StreamLog.Fetch {
             { from, through in
                 try store.items(from: from, through: through, of: actor, in: id, space: .stream)
@@ -170,7 +173,8 @@ final class StreamReaders {
         }
         if let actor = partition.actors[address] {
             guard actor.run.record.status != .destroyed else { throw ActorError.notFound(address) }
-            let (part, fetch) = (actor.parts.streams, fetch(actor.id))
+            let part = actor.parts.streams
+            let fetch = fetch(actor.id)
             return Source(
                 stream: { part.isInUse ? part.stream(named: $0) : try StreamLog.load(named: $0, fetch) },
                 fetch: fetch, runEnd: { try actor.rejectsMessages ? StreamEnd(actor.run.record.status) : nil }

@@ -19,7 +19,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     private var blobCounts: [UInt64: Int] = [:]
 
     init(_ action: RunningAction, input: [UInt8], of actor: LiveActor) {
-        (self.action, self.actor) = (action, actor)
+        self.action = action
+        self.actor = actor
         let work = action.requests[0].workID
         let own =
             work ?? action.identity?.encoded
@@ -142,7 +143,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             guard !actor.lifecycle.isLost, !action.hasEnded else { return call.failAtEpochEnd() }
             // A streaming action has no overall deadline, so each of its calls gets the full action timeout.
             let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
-            let (now, deadline) = (actor.now.rawValue, limit.rawValue)
+            let now = actor.now.rawValue
+            let deadline = limit.rawValue
             if let timeout {
                 actor.parts.actions.callTimeouts.append((call, actor.now + timeout))
                 actor.deadlinesChanged()

@@ -35,7 +35,8 @@ final class HookRunner: Sendable {
         private let tasks = Mutex<[Task<Void, Never>]?>([])
 
         init(_ hookCall: HookCall, _ runner: HookRunner) {
-            (self.hookCall, self.runner) = (hookCall, runner)
+            self.hookCall = hookCall
+            self.runner = runner
         }
 
         func start(_ rule: @escaping @Sendable () async throws -> Void) {
@@ -126,7 +127,10 @@ final class HookRunner: Sendable {
         blockingLimit: Duration = .seconds(1)
     ) {
         ticksMax = Int(blockingLimit / .microseconds(Self.tickMicros))
-        (self.name, self.failure, self.logger, self.timeout) = (name, failure, logger, timeout)
+        self.name = name
+        self.failure = failure
+        self.logger = logger
+        self.timeout = timeout
         apus_traps_install()
     }
 
@@ -154,7 +158,8 @@ final class HookRunner: Sendable {
         guard let thread = apus_thread_register() else { return }
         apus_thread_keep_reserve(thread)
         defer { apus_thread_retire(thread) }
-        let (exits, label) = (ExitLedger.processOwner.withLock { $0 }, strdup(name))
+        let exits = ExitLedger.processOwner.withLock { $0 }
+        let label = strdup(name)
         defer { free(label) }
         exits?.attach(thread)
         thread.pointee.name = UnsafePointer(label)
@@ -219,7 +224,8 @@ final class HookRunner: Sendable {
     /// fails the call. If the thread is idle for that long, stops it.
     private func watch(_ worker: Worker) {
         let pause = Parker()
-        var (seen, ticks) = ((UInt64.max, true), 0)
+        var seen = (UInt64.max, true)
+        var ticks = 0
         while true {
             pause.park(micros: Self.tickMicros)
             let trap = worker.trap

@@ -28,7 +28,8 @@ final class Symbolizer: Sendable {
 
         mutating func stop() {
             if let process { apus_symbolizer_stop(process) }
-            (process, partialLine) = (nil, [])
+            process = nil
+            partialLine = []
         }
     }
 
@@ -92,7 +93,8 @@ final class Symbolizer: Sendable {
                     state.frameCache.merge(found) { $1 }
                     return true
                 }
-                (current, found[address]) = (address, [])
+                current = address
+                found[address] = []
             } else if let current, let place = readLine(socket, &state.partialLine, deadline), line != "??" {
                 found[current]?.append(SourceFrame(symbol: line, place: place))
             }

@@ -28,8 +28,11 @@ package struct ActiveOperation: Hashable, Sendable {
     package init(
         _ kind: Kind, at path: HistoryPath, _ status: Status, count: UInt64 = 0, startedAt: UInt64 = 0
     ) {
-        (self.path, self.kind, self.status) = (path, kind, status)
-        (self.count, self.startedAt) = (count, startedAt)
+        self.path = path
+        self.kind = kind
+        self.status = status
+        self.count = count
+        self.startedAt = startedAt
     }
 
     /// Returns a nonzero hash of a wait's queues or retry limit, with which a deploy check detects a change.
@@ -49,7 +52,8 @@ package struct ActiveOperation: Hashable, Sendable {
         var operations: [ActiveOperation] = []
         for _ in 0..<(try reader.count("open operations", limit: listBytesMax)) {
             let path = try HistoryPath.read(&reader)
-            let (rawKind, rawStatus) = (try reader.byte(), try reader.byte())
+            let rawKind = try reader.byte()
+            let rawStatus = try reader.byte()
             guard let kind = Kind(rawValue: rawKind) else {
                 throw .unknown(what: "kind of open operation", value: UInt64(rawKind))
             }
@@ -75,7 +79,8 @@ extension RunRecord {
 extension RunCore {
     /// Clears the record's open operations and diagnosis, which older format versions cannot store.
     package mutating func clearOpenOperations() {
-        (record.openOperations, record.diagnosis) = ([], RunDiagnosis())
+        record.openOperations = []
+        record.diagnosis = RunDiagnosis()
     }
 
     /// Lists unfinished joins and races, their branches, and the steps and waits in progress.
@@ -119,7 +124,8 @@ extension RunCore {
     private var listedWaits: [ActiveOperation] {
         waits.sorted { $0.key < $1.key }.compactMap { ticket, wait in
             let node: Node = steps[ticket]?.node ?? wait.node
-            var (kind, terms) = (ActiveOperation.Kind.wait, UInt64(0))
+            var kind = ActiveOperation.Kind.wait
+            var terms = UInt64(0)
             switch wait.goal {
             case .message(let queues, _):
                 if history.recordedOperation(at: node) == nil { kind = .next }

@@ -43,12 +43,14 @@ struct RunActivity {
         startedAt = history.replayTime()
         let activeBranches = Self.activeBranches(steps, waits)
         if let main = activeBranches.first {
-            (status, startedAt) = (Self.status(of: main), Self.startTime(of: main))
+            status = Self.status(of: main)
+            startedAt = Self.startTime(of: main)
             detail = Self.text(of: main, history)
             // The current step of `run(until:)` is in its work, not in the wait for the stop message.
             let work = activeBranches.count == 1 ? main : activeBranches.first { !$0.awaitsStop(history) }
             let focus = activeBranches.first { $0.failure != nil } ?? work ?? main
-            (diagnosis.step, diagnosis.error) = (history.path(of: focus.node).name, focus.failure?.abridged)
+            diagnosis.step = history.path(of: focus.node).name
+            diagnosis.error = focus.failure?.abridged
         }
         if activeBranches.count > 1 { listWaits(activeBranches, history) }
         for case .wait(let wait, _) in activeBranches
@@ -98,7 +100,8 @@ struct RunActivity {
         case .room(let target): return "room for a message to \(target)"
         case .worker(let step, let task): return "a worker of task \"\(task)\" for step \"\(step)\""
         case .job(let worker):
-            let (attempt, path) = (activeBranch.step?.attempts ?? 0, history.path(of: activeBranch.node))
+            let attempt = activeBranch.step?.attempts ?? 0
+            let path = history.path(of: activeBranch.node)
             return "worker \"\(worker)\" to finish attempt \(attempt) of step \"\(path)\""
         case .permit(let step, []): return "free capacity on the node for step \"\(step)\""
         case .permit(let step, let limits):

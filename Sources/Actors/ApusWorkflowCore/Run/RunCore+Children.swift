@@ -51,7 +51,8 @@ extension RunCore {
     /// Removes and returns the children to cancel when the run ends. Cancel a `linked` child only if its
     /// `ParentLink` identifies this run, because an unrelated actor may have the same key.
     package mutating func takeChildren() -> (unlinked: [String], linked: [String]) {
-        let (count, children) = (unlinkedChildCount, exchange(&record.children, with: []))
+        let count = unlinkedChildCount
+        let children = exchange(&record.children, with: [])
         record.linkedChildCount = 0
         return (Array(children[..<count]), children[count...] + exchange(&record.startingChildren, with: []))
     }
@@ -60,7 +61,8 @@ extension RunCore {
     /// - Parameter isNew: whether that operation created the actor. If so, the run's identity derives from
     ///   it, so idempotency keys are unchanged if the parent starts the child again after a restore.
     package mutating func link(to parent: ParentLink, isNew: Bool) {
-        (record.parent, isChanged) = (parent, true)
+        record.parent = parent
+        isChanged = true
         if isNew { record.lineage.origin = parent.executionHash }
     }
 }

@@ -44,7 +44,8 @@ extension RunCore {
         guard var step = steps[ticket], step.isLeased else { return }
         step.interruptions -= min(1, step.interruptions)
         if isSuccess { step.failures.removeLast() }
-        (steps[ticket], waits[ticket]) = (step, nil)
+        steps[ticket] = step
+        waits[ticket] = nil
     }
 
     /// Ends a leased attempt whose outcome is unknown. It does not count against the retry limit.
@@ -54,7 +55,8 @@ extension RunCore {
         guard var step = steps[ticket], step.isLeased else { return nil }
         step.recordFailure(failure, at: time)
         step.needsPermit = true
-        (steps[ticket], waits[ticket]) = (step, nil)
+        steps[ticket] = step
+        waits[ticket] = nil
         let losses: Int = step.failures.reversed().prefix { $0.failure.type == FailureRecord.workerLost }
             .count
         guard !step.isSingleAttempt, losses < Self.lostWorkersMax else {

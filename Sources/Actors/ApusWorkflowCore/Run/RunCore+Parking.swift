@@ -18,15 +18,23 @@ extension RunCore {
     }
 
     /// Prevents the actor's code from running until `unpark` is called.
-    package mutating func park(_ parking: Parking) { (record.parking, isChanged) = (parking, true) }
+    package mutating func park(_ parking: Parking) {
+        record.parking = parking
+        isChanged = true
+    }
 
     /// Unparks the actor, clears its strikes and schedules a replay, in which a stalled run rechecks its code
     /// against its history.
     package mutating func unpark() {
-        (record.parking, record.strikes, isChanged) = (nil, [], true)
+        record.parking = nil
+        record.strikes = []
+        isChanged = true
         scheduleReplay()
     }
 
     /// Replaces the run record when the actor is restored or destroyed.
-    package mutating func replaceRecord(by other: RunRecord) { (record, isChanged) = (other, true) }
+    package mutating func replaceRecord(by other: RunRecord) {
+        record = other
+        isChanged = true
+    }
 }

@@ -283,7 +283,10 @@ extension RunCore {
         // If the replay has not reached every branch, keep the crash count, so that the next execution can
         // attribute the crash to the remaining steps (W13).
         let crashes = isCrashUncounted ? max(1, record.crashWakeCount) : 0
-        if crashes != record.crashWakeCount { (record.crashWakeCount, isChanged) = (crashes, true) }
+        if crashes != record.crashWakeCount {
+            record.crashWakeCount = crashes
+            isChanged = true
+        }
         return entries
     }
 

@@ -72,7 +72,9 @@ package struct RunCore: ~Copyable, Sendable {
     package init(startedAt time: Timestamp) {
         record = RunRecord(status: .running, since: time.rawValue, startedAt: time.rawValue)
         history = record.emptyHistory
-        (needsReplay, isQuarantined, isChanged) = (false, false, true)
+        needsReplay = false
+        isQuarantined = false
+        isChanged = true
     }
 
     /// Creates a run from its stored record and wake time. The history is loaded separately.
@@ -98,7 +100,8 @@ package struct RunCore: ~Copyable, Sendable {
     ) -> HistoryEntry {
         if record.crashWakeCount > 0 {
             // The run made progress, so the count of consecutive crashes restarts.
-            (record.crashWakeCount, isChanged) = (0, true)
+            record.crashWakeCount = 0
+            isChanged = true
         }
         return history.record(operation, at: node, time: time.rawValue)
     }
@@ -132,14 +135,16 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Starts an execution from the top. Recorded operations return their recorded results (W2, W5).
     package mutating func begin() {
-        (needsReplay, storedPosition) = (false, StoredPosition())
+        needsReplay = false
+        storedPosition = StoredPosition()
         guard record.status == .rollingBack || record.failure != nil else {
             storedPosition = StoredPosition(record, history)
             record.status = .running
             return
         }
         // During a rollback, replay only to register compensations, and start no new operations.
-        (rollbackCause, record.status) = (record.failure, .rollingBack)
+        rollbackCause = record.failure
+        record.status = .rollingBack
         history.restrictToReplay()
     }
 
@@ -294,7 +299,8 @@ package struct RunCore: ~Copyable, Sendable {
         guard !record.status.hasEnded, !record.status.isSuspended else { return }
         let activity = RunActivity(steps: steps, waits: waits, forks: forks, history: history)
         record.status = rollbackCause == nil ? activity.status : .rollingBack
-        (record.detail, record.statusChangedAt) = (activity.detail, activity.startedAt)
+        record.detail = activity.detail
+        record.statusChangedAt = activity.startedAt
         record.diagnosis = activity.diagnosis
         if hasReplayedAllBranches { storedPosition = StoredPosition() }
         // Keep the stored position until a replay has reached it.
@@ -322,7 +328,10 @@ extension RunCore {
 
     /// Starts the rollback of a run whose code has failed.
     package mutating func beginRollback(because failure: FailureRecord) {
-        (rollbackCause, record.status, record.failure, isChanged) = (failure, .rollingBack, failure, true)
+        rollbackCause = failure
+        record.status = .rollingBack
+        record.failure = failure
+        isChanged = true
         record.diagnosis = RunDiagnosis()
     }
 
@@ -338,11 +347,15 @@ extension RunCore {
         let isNew = record.detail != reason
         let since = isNew ? time : Timestamp(rawValue: record.statusChangedAt)
         transition(to: .stalled, at: since, detail: reason, failure: rollbackCause, keepsPosition: true)
-        (self.isQuarantined, needsReplay) = (isQuarantined, false)
+        self.isQuarantined = isQuarantined
+        needsReplay = false
     }
 
     /// Prevents the code from running in this activation. A later activation may resume it.
-    package mutating func deferExecution() { (isClosed, needsReplay) = (true, false) }
+    package mutating func deferExecution() {
+        isClosed = true
+        needsReplay = false
+    }
 
     /// Pauses the run. `why` is a human-readable note that names the requester.
     package mutating func pause(_ why: String, at time: Timestamp) {
@@ -361,13 +374,15 @@ extension RunCore {
         let failure = FailureRecord(type: FailureRecord.cancellationType, message: why)
         transition(to: .rollingBack, at: time, failure: failure)
         // Earlier crashes must not count against the compensations.
-        (record.crashWakeCount, record.pendingCommand) = (0, nil)
+        record.crashWakeCount = 0
+        record.pendingCommand = nil
     }
 
     /// Defers a rewind or a restart until the steps that it interrupted have been compensated.
     package mutating func postpone(_ command: PendingCommand, _ why: String, at time: Timestamp) {
         transition(to: .rollingBack, at: time, failure: FailureRecord(type: command.name, message: why))
-        (record.crashWakeCount, record.pendingCommand) = (0, command)
+        record.crashWakeCount = 0
+        record.pendingCommand = command
     }
 
     /// Sets the digest of the run's input. Call this before the run starts, because it resets the history.
@@ -388,7 +403,9 @@ extension RunCore {
     /// Records a rewind, so that subsequent operations get new idempotency keys. `apply` changes the history.
     package mutating func recordRewind() {
         record.lineage.rewind(to: history.nextSequence)
-        (record.failure, record.crashWakeCount, record.pendingCommand) = (nil, 0, nil)
+        record.failure = nil
+        record.crashWakeCount = 0
+        record.pendingCommand = nil
     }
 
     /// Restarts the run with an empty history and a new identity.
@@ -398,7 +415,9 @@ extension RunCore {
         record.lineage.restart(after: record, at: time.rawValue, from: history.nextSequence)
         rollbackCause = nil
         transition(to: .running, at: time)
-        (record.startedAt, record.crashWakeCount, record.pendingCommand) = (time.rawValue, 0, nil)
+        record.startedAt = time.rawValue
+        record.crashWakeCount = 0
+        record.pendingCommand = nil
         restore([])
         return before
     }
@@ -409,7 +428,8 @@ extension RunCore {
     ) {
         let position: [ActiveOperation] = keepsPosition ? record.openOperations : []
         record = record.transitioned(to: status, since: time.rawValue, detail: detail, failure: failure)
-        (record.openOperations, isChanged) = (position, true)
+        record.openOperations = position
+        isChanged = true
     }
 }
 

@@ -7,7 +7,10 @@ package struct RunDiagnosis: Hashable, Sendable {
         package var path: String
         package var failure: FailureRecord
 
-        package init(path: String, failure: FailureRecord) { (self.path, self.failure) = (path, failure) }
+        package init(path: String, failure: FailureRecord) {
+            self.path = path
+            self.failure = failure
+        }
     }
 
     /// The maximum length of each list.
@@ -47,7 +50,8 @@ package struct RunDiagnosis: Hashable, Sendable {
         let message = failure.message.prefix(bytes: 16 << 10)
         let origin = latest.prefix(Self.countMax).first { message.contains("step \"\($0.entry.path)\"") }
         guard let origin else { return }
-        (step, error) = (origin.entry.path.name, origin.cause.abridged)
+        step = origin.entry.path.name
+        error = origin.cause.abridged
     }
 
     func write(to writer: inout ByteWriter) {
@@ -77,7 +81,8 @@ package struct RunDiagnosis: Hashable, Sendable {
             let path = try reader.string()
             failedBranches.append(FailedBranch(path: path, failure: try FailureRecord.read(&reader)))
         }
-        (omittedWaitCount, omittedBranchCount) = (try reader.varint(), try reader.varint())
+        omittedWaitCount = try reader.varint()
+        omittedBranchCount = try reader.varint()
         guard !isEmpty else { throw .invalid("the diagnosis of a run is empty") }
     }
 }

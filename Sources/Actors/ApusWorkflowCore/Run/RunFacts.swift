@@ -16,7 +16,10 @@ package struct RunFacts: Hashable, Sendable {
     /// The address of the actor whose run started this run as its child.
     package var parent: String?
 
-    package init(status: String, since: UInt64) { (self.status, self.statusChangedAt) = (status, since) }
+    package init(status: String, since: UInt64) {
+        self.status = status
+        self.statusChangedAt = since
+    }
 
     /// Creates the search properties of a parked actor, which do not depend on its run's status.
     package init(_ parking: Parking) {

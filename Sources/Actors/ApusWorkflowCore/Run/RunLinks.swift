@@ -13,7 +13,8 @@ package struct RunLinks: Hashable, Sendable {
     package internal(set) var callers: [String]
 
     package init(parent: String? = nil, callers: [String] = []) {
-        (self.parent, self.callers) = (parent, callers)
+        self.parent = parent
+        self.callers = callers
     }
 
     var isEmpty: Bool { parent == nil && callers.isEmpty }
@@ -34,7 +35,10 @@ package struct RunLinks: Hashable, Sendable {
 
 extension RunCore {
     /// Stores the address of the actor whose run started this run.
-    package mutating func addLink(parent: String) { (record.links.parent, isChanged) = (parent, true) }
+    package mutating func addLink(parent: String) {
+        record.links.parent = parent
+        isChanged = true
+    }
 
     /// Stores the address of a calling actor, unless it is known or the list is full.
     package mutating func addLink(caller: @autoclosure () -> String) {

@@ -51,12 +51,20 @@ package struct StepProgress: Hashable, Sendable {
         compensatesFailure: Bool = false, recorded: HistoryOperation?
     ) {
         self.compensatesFailure = compensatesFailure
-        (self.node, self.scope, self.retry, self.isRollback) = (node, scope, retry, isRollback)
+        self.node = node
+        self.scope = scope
+        self.retry = retry
+        self.isRollback = isRollback
         switch recorded {
         case .step(let state, let attempts, let failures, let startedAt),
             .rollback(let state, let attempts, let failures, let startedAt):
-            (self.attempts, self.failures, self.startedAt) = (attempts, failures, startedAt)
-            if case .retrying(let time, let cutOff) = state { (retryAt, interruptions) = (time, cutOff) }
+            self.attempts = attempts
+            self.failures = failures
+            self.startedAt = startedAt
+            if case .retrying(let time, let cutOff) = state {
+                retryAt = time
+                interruptions = cutOff
+            }
             // Subtract the interrupted attempt of a retryable step, because `recordCrash` counts it again.
             if state == .started, !isSingleAttempt { self.attempts -= min(1, attempts) }
         default: break
@@ -91,7 +99,10 @@ package struct StepProgress: Hashable, Sendable {
         return attempts
     }
 
-    mutating func endAttempt() { (phase, deadline) = (.due, nil) }
+    mutating func endAttempt() {
+        phase = .due
+        deadline = nil
+    }
 
     mutating func recordFailure(_ failure: FailureRecord, at time: Timestamp) {
         var record = AttemptRecord(

@@ -18,7 +18,8 @@ public struct Blob: Codable, Hashable, Sendable {
 
     /// The path from which an HTTP client downloads the content.
     public var path: String {
-        let (kind, id) = (ActorKey.percentEncoded(kind), ActorKey.percentEncoded(id))
+        let kind = ActorKey.percentEncoded(kind)
+        let id = ActorKey.percentEncoded(id)
         return "/v2/actors/\(kind)/\(key.map(ActorKey.percentEncoded).joined(separator: ","))/blobs/\(id)"
     }
 
@@ -28,7 +29,10 @@ public struct Blob: Codable, Hashable, Sendable {
     /// Creates a reference. A long name is truncated and a malformed content type is replaced. Neither is an
     /// error, because both values often come from a third party.
     package init(id: String, kind: String, key: [String], size: Int, name: String?, contentType: String?) {
-        (self.id, self.kind, self.key, self.size) = (id, kind, key, size)
+        self.id = id
+        self.kind = kind
+        self.key = key
+        self.size = size
         self.name = name?.isEmpty == true ? nil : name?.prefix(bytes: 1_024)
         let type = (contentType ?? "").split(whereSeparator: \.isWhitespace).joined(separator: " ")
         let isValid = type.contains("/") && type.utf8.allSatisfy { 0x20...0x7E ~= $0 }

@@ -39,7 +39,9 @@ package struct BlobRecord: Hashable, Sendable {
     package var fingerprint: UInt64?
 
     package init(id: String, name: String?, contentType: String) {
-        (self.id, self.name, self.contentType) = (id, name, contentType)
+        self.id = id
+        self.name = name
+        self.contentType = contentType
     }
 
     package func reference(in address: ActorAddress) -> Blob {

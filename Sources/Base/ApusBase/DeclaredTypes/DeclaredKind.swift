@@ -11,7 +11,10 @@ package struct DeclaredKind: Hashable, Sendable {
         package var isStream: Bool
 
         package init(name: String, input: TypeShape?, output: TypeShape?, isStream: Bool = false) {
-            (self.name, self.input, self.output, self.isStream) = (name, input, output, isStream)
+            self.name = name
+            self.input = input
+            self.output = output
+            self.isStream = isStream
         }
     }
 
@@ -22,7 +25,9 @@ package struct DeclaredKind: Hashable, Sendable {
         package var signals: [Member]
 
         package init(parameters: TypeShape?, presence: TypeShape, signals: [Member]) {
-            (self.parameters, self.presence, self.signals) = (parameters, presence, signals)
+            self.parameters = parameters
+            self.presence = presence
+            self.signals = signals
         }
     }
 
@@ -46,7 +51,11 @@ package struct DeclaredKind: Hashable, Sendable {
         name: String, state: TypeShape, input: TypeShape?, actions: [Member], queues: [Member],
         events: [Member]
     ) {
-        (self.name, self.state, self.input) = (name, state, input)
-        (self.actions, self.queues, self.events) = (actions, queues, events)
+        self.name = name
+        self.state = state
+        self.input = input
+        self.actions = actions
+        self.queues = queues
+        self.events = events
     }
 }

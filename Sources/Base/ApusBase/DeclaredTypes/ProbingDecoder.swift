@@ -33,8 +33,11 @@ final class ShapeRecorder {
         _ probe: TypeProbe, _ sample: ProbeSample, _ hints: TypeHints? = nil, at path: [String] = [],
         rejecting rejectedShape: TypeShape? = nil
     ) {
-        (self.probe, self.sample, self.hints) = (probe, sample, hints)
-        (self.path, self.rejectedShape) = (path, rejectedShape)
+        self.probe = probe
+        self.sample = sample
+        self.hints = hints
+        self.path = path
+        self.rejectedShape = rejectedShape
     }
 
     var fields: [TypeShape.Field] {

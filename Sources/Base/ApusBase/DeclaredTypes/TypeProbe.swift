@@ -45,7 +45,8 @@ package final class TypeProbe {
     private let recordsNames: Bool
 
     package init(recordsNames: Bool = false, hints: @escaping (any Any.Type) -> TypeHints? = { _ in nil }) {
-        (self.recordsNames, self.hints) = (recordsNames, hints)
+        self.recordsNames = recordsNames
+        self.hints = hints
     }
 
     /// Returns the shape that is used to detect incompatible changes to a stored type.
@@ -87,16 +88,22 @@ package final class TypeProbe {
         guard enclosingTypes.count < 32 else { return ProbeResult(shape: .unknown) }
         enclosingTypes.append(id)
         defer { enclosingTypes.removeLast() }
-        let (earlier, references, hints) = (incompleteTypes, referenceCount, hints(type))
+        let earlier = incompleteTypes
+        let references = referenceCount
+        let hints = hints(type)
         var result = derive(type, hints)
         if let first = result.value, referenceNumbers[id] != nil, incompleteTypes != earlier {
             // Decoding stopped at a recursive field for lack of a value. Repeat it with the first result as
             // that value, to discover the remaining fields.
-            (recursiveSamples[id], incompleteTypes) = (first, earlier)
+            recursiveSamples[id] = first
+            incompleteTypes = earlier
             result = derive(type, hints)
         }
         result.value = result.value ?? hints?.example([], type).flatMap { $0 as? Value }
-        if let schema = hints?.schema { (result.shape, incompleteTypes) = (.custom(schema), earlier) }
+        if let schema = hints?.schema {
+            result.shape = .custom(schema)
+            incompleteTypes = earlier
+        }
         if recordsNames, result.shape != .unknown {
             result.shape = .named(result.shape, String(reflecting: type))
         }
@@ -163,7 +170,8 @@ package final class TypeProbe {
                 field.shape = .object(known, isWhole: false)
             }
             cases.append(field)
-            (first, count) = (first ?? value, recorder.keyCount)
+            first = first ?? value
+            count = recorder.keyCount
         }
         return ProbeResult(shape: .cases(cases), value: first)
     }

@@ -8,7 +8,9 @@ package indirect enum TypeShape: Hashable, Sendable {
         package var isOptional: Bool
 
         package init(name: String, shape: TypeShape, isOptional: Bool = false) {
-            (self.name, self.shape, self.isOptional) = (name, shape, isOptional)
+            self.name = name
+            self.shape = shape
+            self.isOptional = isOptional
         }
     }
 

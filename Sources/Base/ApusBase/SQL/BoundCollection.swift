@@ -67,29 +67,35 @@ struct InListExpansion {
         let source = Array(sql.text.utf8)
         let tokens = Array(SQLTokens(source))
         let positions = Self.positions(in: tokens)
-        var (copied, bound) = (0, 0)
+        var copied = 0
+        var bound = 0
         // The offset of the last comma that was removed along with an empty collection.
         var removedComma = -1
         for var collection in collections {
             text += source[copied..<collection.offset]
             parameters += sql.parameters[bound..<collection.parameterIndex]
-            (copied, bound) = (collection.offset, collection.parameterIndex)
+            copied = collection.offset
+            bound = collection.parameterIndex
             let found = positions[collection.offset]
             guard let found, let elements = elements(of: collection, at: found.position) else {
-                (collection.offset, collection.parameterIndex) = (text.count, parameters.count)
+                collection.offset = text.count
+                collection.parameterIndex = parameters.count
                 if collection.content != .bytes { unexpanded.append(collection) }
                 continue
             }
             let marks = Array(repeating: "?", count: elements.count).joined(separator: ", ")
             if case .afterIn = found.position { text += "(\(marks))".utf8 } else { text += marks.utf8 }
             parameters += elements
-            (copied, bound) = (copied + 1, bound + 1)
+            copied = copied + 1
+            bound = bound + 1
             guard elements.isEmpty, case .inList = found.position else { continue }
-            let (before, after) = (tokens[found.token - 1], tokens[found.token + 1])
+            let before = tokens[found.token - 1]
+            let after = tokens[found.token + 1]
             if before.isSQLToken(","), before.startIndex != removedComma {
                 text[text.count - (collection.offset - before.startIndex)] = 0x20
             } else if after.isSQLToken(",") {
-                (copied, removedComma) = (after.endIndex, after.startIndex)
+                copied = after.endIndex
+                removedComma = after.startIndex
             }
         }
         text += source[copied...]

@@ -10,7 +10,9 @@ package enum DatabaseDocuments {
         package var write: Bool?
 
         package init(sql: String, parameters: [SQLValue]? = nil, write: Bool? = nil) {
-            (self.sql, self.parameters, self.write) = (sql, parameters, write)
+            self.sql = sql
+            self.parameters = parameters
+            self.write = write
         }
     }
 
@@ -30,7 +32,8 @@ package enum DatabaseDocuments {
         }
 
         package init(_ result: StatementResult) {
-            (changedRows, lastRowId) = (result.changedRows, result.lastRowID)
+            changedRows = result.changedRows
+            lastRowId = result.lastRowID
         }
 
         /// A result without columns, rows or changes.
@@ -46,7 +49,8 @@ package enum DatabaseDocuments {
                 if earlier == nil { earlier = [] }
                 earlier?.append(finished)
             }
-            (self.columns, rows) = (columns, [])
+            self.columns = columns
+            rows = []
         }
     }
 
@@ -58,7 +62,9 @@ package enum DatabaseDocuments {
             package var sql: String?
 
             package init(type: String, name: String, sql: String?) {
-                (self.type, self.name, self.sql) = (type, name, sql)
+                self.type = type
+                self.name = name
+                self.sql = sql
             }
         }
         package var bytes: Int
@@ -67,7 +73,9 @@ package enum DatabaseDocuments {
         package var schema: [Entry]
 
         package init(bytes: Int, migrations: Int, schema: [Entry]) {
-            (self.bytes, self.migrations, self.schema) = (bytes, migrations, schema)
+            self.bytes = bytes
+            self.migrations = migrations
+            self.schema = schema
         }
     }
 
@@ -84,7 +92,9 @@ package enum DatabaseDocuments {
         package var bytes: Data
 
         package init(offset: Int, size: Int, version: String? = nil, bytes: [UInt8]) {
-            (self.offset, self.size, self.version) = (offset, size, version)
+            self.offset = offset
+            self.size = size
+            self.version = version
             self.bytes = Data(bytes)
         }
     }
@@ -99,7 +109,9 @@ package enum DatabaseDocuments {
         package var version: String?
 
         package init(offset: Int, snapshot: Bool? = nil, version: String? = nil) {
-            (self.offset, self.snapshot, self.version) = (offset, snapshot, version)
+            self.offset = offset
+            self.snapshot = snapshot
+            self.version = version
         }
     }
 

@@ -42,7 +42,8 @@ package enum SQLDate {
             GregorianDay(days: date.daysSince1970) == date
         else { return nil }
         // Count whole seconds from `Date`'s epoch, 2001, so that the fraction is rounded only once.
-        var (seconds, fraction) = ((date.daysSince1970 - 11_323) * 86_400, 0.0)
+        var seconds = (date.daysSince1970 - 11_323) * 86_400
+        var fraction = 0.0
         guard !rest.isEmpty else { return Date(timeIntervalSinceReferenceDate: Double(seconds)) }
         guard skip(" ", &rest) || skip("T", &rest) || skip("t", &rest), let hour = readNumber(&rest, 2),
             hour < 24,

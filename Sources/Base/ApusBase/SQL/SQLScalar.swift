@@ -167,7 +167,8 @@ private struct DecimalDigits: Equatable {
         guard let first = all.firstIndex(where: { $0 != 0x30 }),
             let last = all.lastIndex(where: { $0 != 0x30 })
         else { return }
-        (isNegative, digits) = (hasMinus, Array(all[first...last]))
+        isNegative = hasMinus
+        digits = Array(all[first...last])
         exponent = Int(power) + halves[0].count - 1 - last
     }
 }

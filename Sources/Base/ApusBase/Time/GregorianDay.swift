@@ -8,7 +8,11 @@ package struct GregorianDay: Hashable, Sendable {
     /// The day of the month, starting at 1.
     package var day: Int
 
-    package init(year: Int, month: Int, day: Int) { (self.year, self.month, self.day) = (year, month, day) }
+    package init(year: Int, month: Int, day: Int) {
+        self.year = year
+        self.month = month
+        self.day = day
+    }
 
     /// Creates a date from the number of days since 1970-01-01.
     package init(days: Int) {

@@ -33,7 +33,10 @@ struct ControlRequests: Sendable {
     private var nextID: UInt64
     private var pending: [UInt64: PendingRequest] = [:]
 
-    init(voters: [ControlPeer], firstID: UInt64) { (voterSelector, nextID) = (.init(voters), firstID) }
+    init(voters: [ControlPeer], firstID: UInt64) {
+        voterSelector = .init(voters)
+        nextID = firstID
+    }
 
     var isProposing: Bool {
         pending.values.contains {

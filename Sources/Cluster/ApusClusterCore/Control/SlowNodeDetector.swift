@@ -44,7 +44,8 @@ package struct SlowNodeDetector: Sendable {
         let median: UInt8 = usual.isEmpty ? 0 : usual[(usual.count - 1) / 2]
         for (node, var history) in histories {
             if marked.contains(node), !history.isMarked {
-                (history.markCount, history.healthyTicks) = (history.markCount + 1, 0)
+                history.markCount = history.markCount + 1
+                history.healthyTicks = 0
             }
             history.isMarked = marked.contains(node)
             // A node that is down is neither slower than its peers nor recovering.

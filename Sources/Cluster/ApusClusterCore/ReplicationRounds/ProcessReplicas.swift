@@ -122,7 +122,8 @@ package struct ProcessReplicas: Sendable {
             if let last = records.last { recordLatestTime(timeOf(last), of: partition) }
         }
         // Capture only these two values, to avoid copying `self` for each action.
-        let (table, times) = (replication.replicas, latestRecordTimes)
+        let table = replication.replicas
+        let times = latestRecordTimes
         let actions: [ReplicaRound.Action] = round.actions.map { partition, effect in
             var action = ReplicaRound.Action(
                 partition: partition, effect: effect, ownedEpoch: table.ownedEpoch(of: partition),

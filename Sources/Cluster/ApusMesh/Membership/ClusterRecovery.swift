@@ -86,7 +86,8 @@ package struct ClusterRecovery: Sendable {
     }
 
     private mutating func examine(_ directory: String) throws(StoreError) -> StoreExamination {
-        let (found, staged) = (try StoreExamination(of: directory), StagedBackup(directory: directory))
+        let found = try StoreExamination(of: directory)
+        let staged = StagedBackup(directory: directory)
         locks.append(try DirectoryLock(directory: directory))
         guard !found.hasNewerFormat else { throw .unknownFormat(what: directory, detail: found.faults[0]) }
         let member = found.identity.map { StagedBackup.Origin(cluster: $0.cluster, ring: $0.ring) }
@@ -141,7 +142,9 @@ package struct ClusterRecovery: Sendable {
     }
 
     private func choose(_ partition: PartitionID, from sources: [StoreExamination]) -> Choice {
-        var (inSync, others, restored) = ([OfflineReplica](), [OfflineReplica](), [OfflineReplica]())
+        var inSync = [OfflineReplica]()
+        var others = [OfflineReplica]()
+        var restored = [OfflineReplica]()
         for source in sources {
             guard let replica = source.replicas[partition] else { continue }
             guard let identity = source.identity else {

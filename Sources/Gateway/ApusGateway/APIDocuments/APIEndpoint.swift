@@ -72,7 +72,8 @@ struct APIEndpoint {
         }
         // The gateway transfers a whole blob with several operations, so these routes have no definition.
         var upload = APIEndpoint(name: "upload", path: "/blobs", response: .json(.document(Blob.self)))
-        (upload.query, upload.request) = (["name": .string], .bytes)
+        upload.query = ["name": .string]
+        upload.request = .bytes
         return all + [upload, .init(name: "download", method: "GET", path: "/blobs/{id}", response: .bytes)]
     }
 
@@ -80,7 +81,8 @@ struct APIEndpoint {
         var typed: APIEndpoint = self
         if path == "/await" {
             let result: [String: TypeShape] = ["output": kind.output ?? .unknown, "status": Self.status]
-            (typed.query, typed.response) = (["timeoutMs": .integer], .json(.members(optional: result)))
+            typed.query = ["timeoutMs": .integer]
+            typed.response = .json(.members(optional: result))
         } else if path.isEmpty, method != "DELETE" {
             // A state that an earlier release stored can lack members, and the `follow` scope omits `queues`.
             let types: [String: TypeShape] = ["state": kind.state.relaxed(\.shape), "queues": .map(.integer)]
@@ -90,7 +92,8 @@ struct APIEndpoint {
             let created: TypeShape = Self.actor.relaxed(as: "Apus.\(kind.name).Creation") {
                 types[$0.name] ?? $0.shape
             }
-            (typed.request, typed.response) = (kind.input.map(Content.json), .json(created))
+            typed.request = kind.input.map(Content.json)
+            typed.response = .json(created)
         }
         return typed
     }
@@ -131,7 +134,8 @@ struct APIEndpoint {
 
     /// Returns the types of a worker's request and of its response.
     private static func shapes(of request: JobRequest) -> (TypeShape?, TypeShape) {
-        var (required, optional) = (["lease": TypeShape.string], inputMembers(of: request.definition))
+        var required = ["lease": TypeShape.string]
+        var optional = inputMembers(of: request.definition)
         var output: TypeShape = .named(.members(), "Apus.JobReceipt")
         switch request {
         case .work: return (.members(["worker": .string], optional: optional), .document(WorkEvent.self))

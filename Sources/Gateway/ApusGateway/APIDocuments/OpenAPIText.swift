@@ -60,7 +60,8 @@ package struct OpenAPIText {
     private mutating func add(_ endpoint: APIEndpoint, of kind: String?) {
         let path: String = (endpoint.taskRoot ?? "/v2/kinds/\(kind ?? "{kind}")/{key}") + endpoint.path
         let subject: String = endpoint.taskRoot == nil ? "actor" : "task"
-        let (method, name) = (endpoint.method.lowercased(), "\(kind ?? subject) \(endpoint.name)")
+        let method = endpoint.method.lowercased()
+        let name = "\(kind ?? subject) \(endpoint.name)"
         // Reading and writing SQL are two operations with one route.
         guard paths[path]?[method] == nil else { return }
         let id: String = operationIDs.identifier(name, for: method + path, isType: false)

@@ -75,14 +75,16 @@ extension AccessGate {
 
     private static func document(_ grant: AccessGrant, _ token: String? = nil) -> TokenDocument {
         TokenDocument {
-            ($0.id, $0.token, $0.name, $0.may) = (grant.id, token, grant.name, grant.scopes.names)
-            ($0.kinds, $0.keys, $0.requestsPerSecond) = (
-                grant.kinds, grant.keys.map(\.description), grant.rate
-            )
+            $0.id = grant.id
+            $0.token = token
+            $0.name = grant.name
+            $0.may = grant.scopes.names
+            $0.kinds = grant.kinds
+            $0.keys = grant.keys.map(\.description)
+            $0.requestsPerSecond = grant.rate
             $0.tasks = grant.tasks.nonEmpty
-            ($0.createdAt, $0.expiresAt) = (
-                grant.createdAt.rawValue.instant, grant.expiresAt?.rawValue.instant
-            )
+            $0.createdAt = grant.createdAt.rawValue.instant
+            $0.expiresAt = grant.expiresAt?.rawValue.instant
         }
     }
 

@@ -14,7 +14,8 @@ final class AccessGate: Sendable {
     private let actorRates = Mutex(RateTable<ActorAddress>())
 
     init(_ policy: AccessPolicy, _ register: any TokenRegistry) {
-        (self.policy, self.registry) = (policy, register)
+        self.policy = policy
+        self.registry = register
         jwtCallers = policy.jwtVerifier.map(JWTCallers.init)
     }
 

@@ -30,7 +30,10 @@ package final class AuditTrail: Sendable {
     /// Limits logged rejections to one per second per address, so that a client cannot flood the log.
     private let rejectionLogLimiter = Mutex(RateTable<String>())
 
-    package init(path: String, logger: Logger) { (self.path, self.logger) = (path, logger) }
+    package init(path: String, logger: Logger) {
+        self.path = path
+        self.logger = logger
+    }
 
     static var now: UInt64 {
         var time = timespec()
@@ -51,8 +54,11 @@ package final class AuditTrail: Sendable {
             else { return }
         }
         let document = AuditDocument {
-            ($0.at, $0.by, $0.from) = (Self.now.instant, entry.caller, entry.clientAddress)
-            ($0.command, $0.actor) = (entry.command, entry.actor)
+            $0.at = Self.now.instant
+            $0.by = entry.caller
+            $0.from = entry.clientAddress
+            $0.command = entry.command
+            $0.actor = entry.actor
             $0.result =
                 entry.error.map { "\($0.group).\($0.code): \($0.message.prefix(300))" } ?? entry.outcome
         }

@@ -15,7 +15,8 @@ enum FollowerView {
 
     /// Filters the actor description in a change event, and removes the event's history entries.
     static func filterChanges(_ event: Payload) -> Payload {
-        let (actor, none) = (filterActor(event["actor"] ?? .null).verbatim, [Int]())
+        let actor = filterActor(event["actor"] ?? .null).verbatim
+        let none = [Int]()
         return .object(event.members(["at", "more"]) + ["actor": actor, "entries": none, "retained": none])
     }
 

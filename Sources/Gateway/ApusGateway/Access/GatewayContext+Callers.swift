@@ -6,7 +6,8 @@ extension GatewayContext {
     /// `GET /whoami`: the caller's name and permissions.
     func describeCaller(_ credentials: ClientAuth) throws(ActorError) -> Payload {
         let caller = try access.admit(credentials, for: [])
-        let (kinds, keys) = (caller.grant?.kinds ?? [], caller.grant?.keys.map(\.description) ?? [])
+        let kinds = caller.grant?.kinds ?? []
+        let keys = caller.grant?.keys.map(\.description) ?? []
         return .object([
             "authentication": access.policy.requiresTokens, "name": caller.name, "subject": caller.subject,
             "may": caller.scopes.names, "kinds": kinds, "keys": keys,

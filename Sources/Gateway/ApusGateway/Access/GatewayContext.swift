@@ -20,8 +20,11 @@ final class GatewayContext: Sendable {
         backups: any BackupSource,
         configuration: GatewayConfiguration, logger: Logger
     ) {
-        (self.service, self.cluster, self.configuration) = (service, cluster, configuration)
-        (self.logger, self.backups) = (logger, backups)
+        self.service = service
+        self.cluster = cluster
+        self.configuration = configuration
+        self.logger = logger
+        self.backups = backups
         requestMonitor = RequestMonitor(service, configuration)
         buffers = BufferBudget(bytesMax: configuration.bufferBytesMax)
         self.access = AccessGate(configuration.access, access)

@@ -16,7 +16,8 @@ final class PresentedJWT: Sendable {
     /// Returns `nil` unless `text` has three dot-separated parts, as a JWT does.
     init?(_ text: String, digest: [UInt8]) {
         guard text.utf8.count(where: { $0 == UInt8(ascii: ".") }) == 2 else { return nil }
-        (self.text, self.digest) = (text, digest)
+        self.text = text
+        self.digest = digest
     }
 }
 

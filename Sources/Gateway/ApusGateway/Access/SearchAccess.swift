@@ -13,7 +13,9 @@ struct SearchAccess {
     init(
         _ gateway: GatewayContext, _ credentials: ClientAuth, needing scope: AccessScopes = .read
     ) throws(ActorError) {
-        (service, policy, self.scope) = (gateway.service, gateway.access.policy, scope)
+        service = gateway.service
+        policy = gateway.access.policy
+        self.scope = scope
         caller = try gateway.access.admit(credentials, for: [])
     }
 
@@ -97,7 +99,8 @@ struct SearchAccess {
     /// Searches by reading and filtering one page of the actor list. This also works with nodes of older
     /// releases, which have no search index.
     private func scan(_ search: ActorSearch) async throws(ActorError) -> ActorPage {
-        let (filter, limit) = (search.filter, search.limit)
+        let filter = search.filter
+        let limit = search.limit
         // Return no actors for an invalid or reserved kind name, for which `list` would return internal
         // entries.
         if let kind = filter.kinds.first,

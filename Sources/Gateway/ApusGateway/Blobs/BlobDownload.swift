@@ -15,7 +15,9 @@ package struct BlobDownload: Hashable, Sendable {
         handler.admission(exchange).authorize(.download, at: address) { result in
             guard handler.isPending(exchange), let head = exchange.raw?.head else { return }
             if case .failure(let error) = result { return handler.respond(GatewayResponse(error)) }
-            let (port, number, gateway) = (handler.port, exchange.number, handler.gateway)
+            let port = handler.port
+            let number = exchange.number
+            let gateway = handler.gateway
             let channel = port.replyChannel(id: number, StreamStart(credit: BlobRecord.chunkBytes))
             exchange.channel = channel
             Task {
@@ -37,7 +39,8 @@ package struct BlobDownload: Hashable, Sendable {
         let (signals, continuation) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
         _ = channel.attach { if $0 == .closed { continuation.finish() } else { continuation.yield() } }
         channel.yield(.head(status: response.status, headers: response.headers))
-        var (unsent, credits) = (response.range, signals.makeAsyncIterator())
+        var unsent = response.range
+        var credits = signals.makeAsyncIterator()
         while !unsent.isEmpty, head.method != .HEAD {
             let read = BlobRequest.read(id: id, offset: unsent.lowerBound, isBinary: true)
             var bytes = try await ActorRequest(target: address, operation: .blob(read))

@@ -28,13 +28,15 @@ struct BlobResponse {
         headers = [RawHeader("etag", tag), RawHeader("cache-control", "private, no-cache")]
         let cached = request.headers[canonicalForm: "if-none-match"]
         if cached.contains(where: { ["*", tag, "W/" + tag].contains(String($0)) }) {
-            (status, range) = (304, 0..<0)
+            status = 304
+            range = 0..<0
             return
         }
         if request.method == .GET, request.headers.first(name: "if-range") ?? tag == tag, blob.size > 0,
             let requested = request.headers.first(name: "range").flatMap({ Self.range($0, size: blob.size) })
         {
-            (status, range) = (requested.isEmpty ? 416 : 206, requested)
+            status = requested.isEmpty ? 416 : 206
+            range = requested
             let bytes = range.isEmpty ? "*" : "\(range.lowerBound)-\(range.upperBound - 1)"
             headers.append(RawHeader("content-range", "bytes \(bytes)/\(blob.size)"))
         }

@@ -78,7 +78,8 @@ final class BlobUpload {
                 }
                 context = RequestContext(name: caller.name, scopes: caller.scopes, trace: exchange.trace)
                 context?.claims = caller.claims
-                (part.size, isBusy) = (exchange.declaredBytes, false)
+                part.size = exchange.declaredBytes
+                isBusy = false
                 sendNextPart(exchange, handler)
             } catch { finish(GatewayResponse(error), exchange, handler) }
         }

@@ -36,7 +36,10 @@ package struct MCPTool: Sendable {
         kind: ActorKind, _ operation: Operation, summary: String? = nil, input: [UInt8]? = nil,
         output: [UInt8]? = nil
     ) {
-        (self.kind, self.operation, inputSchema, outputSchema) = (kind, operation, input, output)
+        self.kind = kind
+        self.operation = operation
+        inputSchema = input
+        outputSchema = output
         let (suffix, text) =
             switch operation {
             case .action(let action, true): (action, "Reads `\(action)` from one `\(kind)` actor.")

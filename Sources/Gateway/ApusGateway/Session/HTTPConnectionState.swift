@@ -102,7 +102,8 @@ package struct HTTPConnectionState<Request, Stream> {
 
     /// Records that the node is stopping. The current request may finish.
     package mutating func stop() -> Action {
-        (isStopping, isReusable) = (true, false)
+        isStopping = true
+        isReusable = false
         switch phase {
         case .idle: return .abort
         case .streaming(_, hasKnownLength: false): return .endStream

@@ -59,11 +59,16 @@ package struct WebSocketConnectionState<Frame> {
     /// Returns whether a close frame must be sent, which is the case at most once.
     package mutating func beginClosing() -> Bool {
         guard isOpen else { return false }
-        (phase, isReading, heldFrames) = (.closing, false, [])
+        phase = .closing
+        isReading = false
+        heldFrames = []
         return true
     }
 
     /// Ends the connection without further output. A half-close does so in every phase, because a WebSocket
     /// client sends a close frame first if it still reads.
-    package mutating func disconnect() { (phase, heldFrames) = (.closed, []) }
+    package mutating func disconnect() {
+        phase = .closed
+        heldFrames = []
+    }
 }

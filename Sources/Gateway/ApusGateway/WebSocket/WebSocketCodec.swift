@@ -28,7 +28,8 @@ struct WebSocketCodec {
     private var outputFrames: Int = 0
 
     init(isCBOR: Bool, messageBytesMax: Int) {
-        (self.isCBOR, self.messageBytesMax) = (isCBOR, messageBytesMax)
+        self.isCBOR = isCBOR
+        self.messageBytesMax = messageBytesMax
         assembler = MessageAssembler(bytesMax: messageBytesMax, expectsMask: true, isBinary: isCBOR)
     }
 

@@ -35,7 +35,8 @@ struct WebSocketRequests {
         request.context = RequestContext(connection: connection.connectionID, trace: frame.trace)
         guard frame.credit != nil else { return }
         let channel: ReplyChannel = connection.port.replyChannel(id: id, StreamStart(position: frame.after))
-        (connection.requestState.channels[id], request.stream) = (channel, channel)
+        connection.requestState.channels[id] = channel
+        request.stream = channel
     }
 
     private func submit(_ request: ActorRequest, id: UInt64, _ verdict: KindDecision) {

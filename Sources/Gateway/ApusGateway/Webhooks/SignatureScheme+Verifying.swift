@@ -34,7 +34,8 @@ extension SignatureScheme {
         let claimed = try signatureHeaders(of: request)
         let key = keys.first { key in
             let code = Self.hmac(claimed.prefix, request.body, key: key)
-            let (hex, base64) = (code.hex, Data(code).base64EncodedString())
+            let hex = code.hex
+            let base64 = Data(code).base64EncodedString()
             return !code.isEmpty
                 && claimed.signatures.contains {
                     Self.constantTimeEquals($0.lowercased(), hex) || Self.constantTimeEquals($0, base64)
@@ -169,9 +170,8 @@ extension SignatureScheme {
             return SignatureHeaders(
                 prefix: time + ".", timestamp: time, signatures: values(after: "v1=", in: text))
         case .standardWebhooks:
-            let (id, time) = (
-                try header("webhook-id", "svix-id"), try header("webhook-timestamp", "svix-timestamp")
-            )
+            let id = try header("webhook-id", "svix-id")
+            let time = try header("webhook-timestamp", "svix-timestamp")
             let text = try header("webhook-signature", "svix-signature")
             return SignatureHeaders(
                 prefix: "\(id).\(time).", timestamp: time, signatures: values(after: "v1,", in: text),

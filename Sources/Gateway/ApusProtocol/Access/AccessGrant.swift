@@ -30,9 +30,14 @@ package struct AccessGrant: Hashable, Sendable {
         digest: [UInt8], name: String, scopes: AccessScopes, kinds: [String] = [], keys: [KeyPattern] = [],
         createdAt: Timestamp, expiresAt: Timestamp? = nil, rate: Int? = nil
     ) {
-        (self.digest, self.name, self.scopes) = (digest, name, scopes)
-        (self.kinds, self.keys) = (kinds, keys)
-        (self.createdAt, self.expiresAt, self.rate) = (createdAt, expiresAt, rate)
+        self.digest = digest
+        self.name = name
+        self.scopes = scopes
+        self.kinds = kinds
+        self.keys = keys
+        self.createdAt = createdAt
+        self.expiresAt = expiresAt
+        self.rate = rate
     }
 
     /// A short identifier for display. It does not reveal the token.

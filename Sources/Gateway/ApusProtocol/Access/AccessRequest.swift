@@ -59,7 +59,10 @@ public struct AccessRequest: Hashable, Sendable {
         public var path: [String]
 
         /// Describes an HTTP request by its method and path segments.
-        public init(method: String, path: [String]) { (self.method, self.path) = (method, path) }
+        public init(method: String, path: [String]) {
+            self.method = method
+            self.path = path
+        }
     }
 
     /// The key of the target actor. The actor may not exist yet.
@@ -70,8 +73,15 @@ public struct AccessRequest: Hashable, Sendable {
     public var http: HTTP?
 
     /// Creates a request to perform `operation` on the actor with the given key.
-    public init(key: ActorKey, operation: Operation) { (self.key, self.operation) = (key, operation) }
+    public init(key: ActorKey, operation: Operation) {
+        self.key = key
+        self.operation = operation
+    }
 
     /// Creates an `.httpRequest` request for the actor with the given key.
-    public init(key: ActorKey, http: HTTP) { (self.key, operation, self.http) = (key, .httpRequest, http) }
+    public init(key: ActorKey, http: HTTP) {
+        self.key = key
+        operation = .httpRequest
+        self.http = http
+    }
 }

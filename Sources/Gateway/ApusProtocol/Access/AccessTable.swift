@@ -67,7 +67,8 @@ extension AccessTable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> AccessTable {
-        let (what, crcBytes) = ("the access token file", 4)
+        let what = "the access token file"
+        let crcBytes = 4
         guard let version = bytes.first, bytes.count > crcBytes else { throw .truncated }
         guard version == formatVersion else {
             throw .version(what: what, found: UInt64(version), newest: UInt64(formatVersion))

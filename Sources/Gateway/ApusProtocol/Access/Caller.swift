@@ -30,7 +30,8 @@ public struct Caller: Hashable, Sendable {
     package var identity: String {
         guard let grant else { return name.map { "operator \($0)" } ?? "anonymous" }
         guard grant.name.isEmpty else { return "token \(grant.name)" }
-        let (kinds, keys) = (grant.kinds.sorted(), grant.keys.map(\.description).sorted())
+        let kinds = grant.kinds.sorted()
+        let keys = grant.keys.map(\.description).sorted()
         return (["unnamed \(grant.scopes.rawValue)"] + kinds + [""] + keys).joined(separator: "\0")
     }
 
@@ -65,7 +66,8 @@ public struct Caller: Hashable, Sendable {
 
     package init(_ token: VerifiedJWT) {
         self.init(token.grant)
-        (claims, operations) = (token.claims, token.operations)
+        claims = token.claims
+        operations = token.operations
     }
 
     /// Returns whether `operation` is in the JWT's list of allowed operations. Returns `true` if the caller

@@ -11,7 +11,10 @@ public struct Claims: Hashable, Sendable {
         let subject: String
         let json: [UInt8]
 
-        init(subject: String, json: [UInt8]) { (self.subject, self.json) = (subject, json) }
+        init(subject: String, json: [UInt8]) {
+            self.subject = subject
+            self.json = json
+        }
     }
 
     /// The prefix of a JWT caller's name, which distinguishes it from the names of stored tokens.

@@ -35,13 +35,19 @@ public struct TraceContext: Hashable, Sendable {
             let parent = Self.parseHex(text[36..<52]), parent != 0, let flags = Self.parseHex(text[53..<55])
         else { return nil }
         // Keep only the "sampled" and "random" flags. The standard forbids propagating undefined flags.
-        (traceHigh, traceLow, self.parent, self.flags) = (high, low, parent, UInt8(flags & 3))
+        traceHigh = high
+        traceLow = low
+        self.parent = parent
+        self.flags = UInt8(flags & 3)
         self.tracestate = tracestate.flatMap(Self.boundedState).flatMap(Self.validEntries)
     }
 
     /// Creates the root of a trace that is not sampled.
     package init(unsampled high: UInt64, _ low: UInt64) {
-        (traceHigh, traceLow, parent, flags) = (high, low | 1, low | 1, 0)
+        traceHigh = high
+        traceLow = low | 1
+        parent = low | 1
+        flags = 0
     }
 
     /// Parses hexadecimal digits, which the standard requires to be lowercase.

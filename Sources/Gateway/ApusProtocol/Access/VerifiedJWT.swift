@@ -20,6 +20,9 @@ package struct VerifiedJWT: Sendable {
     package var keyID: UInt64
 
     package init(grant: AccessGrant, claims: Claims, operations: Set<String>?, key: UInt64) {
-        (self.grant, self.claims, self.operations, self.keyID) = (grant, claims, operations, key)
+        self.grant = grant
+        self.claims = claims
+        self.operations = operations
+        self.keyID = key
     }
 }

@@ -169,7 +169,8 @@ extension ValueLayout {
     fileprivate func matchingIndices(
         of new: UnsafeRawBufferPointer, in old: UnsafeRawBufferPointer, stride: Int
     ) -> [Int?] {
-        let (count, oldCount) = (new.count / stride, old.count / stride)
+        let count = new.count / stride
+        let oldCount = old.count / stride
         guard let new = new.baseAddress, let old = old.baseAddress else {
             return Array(repeating: nil, count: count)
         }

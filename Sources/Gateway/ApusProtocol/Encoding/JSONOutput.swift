@@ -238,7 +238,8 @@ package final class JSONOutput {
     }
 
     private func sortMembers(from first: Int) {
-        let (own, start) = (first..<members.count, members[first].start)
+        let own = first..<members.count
+        let start = members[first].start
         if own.dropLast().allSatisfy({ keyPrecedes(members[$0].start, members[$0 + 1].start) }) { return }
         append(",")
         for index in own {
@@ -268,9 +269,11 @@ package final class JSONOutput {
             if bytes[offset] == UInt8(ascii: "\\") { offset += 1 }
             return Int(bytes[offset])
         }
-        var (one, other) = (one, other)
+        var one = one
+        var other = other
         while true {
-            let (left, right) = (next(&one), next(&other))
+            let left = next(&one)
+            let right = next(&other)
             if left != right { return left < right }
             if left < 0 {
                 fallBack()

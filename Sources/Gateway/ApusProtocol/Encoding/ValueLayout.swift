@@ -22,7 +22,8 @@ package struct ValueLayout: Sendable {
     package static func of(_ type: Any.Type) -> ValueLayout? {
         cache.withLock { cache in
             if let layout = cache[ObjectIdentifier(type)] { return layout }
-            var (layout, seen) = (ValueLayout(), Set<ObjectIdentifier>())
+            var layout = ValueLayout()
+            var seen = Set<ObjectIdentifier>()
             let found = layout.add(type, at: 0, &seen) ? layout : nil
             cache[ObjectIdentifier(type)] = .some(found)
             return found
@@ -82,7 +83,8 @@ package struct ValueLayout: Sendable {
     /// Searches `root` and its `Encodable` fields recursively, and returns the first class that has a `var`
     /// property.
     package static func mutableClass(in root: Any.Type) -> Any.Type? {
-        var (open, seen) = ([root], Set<ObjectIdentifier>())
+        var open = [root]
+        var seen = Set<ObjectIdentifier>()
         while let type = open.popLast(), seen.count < 1_000 {
             guard seen.insert(ObjectIdentifier(type)).inserted, let encodable = type as? any Encodable.Type,
                 !leafTypes.contains(where: { $0 == type })

@@ -115,7 +115,10 @@ package struct BlobWrite: Hashable, Sendable {
     package var fingerprint: UInt64?
 
     package init(id: String, name: String?, contentType: String?, from origin: Origin) {
-        (self.id, self.name, self.contentType, self.origin) = (id, name, contentType, origin)
+        self.id = id
+        self.name = name
+        self.contentType = contentType
+        self.origin = origin
     }
 
     package init(_ blob: Blob, from origin: Origin) {
@@ -137,7 +140,8 @@ package struct BlobWrite: Hashable, Sendable {
 
     /// Advances the offset past the current bytes, replaces them with `next`, and updates the fingerprint.
     package mutating func advance(to next: [UInt8], isLast: Bool = false) {
-        (offset, bytes) = (end, next)
+        offset = end
+        bytes = next
         if isLast { size = end }
         let description = Array("\(name ?? "")\0\(contentType ?? "")".utf8)
         fingerprint = fingerprint.map { XXH64.hash(next, seed: XXH64.hash(description, seed: $0)) }

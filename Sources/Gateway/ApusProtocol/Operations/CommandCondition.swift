@@ -12,7 +12,9 @@ package struct CommandCondition: Hashable, Sendable {
     package var skipsKept: Bool = false
 
     package init(run: String? = nil, filter: ActorFilter? = nil, skipsKept: Bool = false) {
-        (self.runID, self.filter, self.skipsKept) = (run, filter, skipsKept)
+        self.runID = run
+        self.filter = filter
+        self.skipsKept = skipsKept
         self.filter?.fields = []
         if self.filter == ActorFilter() { self.filter = nil }
     }

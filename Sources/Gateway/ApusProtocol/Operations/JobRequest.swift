@@ -160,7 +160,8 @@ extension JobRequest.Beat {
 extension JobRequest.Outcome {
     fileprivate init(_ input: OperationArguments) throws(ActorError) {
         let error: Payload? = try input.value("error", "an object") { $0.members == nil ? nil : $0 }
-        let (output, isReleased) = (try input.members()["output"], try input.flag("released") == true)
+        let output = try input.members()["output"]
+        let isReleased = try input.flag("released") == true
         // Generated clients send `null` for every absent member, so a null output yields to the others.
         switch (output, error, isReleased) {
         case (let output?, nil, false): self = .output(output)

@@ -10,7 +10,9 @@ package struct Lease: Hashable, Sendable, CustomStringConvertible {
     package let worker: String
 
     package init(task: String, secret: String, worker: String) {
-        (self.task, self.secret, self.worker) = (task, secret, worker)
+        self.task = task
+        self.secret = secret
+        self.worker = worker
     }
 
     package init?(_ text: String) {

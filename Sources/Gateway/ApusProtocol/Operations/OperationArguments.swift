@@ -13,7 +13,9 @@ package final class OperationArguments {
     /// Creates arguments from JSON and the URL parameters in `texts`. If `acceptsQuotedValues` is true,
     /// integers in `document` may be written as strings.
     package init(_ document: Payload, texts: [String: String] = [:], acceptsQuotedValues: Bool = false) {
-        (self.document, self.urlValues, self.acceptsQuotedValues) = (document, texts, acceptsQuotedValues)
+        self.document = document
+        self.urlValues = texts
+        self.acceptsQuotedValues = acceptsQuotedValues
     }
 
     package func members() throws(ActorError) -> [String: Payload] {

@@ -66,11 +66,17 @@ package final class OperationDefinition: Sendable, Hashable {
         reply: Reply = .single, needsCode: Bool = false, label: String = "read", since: FormatVersion = .v1,
         parse: @escaping @Sendable (OperationArguments) throws -> ActorRequest.Operation
     ) {
-        (self.name, self.route, self.summary) = (name, route.map(OperationRoute.init), summary)
-        (self.example, self.scope, self.activation, self.idempotency) = (
-            example, scope, activation, repetition
-        )
-        (self.reply, self.runsUserCode, self.label, self.firstVersion) = (reply, needsCode, label, since)
+        self.name = name
+        self.route = route.map(OperationRoute.init)
+        self.summary = summary
+        self.example = example
+        self.scope = scope
+        self.activation = activation
+        self.idempotency = repetition
+        self.reply = reply
+        self.runsUserCode = needsCode
+        self.label = label
+        self.firstVersion = since
         self.parse = { arguments throws(ActorError) in
             do { return try parse(arguments) } catch { throw error as? ActorError ?? .internalError }
         }

@@ -132,6 +132,8 @@ package struct ListMessages: ReadOperation {
     package let limit: Int
 
     package init(queue: String, after: UInt64 = 0, limit: Int = 100) {
-        (self.queue, self.after, self.limit) = (queue, after, limit)
+        self.queue = queue
+        self.after = after
+        self.limit = limit
     }
 }

@@ -24,8 +24,11 @@ package struct ActorSearch: Hashable, Sendable {
         _ filter: ActorFilter = ActorFilter(), sort: ActorSort = ActorSort(), after: SearchPosition? = nil,
         limit: Int = 100, groupings: [ActorGrouping]? = nil
     ) {
-        (self.filter, self.sort, self.cursor) = (filter, sort, after)
-        (self.limit, self.groupings) = (limit, groupings)
+        self.filter = filter
+        self.sort = sort
+        self.cursor = after
+        self.limit = limit
+        self.groupings = groupings
     }
 
     /// Parses a query string. Throws for any unknown parameter that is not listed in `others`.
@@ -160,7 +163,8 @@ package struct ActorSearch: Hashable, Sendable {
     }
 
     package init(from reader: inout ByteReader) throws(WireError) {
-        let (isCount, query) = (try reader.bool(), Self.translatingMissingFilters(in: try reader.string()))
+        let isCount = try reader.bool()
+        let query = Self.translatingMissingFilters(in: try reader.string())
         do { try self.init(query: query[...], isCount: isCount) } catch { throw .invalid(error.message) }
         for _ in 0..<(try reader.count("key patterns", limit: AccessGrant.restrictionsMax)) {
             guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }

@@ -22,7 +22,8 @@ public struct ActorSort: Hashable, Sendable, CustomStringConvertible {
 
     /// Creates a sort order, by default ascending by key.
     public init(_ field: Field = .key, descending: Bool = false) {
-        (self.field, isDescending) = (field, descending)
+        self.field = field
+        isDescending = descending
     }
 
     /// Parses `key`, `created`, `since` or `attr.NAME`. A leading `-` selects descending order.
@@ -96,7 +97,10 @@ package struct SearchPosition: Hashable, Comparable, Sendable, CustomStringConve
     package var value: [UInt8]
     package var address: ActorAddress
 
-    package init(value: [UInt8] = [], address: ActorAddress) { (self.value, self.address) = (value, address) }
+    package init(value: [UInt8] = [], address: ActorAddress) {
+        self.value = value
+        self.address = address
+    }
 
     /// Parses `KIND/KEY`, or `HEX~KIND/KEY` where `HEX` is the sort value in hexadecimal.
     package init?(_ text: String) {

@@ -28,7 +28,9 @@ public struct AttributeCondition: Hashable, Sendable {
 
     /// Creates a condition whose value is given as text.
     public init(name: String, _ comparison: Comparison = .equal, text: String) {
-        (self.name, self.comparison, self.text) = (name, comparison, text)
+        self.name = name
+        self.comparison = comparison
+        self.text = text
     }
 
     /// Returns whether `name` is a valid attribute name. The rules are the same as for kind names.
@@ -38,7 +40,8 @@ public struct AttributeCondition: Hashable, Sendable {
     /// `NAME.COMPARISON`.
     init(parameter: Substring, text: String) throws(ActorError) {
         let pieces = parameter.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
-        let (name, field) = (String(pieces[0]), "attr.\(parameter.prefix(80))")
+        let name = String(pieces[0])
+        let field = "attr.\(parameter.prefix(80))"
         guard Self.isValid(name: name) else {
             throw .validation("\"\(name.prefix(80))\" is not a valid attribute name", field: field)
         }

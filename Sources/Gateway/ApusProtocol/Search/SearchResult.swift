@@ -8,7 +8,8 @@ package struct SearchResult: Hashable, Sendable {
         package var description: Payload
 
         package init(position: SearchPosition, description: Payload) {
-            (self.position, self.description) = (position, description)
+            self.position = position
+            self.description = description
         }
     }
 
@@ -19,7 +20,9 @@ package struct SearchResult: Hashable, Sendable {
         package var message: String?
 
         package init(since: UInt64, address: ActorAddress, message: String?) {
-            (self.statusChangedAt, self.address, self.message) = (since, address, message)
+            self.statusChangedAt = since
+            self.address = address
+            self.message = message
         }
     }
 
@@ -27,7 +30,10 @@ package struct SearchResult: Hashable, Sendable {
         package var count: Int
         package var oldest: Example?
 
-        package init(count: Int = 0, oldest: Example? = nil) { (self.count, self.oldest) = (count, oldest) }
+        package init(count: Int = 0, oldest: Example? = nil) {
+            self.count = count
+            self.oldest = oldest
+        }
 
         package mutating func add(_ other: Group) {
             count += other.count
@@ -106,16 +112,18 @@ package struct SearchResult: Hashable, Sendable {
             }
         }
         var document = CountsDocument()
-        (document.count, document.more) = (count, sorted.count > search.limit)
+        document.count = count
+        document.more = sorted.count > search.limit
         document.unindexed = unindexedCount > 0 ? unindexedCount : nil
         document.groups = sorted.prefix(search.limit).map { values, group in
             let members = JSONMembers(
                 pairs: zip(search.groupings ?? [], values).map { ("\($0)", $1?.json ?? JSONValue.null) })
             return CountsDocument.Group {
-                ($0.values, $0.count, $0.oldest) = (
-                    .ordered(members), group.count, group.oldest?.statusChangedAt.instant
-                )
-                ($0.example, $0.message) = (group.oldest?.address.description, group.oldest?.message)
+                $0.values = .ordered(members)
+                $0.count = group.count
+                $0.oldest = group.oldest?.statusChangedAt.instant
+                $0.example = group.oldest?.address.description
+                $0.message = group.oldest?.message
             }
         }
         return Payload(encoding: document)

@@ -51,7 +51,8 @@ extension RoutingCore {
         }
         request.progress.advance(by: part)
         request.deadline = nil
-        (request.redirectCount, request.retryCount) = (0, 0)
+        request.redirectCount = 0
+        request.retryCount = 0
         if case .value(let value, let position) = part {
             request.frame.credit = request.frame.credit.map { $0 - min($0, 1) }
             request.frame.after = position

@@ -20,7 +20,10 @@ package struct ActorRestore: Sendable {
     private var backupFile: ScratchFile?
 
     package init(address: ActorAddress, node: any NodeClient, folder: BackupFolder, operatorName: String) {
-        (self.address, self.node, self.folder, self.operatorName) = (address, node, folder, operatorName)
+        self.address = address
+        self.node = node
+        self.folder = folder
+        self.operatorName = operatorName
     }
 
     // MARK: Images
@@ -29,7 +32,8 @@ package struct ActorRestore: Sendable {
     package mutating func image(
         in point: RestorePoint, onLoad: (RestoreReport) -> Void = { _ in }
     ) async throws -> ActorImage {
-        let (name, manifest) = (point.name, point.manifest)
+        let name = point.name
+        let manifest = point.manifest
         guard let partition = manifest.origin?.ring.partition(of: address) else {
             throw OperatorFailure.ended("\(name) is damaged")
         }
@@ -90,7 +94,8 @@ package struct ActorRestore: Sendable {
             image.items += piece.items
             if piece.isLast { break }
         }
-        let (file, size) = (try await node.downloadDatabase(of: address), PageDelta.pageBytes)
+        let file = try await node.downloadDatabase(of: address)
+        let size = PageDelta.pageBytes
         guard !file.isEmpty else { return image }
         let count = file.count / size
         image.items.append(.init(.page, id: PageItems.countID, body: TurnOperation.itemID(UInt64(count))))
@@ -107,7 +112,8 @@ package struct ActorRestore: Sendable {
     package func apply(
         _ image: ActorImage, from source: String, createdAt: Date? = nil, isUndo: Bool = false
     ) async throws(OperatorFailure) -> Bool {
-        let (pieces, replaced) = (try Self.encodedChunks(of: image), try await replacedImages())
+        let pieces = try Self.encodedChunks(of: image)
+        let replaced = try await replacedImages()
         let (staysParked, isNew) = try await parkAndSave(in: replaced, isUndo: isUndo) {
             (current) throws(OperatorFailure) in
             if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt) }

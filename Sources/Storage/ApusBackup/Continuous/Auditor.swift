@@ -18,7 +18,10 @@ struct Auditor {
     private var otherHeartbeats: [String: UInt64] = [:]
     private var retentionDue: UInt64 = 0
 
-    init(_ backup: ContinuousBackup) { (self.backup, timeline) = (backup, backup.timeline) }
+    init(_ backup: ContinuousBackup) {
+        self.backup = backup
+        timeline = backup.timeline
+    }
 
     mutating func run() async throws {
         guard let (generation, entries) = backup.shipped, !entries.isEmpty else { return }
@@ -26,7 +29,8 @@ struct Auditor {
         // Only partitions that have changed since their base backups need segments.
         let changed = entries.filter { $1.position > $1.base?.position ?? .max }
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
-        let (clock, catalog) = (backup.clock(), try await Catalog(timeline, since: start))
+        let clock = backup.clock()
+        let catalog = try await Catalog(timeline, since: start)
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, catalog)
         let isCovered = checkPartitions(catalog, at: clock.now)
         if let own = catalog.heartbeats[generation.node], own.processStart != backup.startedAt,
@@ -53,7 +57,8 @@ struct Auditor {
     private mutating func checkFiles(
         _ entries: [Int: Generation.Entry], changed: [Int], since start: UInt64, _ catalog: Catalog
     ) async throws -> Bool {
-        var (needed, damaged) = ([String: (file: StoredFile?, partitions: [Int])](), [String: [Int]]())
+        var needed = [String: (file: StoredFile?, partitions: [Int])]()
+        var damaged = [String: [Int]]()
         let parts = try await timeline.store.list(timeline.archive.directory)
         for (partition, entry) in entries {
             for name in entry.base?.part?.files ?? [] {
@@ -139,9 +144,8 @@ struct Auditor {
     }
 
     private func applyRetention(at now: UInt64, others: [(Timeline, [Heartbeat])]) async throws {
-        let (catalog, own) = (
-            try await Catalog(timeline), UInt64(backup.settings.retention.wholeMicroseconds)
-        )
+        let catalog = try await Catalog(timeline)
+        let own = UInt64(backup.settings.retention.wholeMicroseconds)
         func horizon(_ retention: UInt64) -> UInt64 {
             catalog.horizon(
                 retention: max(own, retention),

@@ -47,7 +47,8 @@ final class BaseBackupRound: Sendable {
     private func backUp(
         _ partition: Int, after previous: Generation.Base?, _ existing: [String: StoredFile]
     ) async throws -> Generation.Base? {
-        let (start, archive) = (backup.clock().now, backup.timeline.archive)
+        let start = backup.clock().now
+        let archive = backup.timeline.archive
         guard let committed = backup.tap.ownership(of: partition)?.commitPosition else { return nil }
         if committed.rawValue == previous?.position ?? 0, previous?.part?.isStored(in: existing) != false {
             return Generation.Base(time: max(start, previous?.time ?? 0), part: previous?.part)
@@ -63,14 +64,16 @@ final class BaseBackupRound: Sendable {
     private func export(
         _ partition: PartitionID, through committed: LogPosition, to file: ScratchFile
     ) async throws -> (BackupManifest.Part, time: UInt64) {
-        let (store, deadline) = (backup.store, ContinuousClock.now + .seconds(20))
+        let store = backup.store
+        let deadline = ContinuousClock.now + .seconds(20)
         while store.appliedPosition(of: partition) < committed, .now < deadline {
             store.requestApply([partition])
             try await Task.sleep(for: .milliseconds(2))
         }
         let (reader, part) = try await store.openSnapshot(of: partition)
         defer { reader.end() }
-        let (header, time) = (reader.header, backup.clock().now)
+        let header = reader.header
+        let time = backup.clock().now
         // Reject a snapshot that is behind the committed position. This can happen because the store reuses
         // the snapshot of a backup or transfer that is already in progress.
         guard header.mark.position >= committed else {

@@ -4,12 +4,15 @@ extension Catalog {
     ///
     /// If the nodes disagree, the result is the earliest of their times, so that no later change is included.
     func recordTime(at wall: UInt64, _ report: inout RestoreReport) -> UInt64 {
-        var (times, nodes, shifted) = ([UInt64](), Set<UInt64>(), Set<UInt64>())
+        var times = [UInt64]()
+        var nodes = Set<UInt64>()
+        var shifted = Set<UInt64>()
         for (name, generation) in generations where !generation.entries.isEmpty {
             var offset = Int64(generation.clock?.systemTime ?? name.time) - Int64(name.time)
             if offset.magnitude <= Generation.Clock.toleranceMicros { offset = 0 }
             let lastUpload = (lastUploads[name.node] ?? 0) + Timeline.silenceMax
-            let (end, elapsed) = (generationEndTimes[name], Int64(wall) - Int64(name.time) - offset)
+            let end = generationEndTimes[name]
+            let elapsed = Int64(wall) - Int64(name.time) - offset
             let time = UInt64(clamping: Int64(wall) - Generation.Clock.offset(offset, after: elapsed))
             // Record times do not advance while they are ahead of the clock, as after a restart.
             let isWaiting = offset < 0 && end == nil && wall <= heartbeats[name.node]?.time ?? 0
@@ -20,7 +23,8 @@ extension Catalog {
                 shifted.insert(name.node)
             }
         }
-        let (time, text) = (times.min() ?? wall, Timeline.formattedTime(wall))
+        let time = times.min() ?? wall
+        let text = Timeline.formattedTime(wall)
         if !shifted.isSubset(of: nodes) || times.contains(where: { $0 > time + Timeline.silenceMax }) {
             report.shortfalls.append(
                 "\(text) is ambiguous, because a node's clock was wrong or was corrected at about that time")
@@ -37,13 +41,16 @@ extension Catalog {
     /// processes therefore counts as at most `restartMax`.
     func horizon(retention: UInt64, restartMax: UInt64, clock: (now: UInt64, processStart: UInt64)) -> UInt64
     {
-        var (remaining, end, start) = (retention, clock.now, clock.processStart)
+        var remaining = retention
+        var end = clock.now
+        var start = clock.processStart
         for (name, generation) in generations.reversed() where name.time <= end {
             let measured = end - min(end, max(start, name.time))
             if measured >= remaining { return end - remaining }
             let counted = measured + min(end - name.time - measured, restartMax)
             if counted >= remaining { return name.time }
-            (remaining, end) = (remaining - counted, name.time)
+            remaining = remaining - counted
+            end = name.time
             start = generation.clock?.processStart ?? end
         }
         return 0

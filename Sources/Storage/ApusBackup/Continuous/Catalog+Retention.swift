@@ -49,7 +49,8 @@ extension Catalog {
     private func deleteGenerations(except needed: Set<Generation.Name>) async throws {
         let store = timeline.store
         let listed = try await store.list(timeline.directory + "/generations")
-        var (used, released) = (Set<String>(), [String: Date]())
+        var used = Set<String>()
+        var released = [String: Date]()
         for (name, files) in generations.map({ ($0.name, $0.contents.files) })
             + lostGenerations.map({ ($0, []) })
         {

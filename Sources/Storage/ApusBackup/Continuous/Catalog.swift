@@ -51,7 +51,8 @@ package struct Catalog: Sendable {
             if try await !timeline.segments(of: name).isEmpty { known.insert(name) }
         }
         let all = known.union(heartbeats.map { Generation.Name(time: $1.generation, node: $0) }).sorted()
-        var (latest, ends) = ([UInt64: Generation.Name](), [Generation.Name: UInt64]())
+        var latest = [UInt64: Generation.Name]()
+        var ends = [Generation.Name: UInt64]()
         for name in all {
             if let previous = latest.updateValue(name, forKey: name.node) { ends[previous] = name.time }
         }
@@ -62,7 +63,8 @@ package struct Catalog: Sendable {
         // Read the marker last. Retention advances `earliest` before it deletes files, so the marker then
         // accounts for any file that was deleted during the reads above.
         let marker = try await timeline.marker()
-        (startedAt, earliestTime) = (marker?.startedAt ?? all.first?.time ?? 0, marker?.earliest ?? 0)
+        startedAt = marker?.startedAt ?? all.first?.time ?? 0
+        earliestTime = marker?.earliest ?? 0
         generationEndTimes = ends
         for (node, name) in latest {
             let last = try await timeline.segments(of: name).last?.end ?? name.time
@@ -121,7 +123,8 @@ package struct Catalog: Sendable {
     /// - Parameter selected: The partitions to restore, or `nil` for all.
     package func restorablePeriods(of selected: [Int]? = nil) -> [ClosedRange<UInt64>] {
         (selected ?? partitions).reduce([earliestTime ... .max]) { common, partition in
-            var (own, end) = ([ClosedRange<UInt64>](), UInt64.max)
+            var own = [ClosedRange<UInt64>]()
+            var end = UInt64.max
             for chain in (chains[partition] ?? []).reversed() {
                 if let start = chain.bases.first?.base.time, start <= end { own.insert(start...end, at: 0) }
                 end = min(end, chain.gap?.after ?? 0)

@@ -93,9 +93,11 @@ package final class ContinuousBackup: Sendable {
         _ settings: Settings, store: PartitionStore, directory: String, origin: [UInt8], logger: Logger,
         clock: @escaping @Sendable () -> Reading
     ) {
-        (self.settings, self.store, self.directory, self.logger, self.clock) = (
-            settings, store, directory, logger, clock
-        )
+        self.settings = settings
+        self.store = store
+        self.directory = directory
+        self.logger = logger
+        self.clock = clock
         startedAt = clock().now
         let suffix = HashFunction.sha256.hash(origin).prefix(6).hex
         timeline = Timeline(store: settings.destination, name: "\(store.identity.cluster).\(suffix)")
@@ -113,9 +115,9 @@ package final class ContinuousBackup: Sendable {
     /// - Returns: False if changes were still missing after `limit`, or when the task was cancelled.
     @discardableResult
     package func flush(within limit: Duration) async -> Bool {
-        let (start, served, tokens) = (
-            ContinuousClock.now, tap.servedPartitions, state.withLock { $0.metadata }().0
-        )
+        let start = ContinuousClock.now
+        let served = tap.servedPartitions
+        let tokens = state.withLock { $0.metadata }().0
         guard state.withLock({ $0.task != nil }) else { return served.isEmpty }
         state.withLock { state in
             state.flushedAt = start
@@ -175,7 +177,8 @@ package final class ContinuousBackup: Sendable {
             tasks.addTask { await self.watchLag() }
             var shipper = Shipper(self)
             while !Task.isCancelled {
-                let (start, next) = (ContinuousClock.now, ContinuousClock.now + settings.uploadInterval)
+                let start = ContinuousClock.now
+                let next = ContinuousClock.now + settings.uploadInterval
                 do { if try await shipper.performRound(&tasks) { continue } } catch {
                     report("the continuous backup is delayed", error)
                 }
@@ -214,7 +217,8 @@ package final class ContinuousBackup: Sendable {
         let (identity, (table, replication, version)) = (store.identity, state.withLock { $0.metadata }())
         let tokens = state.withLock { state in
             if state.tokens.table != table {
-                (state.tokens, state.shippedPartitions) = ((table, table.map { Data($0.encoded()) }), nil)
+                state.tokens = (table, table.map { Data($0.encoded()) })
+                state.shippedPartitions = nil
             }
             return state.tokens.encoded
         }

@@ -60,7 +60,9 @@ package struct Generation: Codable, Sendable {
             gap = Gap(
                 after: open?.after ?? completeAt, position: position.rawValue,
                 isFork: isFork || open?.isFork == true)
-            (base, self.position, hash) = (nil, position.rawValue, nil)
+            base = nil
+            self.position = position.rawValue
+            hash = nil
         }
     }
 

@@ -34,15 +34,21 @@ struct Shipper {
     /// The clocks at the start of the current generation.
     private var generationClock: ContinuousBackup.Reading = (0, 0)
 
-    init(_ backup: ContinuousBackup) { (self.backup, timeline) = (backup, backup.timeline) }
+    init(_ backup: ContinuousBackup) {
+        self.backup = backup
+        timeline = backup.timeline
+    }
 
     /// Ships the committed records.
     /// - Returns: Whether more records are waiting.
     mutating func performRound(_ tasks: inout DiscardingTaskGroup) async throws -> Bool {
         try await upload()
         try await checkFolder()
-        let (start, clock, served) = (ContinuousClock.now, backup.clock(), backup.tap.servedPartitions)
-        let (now, isFinal) = (clock.now, backup.isFinishing)
+        let start = ContinuousClock.now
+        let clock = backup.clock()
+        let served = backup.tap.servedPartitions
+        let now = clock.now
+        let isFinal = backup.isFinishing
         try await adopt(served, now: now)
         collectBaseBackups()
         let isFull = try await queueSegment(served, clock: clock)
@@ -90,7 +96,8 @@ struct Shipper {
         {
             backup.didFindGap("its files were deleted")
             reportDeletion(of: timeline.file(name))
-            (generation, entries) = (nil, [:])
+            generation = nil
+            entries = [:]
         }
         if generation == nil {
             try await timeline.store.create()
@@ -115,12 +122,15 @@ struct Shipper {
         let isMember = backup.store.identity.role == .member
         func epoch(_ own: RecordTap.Ownership) -> UInt64 { isMember ? own.epoch.rawValue : 0 }
         for (partition, entry) in entries where served[partition].map(epoch) != entry.epoch {
-            (entries[partition], ended[partition], needsGeneration) = (nil, entry, true)
+            entries[partition] = nil
+            ended[partition] = entry
+            needsGeneration = true
         }
         let new = served.filter { entries[$0.key] == nil }
         guard !new.isEmpty else { return }
         let progress = try await timeline.progress(of: Set(new.keys))
-        (lastTime, needsGeneration) = (max(lastTime, progress.time), true)
+        lastTime = max(lastTime, progress.time)
+        needsGeneration = true
         for (partition, own) in new {
             var entry =
                 progress.entries[partition]
@@ -139,7 +149,9 @@ struct Shipper {
         _ served: [Int: RecordTap.Ownership], clock: ContinuousBackup.Reading
     ) async throws -> Bool {
         let now = clock.now
-        var (runs, room, gaps) = ([Int: [SealedRecord]](), Self.segmentBytes, 0)
+        var runs = [Int: [SealedRecord]]()
+        var room = Self.segmentBytes
+        var gaps = 0
         for (partition, entry) in entries.sorted(by: { $0.value.completeAt < $1.value.completeAt }) {
             guard let own = served[partition], own.commitPosition.rawValue != entry.position, room > 0 else {
                 continue
@@ -152,7 +164,8 @@ struct Shipper {
                 let isFork = !run.isEmpty || own.commitPosition.rawValue < entry.position
                 ended[partition] = entry
                 entries[partition]?.beginGap(resumingAfter: own.commitPosition, isFork: isFork)
-                (needsGeneration, gaps) = (true, gaps + 1)
+                needsGeneration = true
+                gaps = gaps + 1
             }
         }
         // Stop here during shutdown. A closing store returns no records, which would be misreported as a gap.
@@ -162,7 +175,8 @@ struct Shipper {
         try queueGeneration(clock: clock)
         for (partition, var entry) in entries {
             if let last = runs[partition]?.last {
-                (entry.position, entry.hash) = (last.position.rawValue, last.hash)
+                entry.position = last.position.rawValue
+                entry.hash = last.hash
                 segment.logEnds[partition] = (last.position.rawValue, last.hash)
                 (entry.completeAt, lastTime) = (max(entry.completeAt, last.time), max(lastTime, last.time))
             }
@@ -186,7 +200,9 @@ struct Shipper {
     private func records(
         of partition: Int, after position: UInt64, through end: LogPosition, room: inout Int
     ) async -> [SealedRecord] {
-        var (run, last, id) = ([SealedRecord](), LogPosition(rawValue: position), PartitionID(partition))
+        var run = [SealedRecord]()
+        var last = LogPosition(rawValue: position)
+        var id = PartitionID(partition)
         while last < end, room > 0 {
             var next = backup.tap.take(partition, after: last.rawValue, through: end)
             if next.isEmpty {
@@ -210,7 +226,8 @@ struct Shipper {
         let (identity, (manifest, mapVersion)) = (backup.store.identity, backup.manifest())
         var next = Generation(manifest: manifest, version: identity.markedVersion?.rawValue, entries: entries)
         if next.hasHeartbeats {
-            (next.ended, next.mapVersion) = (ended, mapVersion)
+            next.ended = ended
+            next.mapVersion = mapVersion
             next.clock = Generation.Clock(processStart: backup.startedAt, systemTime: clock.system)
             // Record each step of the system clock, so that a restore can convert its times (D68).
             let old = generationClock
@@ -229,8 +246,13 @@ struct Shipper {
         lastTime += 1
         let name = Generation.Name(time: lastTime, node: identity.node.rawValue)
         uploads.append((timeline.file(name), Array(try JSONEncoder().encode(next)), nil))
-        (ended, generationClock, nextHeartbeat) = ([:], clock, .now - .seconds(3_600))
-        (generation, needsGeneration, segment, sequence) = ((name, next), false, Segment(), 0)
+        ended = [:]
+        generationClock = clock
+        nextHeartbeat = .now - .seconds(3_600)
+        generation = (name, next)
+        needsGeneration = false
+        segment = Segment()
+        sequence = 0
     }
 
     // MARK: Base backups
@@ -252,7 +274,8 @@ struct Shipper {
         guard !selected.isEmpty else { return }
         if hasManyRecordsToReplay || isDue { bytesSinceBases = 0 }
         let round = BaseBackupRound(backup)
-        (baseRound, basesDue) = (round, .now + .seconds(60))
+        baseRound = round
+        basesDue = .now + .seconds(60)
         tasks.addTask { await round.run(selected, replacing: repair?.files ?? []) }
     }
 
@@ -265,7 +288,8 @@ struct Shipper {
             }
             entry.base = new.base
             if entry.position == new.base?.position { entry.hash = new.base?.hash }
-            (entries[partition], needsGeneration) = (entry, true)
+            entries[partition] = entry
+            needsGeneration = true
         }
         basesDue = .now + .seconds(60)
         guard let succeeded else { return }

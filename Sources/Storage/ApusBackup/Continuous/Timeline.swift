@@ -154,8 +154,10 @@ package struct Timeline: Sendable {
     /// - Returns: The progress by partition, and the latest timestamp seen in a file name, which new file
     ///   names must follow.
     func progress(of partitions: Set<Int>) async throws -> (entries: [Int: Generation.Entry], time: UInt64) {
-        let (heartbeats, names) = (try await heartbeats(), try await generations())
-        var (found, time) = ([Int: Generation.Entry](), names.last?.time ?? 0)
+        let heartbeats = try await heartbeats()
+        let names = try await generations()
+        var found = [Int: Generation.Entry]()
+        var time = names.last?.time ?? 0
         var depths: [UInt64: Int] = [:]
         for name in names.reversed() {
             depths[name.node, default: 0] += 1
@@ -174,7 +176,8 @@ package struct Timeline: Sendable {
             }
             for (partition, var entry) in newer {
                 if let end = last.logEnds[partition] {
-                    (entry.position, entry.hash) = (end.position, end.hash)
+                    entry.position = end.position
+                    entry.hash = end.hash
                 }
                 entry.completeAt = max(entry.completeAt, last.completeAt)
                 if let heartbeat = heartbeats[name.node], heartbeat.generation == name.time,

@@ -7,7 +7,10 @@ package struct PageDigest: Hashable, Sendable {
     var high: UInt64
     var low: UInt64
 
-    init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
+    init(high: UInt64, low: UInt64) {
+        self.high = high
+        self.low = low
+    }
 
     init(of bytes: UnsafeRawBufferPointer) {
         (high, low) = Self.hash(bytes).withUnsafeBytes {
@@ -73,7 +76,8 @@ package struct PageIndex: Hashable, Sendable {
         }
         for _ in 0..<(try reader.count("pages", limit: bytes.count)) {
             let digest = PageDigest(high: try reader.fixed(), low: try reader.fixed())
-            let (pack, slot) = (try reader.varint(), try reader.varint())
+            let pack = try reader.varint()
+            let slot = try reader.varint()
             guard pack < index.packSizes.count, slot < index.packSizes[Int(pack)] else {
                 throw .invalid("a page is outside its pack")
             }

@@ -27,7 +27,8 @@ package struct PartitionArchive: Sendable {
         let plan = PackPlan(pages: try Self.digests(of: file, bytes: part.bytes), previous: base) { pack in
             existing[part.packFile(oldPacks[pack])]?.bytes == base.packSizes[pack] * PageIndex.pageBytes
         }
-        var (part, written) = (part, 0)
+        var part = part
+        var written = 0
         var packs = plan.keptPacks.map { oldPacks[$0] }
         for pages in plan.newPacks {
             let bytes = try file.read(pages: pages)
@@ -37,7 +38,8 @@ package struct PartitionArchive: Sendable {
             written += bytes.count
         }
         let bytes = plan.index.encoded()
-        (part.index, part.packs) = (PageDigest.hexDigest(of: bytes), packs)
+        part.index = PageDigest.hexDigest(of: bytes)
+        part.packs = packs
         try await store.write(bytes, to: directory + "/" + part.mainFile)
         return (part, written + bytes.count)
     }
@@ -71,7 +73,8 @@ package struct PartitionArchive: Sendable {
     }
 
     private func copyPages(of part: BackupManifest.Part, to file: ScratchFile) async throws(OperatorFailure) {
-        let (index, size) = (try await index(of: part), PageIndex.pageBytes)
+        let index = try await index(of: part)
+        let size = PageIndex.pageBytes
         let numbers = Dictionary(grouping: index.pages.indices) { index.pages[$0].pack }
         for (pack, name) in (part.packs ?? []).map(part.packFile).enumerated() {
             let bytes = try await read(name)

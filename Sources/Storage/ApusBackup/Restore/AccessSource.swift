@@ -13,7 +13,9 @@ package struct AccessSource: Sendable {
     /// Describes the surviving nodes, or the restored backup in `directory`.
     package init(directory: String?, tokens: [UInt8], mapVersion: UInt64?, time: UInt64) throws {
         let stored = try directory.flatMap { try StoreFile.read(Self.versionFile(in: $0)) }
-        (name, table, self.time) = (directory ?? "the surviving nodes", try AccessTable.decode(tokens), time)
+        name = directory ?? "the surviving nodes"
+        table = try AccessTable.decode(tokens)
+        self.time = time
         self.mapVersion = mapVersion ?? stored.flatMap { UInt64(String(decoding: $0, as: UTF8.self)) }
     }
 

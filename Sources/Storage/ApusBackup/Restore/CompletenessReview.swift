@@ -14,7 +14,9 @@ struct CompletenessReview {
     ///   - damaged: The segments that could not be read.
     ///   - damagedParts: The files of base backups that could not be read.
     func report(on partitions: [Int], damaged: [Segment.Name], damagedParts: [String]) -> RestoreReport {
-        var (report, timeline, completeUntil) = (RestoreReport(), catalog.timeline, time)
+        var report = RestoreReport()
+        var timeline = catalog.timeline
+        var completeUntil = time
         var problems: [String: (partitions: [Int], since: UInt64)] = [:]
         for partition in partitions {
             guard let chain = chains[partition], let log = cut.logs[partition] else { continue }

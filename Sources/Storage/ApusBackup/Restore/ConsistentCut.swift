@@ -101,7 +101,8 @@ struct ConsistentCut {
                 }
                 if entry.record.time > time { log.isClosed = true }
                 guard !log.isClosed else { break }
-                (log.position, log.hash) = (entry.record.position.rawValue, entry.record.hash)
+                log.position = entry.record.position.rawValue
+                log.hash = entry.record.hash
                 log.blockedRecords.append(entry)
                 blockedBytes += entry.record.bytes.count
             }

@@ -56,7 +56,8 @@ struct MessageCount: Sendable {
     /// Returns the counts that a record changes.
     static func all(in record: SealedRecord) throws -> [Self] {
         guard record.bytes[1] == JournalRecord.Kind.turn.rawValue else { return [] }
-        var (counts, turn) = ([Self](), try TurnBody.Reader(record.bytes, from: JournalRecord.headerBytes))
+        var counts = [Self]()
+        var turn = try TurnBody.Reader(record.bytes, from: JournalRecord.headerBytes)
         let partition = Int(record.partition.rawValue)
         while let operation = try turn.next() {
             guard case .ofPartition(.put(let space, let id, let body)) = operation else { continue }

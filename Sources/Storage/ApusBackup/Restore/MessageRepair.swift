@@ -32,7 +32,8 @@ package struct MessageRepair {
             try repair.failLostCalls(from: caller, to: peers, files)
         }
         for (number, operations) in repair.operations {
-            let (partition, new) = (PartitionID(number), "\(scratch)/apus-\(UUID()).new")
+            let partition = PartitionID(number)
+            let new = "\(scratch)/apus-\(UUID()).new"
             if files[partition] == nil {
                 try StoreFile.replace(new, with: StagedBackup.emptyStateStore(scratch: new))
             }
@@ -55,7 +56,9 @@ package struct MessageRepair {
     /// Advances each sender that is behind its receiver, and each receiver that has lost messages.
     /// - Returns: For each partition, the peers with which it disagrees.
     private mutating func alignStreams() -> [Int: Set<Int>] {
-        var (peers, lost, repeated) = ([Int: Set<Int>](), UInt64(0), UInt64(0))
+        var peers = [Int: Set<Int>]()
+        var lost = UInt64(0)
+        var repeated = UInt64(0)
         for (key, value) in counts {
             guard let bound = key.upperBoundKey, case let limit = counts[bound] ?? 0, limit < value else {
                 continue
@@ -90,7 +93,8 @@ package struct MessageRepair {
         from caller: Int, to peers: Set<Int>, _ files: [PartitionID: String]
     ) throws {
         guard let store = try files[PartitionID(caller)].map(StateStoreCopy.init) else { return }
-        var (pending, last) = ([Int: Set<UInt64>](), ActorAddress?.none)
+        var pending = [Int: Set<UInt64>]()
+        var last = ActorAddress?.none
         while case let actors = try store.actors(limit: 1_024, after: last), !actors.isEmpty {
             last = actors.last?.address
             for actor in actors {
@@ -130,7 +134,8 @@ package struct MessageRepair {
         from caller: Int, at callee: Int, _ files: [PartitionID: String]
     ) throws -> Set<UInt64> {
         guard let store = try files[PartitionID(callee)].map(StateStoreCopy.init) else { return [] }
-        let (source, flow) = (TurnOperation.itemID(UInt64(caller)), MessageFlow.answer.rawValue)
+        let source = TurnOperation.itemID(UInt64(caller))
+        let flow = MessageFlow.answer.rawValue
         var numbers = try store.items(of: .partition, space: .call).filter { $0.id.starts(with: source) }
             .map { try TurnOperation.itemNumber(Array($0.id.suffix(8))) }
         for item in try store.items(
@@ -146,7 +151,8 @@ package struct MessageRepair {
     }
 
     private mutating func fail(_ call: SentMessage, of actor: StoredActor, in caller: Int) {
-        let (callee, flow) = (Int(call.partition), MessageFlow.answer.rawValue)
+        let callee = Int(call.partition)
+        let flow = MessageFlow.answer.rawValue
         let number = count(.sent, .answer, at: callee, caller) + 1
         counts[MessageCount.Key(stage: .sent, flow: flow, partition: callee, peer: caller)] = number
         let response = ActorMessage(

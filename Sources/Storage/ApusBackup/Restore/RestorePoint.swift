@@ -75,7 +75,8 @@ package struct RestorePoint: Sendable {
     @discardableResult
     package func restore(into data: String) async throws -> RestoreReport {
         guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
-        let (staged, tokens) = (StagedBackup(directory: data), try manifest.accessTable())
+        let staged = StagedBackup(directory: data)
+        let tokens = try manifest.accessTable()
         do {
             // The files are assembled on the data directory's volume, and then moved into place.
             let directory = try staged.makeDownloadDirectory()

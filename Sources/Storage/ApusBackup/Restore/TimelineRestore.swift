@@ -32,19 +32,22 @@ package struct TimelineRestore: Sendable {
     /// Prepares a restore to `time`, which must be in one of the catalog's `restorablePeriods`. The state
     /// stores are written to the local `directory`.
     package init(_ catalog: Catalog, at time: UInt64, into directory: String) {
-        (self.catalog, self.time, self.directory) = (catalog, time, directory)
+        self.catalog = catalog
+        self.time = time
+        self.directory = directory
     }
 
     /// Restores only `partition`. If `partition` is `nil`, restores all partitions to a mutually consistent
     /// state. Missing and damaged files are not errors; the outcome reports them.
     package func run(only partition: Int? = nil) async throws -> Outcome {
         let partitions = partition.map { [$0] } ?? catalog.partitions
-        var (chains, damagedParts) = ([Int: Catalog.Chain](), [String]())
+        var chains = [Int: Catalog.Chain]()
+        var damagedParts = [String]()
         for partition in partitions { chains[partition] = catalog.chain(of: partition, at: time) }
         while true {
-            var (cut, files, damaged) = (
-                ConsistentCut(at: time), [PartitionID: ScratchFile](), [Segment.Name]()
-            )
+            var cut = ConsistentCut(at: time)
+            var files = [PartitionID: ScratchFile]()
+            var damaged = [Segment.Name]()
             let segments: [Segment.Name]
             do {
                 files = try await loadBases(of: &chains, &damagedParts)
@@ -79,7 +82,9 @@ package struct TimelineRestore: Sendable {
         of chains: inout [Int: Catalog.Chain], _ damaged: inout [String]
     ) async throws -> [PartitionID: ScratchFile] {
         let loaded = try await Array(chains).mapConcurrently { partition, chain in
-            var (bases, damaged, file) = (chain.bases, [String](), ScratchFile?.none)
+            var bases = chain.bases
+            var damaged = [String]()
+            var file = ScratchFile?.none
             while file == nil, let part = bases.last?.base.part {
                 do { file = try await timeline.archive.load(part, into: directory) } catch {
                     guard let path = try await timeline.damagedFile(of: part) else { throw error }
@@ -125,8 +130,10 @@ package struct TimelineRestore: Sendable {
         _ all: [Segment.Name], _ chains: [Int: Catalog.Chain], _ cut: inout ConsistentCut,
         _ files: inout [PartitionID: ScratchFile]
     ) async throws -> [Segment.Name] {
-        var (names, later) = (all.filter { $0.start <= time }[...], all.filter { $0.start > time }[...])
-        var (undecided, damaged) = (chains, [Segment.Name]())
+        var names = all.filter { $0.start <= time }[...]
+        var later = all.filter { $0.start > time }[...]
+        var undecided = chains
+        var damaged = [Segment.Name]()
         let version: FormatVersion? = catalog.formatVersion(of: names)
         while true {
             var batch = Array(names.prefix(16))

@@ -46,7 +46,9 @@ package final class BackupRun: Sendable {
     package init(
         from node: some NodeClient, to folder: BackupFolder, rate: Double?, isFull: Bool = false
     ) async throws {
-        (self.folder, self.bytesPerSecondMax, self.isFull) = (folder, rate, isFull)
+        self.folder = folder
+        self.bytesPerSecondMax = rate
+        self.isFull = isFull
         nodes = try await node.members()
         let cluster = try node.decode(ClusterDocument.self, from: await node.get("/cluster"))
         settings = cluster.replicationFactor.map {
@@ -199,7 +201,8 @@ package final class BackupRun: Sendable {
     }
 
     private func copy(_ snapshot: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
-        let (node, tokens) = (snapshot.description, try await accessTokens())
+        let node = snapshot.description
+        let tokens = try await accessTokens()
         let previous = try await folder.newestManifest(of: node.cluster)?.parts ?? []
         let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
@@ -225,9 +228,8 @@ package final class BackupRun: Sendable {
             release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
             parts: saved.map(\.part) + earlier, accessTokens: tokens, settings: settings)
         if !snapshot.unavailablePartitions.isEmpty {
-            (manifest.format, manifest.unavailable) = (
-                BackupManifest.partialFormat, snapshot.unavailablePartitions
-            )
+            manifest.format = BackupManifest.partialFormat
+            manifest.unavailable = snapshot.unavailablePartitions
         }
         let name = try await folder.save(manifest)
         return Outcome(

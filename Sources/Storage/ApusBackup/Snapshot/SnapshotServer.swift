@@ -43,7 +43,9 @@ package final class SnapshotServer: Sendable {
         store: PartitionStore, directory: String, tokens: @escaping @Sendable () -> AccessTable?,
         pauseMessages: @escaping Pause
     ) {
-        (self.store, self.tokens, self.pauseMessages) = (store, tokens, pauseMessages)
+        self.store = store
+        self.tokens = tokens
+        self.pauseMessages = pauseMessages
         timeFile = URL(filePath: directory + "/backup-time")
     }
 
@@ -93,7 +95,9 @@ package final class SnapshotServer: Sendable {
                 throw ActorError(
                     .backupBusy, "another backup is in progress; an abandoned backup expires after \(time)")
             }
-            (state.session, state.pausedAt, state.lastUsedAt) = (session, since, since)
+            state.session = session
+            state.pausedAt = since
+            state.lastUsedAt = since
         }
         _ = await pauseMessages(Self.deliveryPauseMax)
         state.withLock { state in

@@ -43,5 +43,8 @@ package struct StoredFile: Sendable, Equatable {
     package var bytes: Int
     package var modifiedAt: Date
 
-    package init(bytes: Int, modified: Date) { (self.bytes, self.modifiedAt) = (bytes, modified) }
+    package init(bytes: Int, modified: Date) {
+        self.bytes = bytes
+        self.modifiedAt = modified
+    }
 }

@@ -14,6 +14,7 @@ package struct BulkOptions: Sendable {
     package var isCancelled: @Sendable () -> Bool
 
     package init(_ purpose: Purpose, isCancelled: @escaping @Sendable () -> Bool = { false }) {
-        (self.purpose, self.isCancelled) = (purpose, isCancelled)
+        self.purpose = purpose
+        self.isCancelled = isCancelled
     }
 }

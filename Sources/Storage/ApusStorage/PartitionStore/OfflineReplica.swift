@@ -15,7 +15,10 @@ package struct OfflineReplica: Sendable {
     private let version: FormatVersion?
 
     init(path: String, applied: LogEnd, version: FormatVersion?) {
-        (self.path, self.appliedEnd, self.version, end) = (path, applied, version, applied)
+        self.path = path
+        self.appliedEnd = applied
+        self.version = version
+        end = applied
     }
 
     /// Writes a new state store that includes all records, without changing the original. As in a failover,

@@ -18,7 +18,9 @@ package struct StagedBackup {
         package var settings: [UInt8]?
 
         package init(cluster: ClusterID, ring: HashRing, settings: [UInt8]? = nil) {
-            (self.cluster, self.ring, self.settings) = (cluster, ring, settings)
+            self.cluster = cluster
+            self.ring = ring
+            self.settings = settings
         }
     }
 
@@ -115,7 +117,8 @@ package struct StagedBackup {
         try StoreFile.remove(accessPath)
         if let accessTokens { try StoreFile.replace(accessPath, with: accessTokens) }
         try StoreFile.syncDirectory(dataDirectory)
-        let (ring, cluster) = (origin.ring, origin.cluster)
+        let ring = origin.ring
+        let cluster = origin.cluster
         let seed = StoreID(high: ring.seed.0, low: ring.seed.1)
         try StoreFile.replace(
             ringPath, with: Array("\(ring.partitionCount) \(seed) \(cluster)\n".utf8))
@@ -133,7 +136,8 @@ package struct StagedBackup {
         do {
             let connection = try Connection(path: path, create: false)
             try connection.execute("UPDATE meta SET appliedEpoch = 0")
-            let (owner, space) = (ActorID.partition.rawValue, ItemSpace.retention.rawValue)
+            let owner = ActorID.partition.rawValue
+            let space = ItemSpace.retention.rawValue
             if restartsRetention {
                 try connection.execute("DELETE FROM item WHERE actor = \(owner) AND space = \(space)")
             }

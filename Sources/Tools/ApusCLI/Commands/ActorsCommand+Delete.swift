@@ -34,7 +34,8 @@ extension ActorsCommand {
                 node: node, filter: try actors.selection.filter, includesKept: includeKept, isPreview: !yes)
             var targets = try await actors.targets(at: node, defaultStatuses: [])
             if let plan, yes {
-                let (planned, matching) = (try DeletionPlan.read(plan), Set(targets.map(\.address)))
+                let planned = try DeletionPlan.read(plan)
+                let matching = Set(targets.map(\.address))
                 for target in planned where !matching.contains(target.address) {
                     report.add(.changed, of: target)
                 }
@@ -114,7 +115,8 @@ private struct ActorDeletion: Sendable {
     private func predictOutcome(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: target.address))
         if actor.kept == true, !includesKept { return .kept }
-        let (status, listed) = (actor.run?.status.rawValue ?? "unknown", target.status ?? "unknown")
+        let status = actor.run?.status.rawValue ?? "unknown"
+        let listed = target.status ?? "unknown"
         let isSame =
             actor.run?.id == target.run && ActorFilter.statuses(equivalentTo: [listed]).contains(status)
         return isSame ? .deleted(status: status) : .changed
@@ -149,7 +151,10 @@ private struct DeletionReport {
     private(set) var deletedTargets: [ActorSelection.Target] = []
     private(set) var rejectedCount = 0
 
-    init(isPreview: Bool, isJSON: Bool) { (self.isPreview, self.isJSON) = (isPreview, isJSON) }
+    init(isPreview: Bool, isJSON: Bool) {
+        self.isPreview = isPreview
+        self.isJSON = isJSON
+    }
 
     mutating func add(_ outcome: ActorDeletion.Outcome, of target: ActorSelection.Target) {
         let address = target.address

@@ -225,7 +225,8 @@ struct BackupCommand: AsyncParsableCommand {
                 var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 point.acceptsDataLoss = acceptDataLoss
                 Console.print(point.summary)
-                let (name, tokens) = (point.name, try point.manifest.accessTable())
+                let name = point.name
+                let tokens = try point.manifest.accessTable()
                 try await point.restore(into: data).print()
                 Console.print(
                     [

@@ -35,7 +35,8 @@ struct BusiestCommand: NodeCommand {
         let columns = ["PARTITION", "NODE", "REQUESTS/S", "RECORDS/S", "WRITTEN/S"].map {
             ($0, TextTable.Alignment.right)
         }
-        var (actors, partitions) = (TextTable([("ACTOR", .left)] + columns), TextTable(columns))
+        var actors = TextTable([("ACTOR", .left)] + columns)
+        var partitions = TextTable(columns)
         for entry in load.actors {
             let address = ([entry.kind ?? ""] + (entry.key ?? [])).joined(separator: " ")
             actors.add([Phrases.oneLine(address)] + cells(of: entry))

@@ -16,7 +16,8 @@ extension ActorsCommand {
         @OptionGroup var target: DatabaseFileArguments
 
         func run(on node: NodeConnection) async throws {
-            let (address, path) = (try target.address, target.path)
+            let address = try target.address
+            let path = target.path
             let file = try ExportFile(path: path)
             let size = try await node.exportDatabase(of: address, write: file.write)
             try file.finish()
@@ -37,7 +38,8 @@ extension ActorsCommand {
         @OptionGroup var target: DatabaseFileArguments
 
         func run(on node: NodeConnection) async throws {
-            let (address, path) = (try target.address, target.path)
+            let address = try target.address
+            let path = target.path
             let source = try ImportSource(path: path)
             try await node.replaceDatabase(of: address, with: source)
             Console.print("imported \(path) into \(address), \(Phrases.bytes(UInt64(source.size)))")

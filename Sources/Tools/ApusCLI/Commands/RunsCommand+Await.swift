@@ -59,7 +59,8 @@ extension RunsCommand {
         }
 
         private func awaitAll(_ node: NodeConnection) async throws {
-            var (completed, others) = (0, 0)
+            var completed = 0
+            var others = 0
             try await node.forEachActor(actors.selection.filter, defaultStatuses: []) { address, run in
                 guard run != nil else { return }
                 do throws(OperatorFailure) {

@@ -87,14 +87,16 @@ struct VerifyCommand: NodeCommand {
             outcome.report.print()
             try perform(&check, on: Array(outcome.files.values), in: scratch)
         }
-        var (batch, bytes) = ([ScratchFile](), 0)
+        var batch = [ScratchFile]()
+        var bytes = 0
         for (number, part) in zip(1..., manifest.parts) {
             batch.append(try await folder.archive.load(part, into: scratch))
             bytes += part.bytes
             let isFull = batch.count == Self.partitionsPerBatch || bytes >= Self.bytesPerBatch
             guard isFull || number == manifest.parts.count else { continue }
             try perform(&check, on: batch, in: scratch)
-            (batch, bytes) = ([], 0)
+            batch = []
+            bytes = 0
             Console.printError(
                 "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
         }
@@ -104,7 +106,8 @@ struct VerifyCommand: NodeCommand {
 
     private func perform(_ check: inout DeployCheck, on files: [ScratchFile], in scratch: String) throws {
         defer { withExtendedLifetime(files) {} }
-        let (request, result) = (URL(filePath: "\(scratch)/check"), URL(filePath: "\(scratch)/check.result"))
+        let request = URL(filePath: "\(scratch)/check")
+        let result = URL(filePath: "\(scratch)/check.result")
         defer { try? FileManager.default.removeItem(at: result) }
         check.files = files.map(\.path)
         try JSONEncoder().encode(check).write(to: request)
@@ -141,9 +144,8 @@ struct VerifyCommand: NodeCommand {
                     return "\(actors): \(problem.reason)"
                 }
             }
-            let (problems, warnings) = (
-                lines(check.problems), lines(check.warnings ?? []).map { "warning: \($0)" }
-            )
+            let problems = lines(check.problems)
+            let warnings = lines(check.warnings ?? []).map { "warning: \($0)" }
             let ignored = check.ignoredDeclarations
             let undecided: Int = check.undecidedCount ?? 0
             let summary =

@@ -12,7 +12,8 @@ final class ExportFile {
         let partial = path + ".\(UUID().uuidString.prefix(8)).partial"
         let descriptor = open(partial, O_WRONLY | O_CREAT | O_EXCL, 0o666)
         guard descriptor >= 0 else { throw Self.systemFailure(path) }
-        (self.path, self.temporaryPath) = (path, partial)
+        self.path = path
+        self.temporaryPath = partial
         file = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
     }
 

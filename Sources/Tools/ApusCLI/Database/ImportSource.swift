@@ -30,7 +30,8 @@ final class ImportSource {
             if hasLog || header[16] != 0x10 || header[17] != 0 || header[20] != 0 { try makeNormalizedCopy() }
             initialModificationDate = modificationDate
             let opened = try FileHandle(forReadingFrom: URL(filePath: path))
-            (file, size) = (opened, Int(try opened.seekToEnd()))
+            file = opened
+            size = Int(try opened.seekToEnd())
         } catch let error as OperatorFailure {
             throw error
         } catch let error as SQLiteError {

@@ -43,7 +43,8 @@ extension NodeConnection {
                     from: await perform(.database(.init(.read, Payload(encoding: place))), on: address))
                 guard place.version == nil || piece.version == place.version else { break }
                 try write(piece.bytes, place.offset)
-                (place.offset, place.version) = (place.offset + piece.bytes.count, piece.version)
+                place.offset = place.offset + piece.bytes.count
+                place.version = piece.version
                 if place.offset >= piece.size { return piece.size }
             }
         }

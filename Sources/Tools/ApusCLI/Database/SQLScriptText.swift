@@ -27,7 +27,10 @@ enum SQLScriptText {
         if data.prefix(2).contains(where: { $0 == 0 || $0 >= 0xEF }) {
             data = Data(UserJSON.utf8([UInt8](data)))
         }
-        var (statement, start, line, firstLine) = ("", data.startIndex, 0, 1)
+        var statement = ""
+        var start = data.startIndex
+        var line = 0
+        var firstLine = 1
         while start < data.endIndex {
             let end = data[start...].firstIndex(of: 0x0A).map { $0 + 1 } ?? data.endIndex
             line += 1
@@ -44,7 +47,8 @@ enum SQLScriptText {
                     "\(path) is neither an SQLite database nor a valid SQL script: line \(firstLine): "
                         + error.message)
             }
-            (statement, firstLine) = ("", line + 1)
+            statement = ""
+            firstLine = line + 1
         }
     }
 

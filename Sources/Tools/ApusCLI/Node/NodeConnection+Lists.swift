@@ -38,7 +38,8 @@ extension NodeConnection {
         var search = ActorSearch(filter, limit: 500)
         if filter.statuses.isEmpty { search.filter.statuses = Set(defaultStatuses) }
         search.filter.fields = ["run"]
-        var (isNone, unindexed) = (true, 0)
+        var isNone = true
+        var unindexed = 0
         repeat {
             let page: RunsDocument<RunDocument> = try decode(from: await sendWithRetries(.GET, search.path))
             do { try page.checkApplied(search, checksAge: false) } catch {

@@ -14,7 +14,8 @@ package struct ProjectTemplate {
                 description: "the name \"\(name)\" is used by the Apus package; choose another directory name"
             )
         }
-        (self.name, self.apus) = (name, apus)
+        self.name = name
+        self.apus = apus
     }
 
     /// The contents of each file, by its path in the project.

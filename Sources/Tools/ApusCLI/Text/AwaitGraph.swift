@@ -45,7 +45,8 @@ struct AwaitGraph {
     /// Describes the path from a run to its cycle. Returns `nil` if the run is not deadlocked.
     func explanation(of actor: ActorAddress, among deadlocked: Set<ActorAddress>) -> String? {
         guard deadlocked.contains(actor) else { return nil }
-        var (path, isClosed) = ([actor], false)
+        var path = [actor]
+        var isClosed = false
         while !isClosed, path.count < Self.listedRunsMax,
             let next = awaitedRuns[path[path.count - 1]]?.first(where: deadlocked.contains)
         {

@@ -25,7 +25,9 @@ extension LimitDocument.Step {
 extension LimitDocument {
     private var rule: String {
         Rule {
-            ($0.concurrency, $0.rate, $0.periodSeconds) = (concurrency, rate, periodSeconds)
+            $0.concurrency = concurrency
+            $0.rate = rate
+            $0.periodSeconds = periodSeconds
             $0.otherRates = otherRates
         }.text
     }

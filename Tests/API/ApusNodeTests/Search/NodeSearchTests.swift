@@ -84,7 +84,8 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
         _ body: (Client<R>, NodeConnection) async throws -> Void
     ) async throws {
         var configuration = NodeConfiguration(dataDirectory: directory, port: 0)
-        (configuration.formatVersion, configuration.settings.idleOverride) = (version, .seconds(3_600))
+        configuration.formatVersion = version
+        configuration.settings.idleOverride = .seconds(3_600)
         var settings = ClientConfiguration()
         if needsTokens {
             try configuration.gateway.access.require(operatorToken: Self.operatorToken)

@@ -63,8 +63,10 @@ private final class Population {
     private var random: SplitMix64
 
     init(seed: UInt64, version: FormatVersion) throws {
-        (configuration.partitionCount, configuration.formatVersion) = (Self.partitionCount, version)
-        (random, store) = (SplitMix64(seed: seed), try Self.open(configuration))
+        configuration.partitionCount = Self.partitionCount
+        configuration.formatVersion = version
+        random = SplitMix64(seed: seed)
+        store = try Self.open(configuration)
     }
 
     private static func open(_ configuration: StoreConfiguration) throws -> PartitionStore {
@@ -131,7 +133,8 @@ private final class Population {
         samples[address] = sample
         if old != nil, pick([true, false, false, false]) {
             // Destroy the actor. In half of the cases, write a tombstone first.
-            (sample.status, samples[address]) = (.destroyed, nil)
+            sample.status = .destroyed
+            samples[address] = nil
             if pick([true, false]) {
                 append(
                     [sample.run, .deleteRange(.attributes, from: [], through: [0xFF])], of: sample.id,
@@ -145,7 +148,8 @@ private final class Population {
     private func append(_ operations: [TurnOperation], of actor: ActorID?, _ partition: Int) {
         var body = TurnBody(actor: actor)
         for operation in operations { body.append(operation) }
-        let (id, position) = (PartitionID(partition), logEnds[partition].position.next)
+        let id = PartitionID(partition)
+        let position = logEnds[partition].position.next
         let (bytes, hash) = body.sealed(
             partition: id, epoch: Epoch(rawValue: 1), position: position, time: 1,
             previousHash: logEnds[partition].hash)
@@ -165,7 +169,8 @@ private final class Population {
 
     /// Returns the addresses from all pages of the search.
     func list(_ search: ActorSearch) throws -> [ActorAddress] {
-        var (search, all) = (search, [ActorAddress]())
+        var search = search
+        var all = [ActorAddress]()
         while true {
             let positions = try perform(search).page.positions
             all += positions.prefix(search.limit).map(\.address)
@@ -207,9 +212,8 @@ private final class Population {
 
     private func compare(_ population: Population, rounds: Int, _ random: inout SplitMix64) throws {
         for round in 0..<rounds {
-            let (first, second) = (
-                Self.conditions[round % Self.conditions.count], Self.conditions.randomElement(using: &random)
-            )
+            let first = Self.conditions[round % Self.conditions.count]
+            let second = Self.conditions.randomElement(using: &random)
             // Do not combine two conditions on the same parameter: they would be ORed or contradict each
             // other.
             let isUsable = round >= Self.conditions.count && second?.query.prefix(4) != first.query.prefix(4)
@@ -217,9 +221,8 @@ private final class Population {
             let query = both.map(\.query).joined(separator: "&")
             let matches = population.samples.values.filter { sample in both.allSatisfy { $0.holds(sample) } }
 
-            let (sort, isDescending) = (
-                try #require(Self.sorts.randomElement(using: &random)), Bool.random(using: &random)
-            )
+            let sort = try #require(Self.sorts.randomElement(using: &random))
+            let isDescending = Bool.random(using: &random)
             let listing =
                 "\(query)&limit=\(7 + random.next() % 40)&sort=\(isDescending ? "-" : "")\(sort.name)"
             let sorted = matches.compactMap { sample in sort.value(sample).map { ($0, sample.address) } }

@@ -10,8 +10,13 @@ struct ConnectionFormatTests {
     func aConnectionHasItsGoldenBytes() throws {
         var record = ConnectionRecord(
             ConnectionKey(id: id, number: 3, subject: "s"), user: "u", since: Timestamp(rawValue: 6))
-        (record.ordinal, record.startEventNumber, record.tags, record.state) = (4, 5, ["b", "a"], [0x31])
-        (record.presence, record.presenceRevision, record.disconnectReason) = ([0x32], 7, .closedByActor("x"))
+        record.ordinal = 4
+        record.startEventNumber = 5
+        record.tags = ["b", "a"]
+        record.state = [0x31]
+        record.presence = [0x32]
+        record.presenceRevision = 7
+        record.disconnectReason = .closedByActor("x")
         let golden: [UInt8] = [
             1, 2, 1, 0, 0, 0, 0, 0, 0, 3, 1, 1, 0x73, 4, 5, 6, 1, 0x75, 2, 1, 0x61, 1, 0x62, 1, 0x31, 1, 1,
             0x32, 7, 1, 4, 1, 0x78,

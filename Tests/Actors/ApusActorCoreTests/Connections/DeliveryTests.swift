@@ -9,12 +9,14 @@ struct DeliveryTests {
         "Every client gets its events once and the final presence",
         arguments: 1...20 as ClosedRange<UInt64>)
     func everyClientGetsItsEventsOnceAndTheFinalPresence(seed: UInt64) throws {
-        var (random, room) = (SplitMix64(seed: seed), Room())
+        var random = SplitMix64(seed: seed)
+        var room = Room()
         func pick(_ count: Int) -> Int { Int(random.next() % UInt64(count)) }
         // The reference model stores each client's tag, presence, presence update time and expected events.
         var guests: [(client: RoomClient, tag: String, mood: String, setAt: Int, expected: [String])] = []
         for step in 1...150 {
-            let (index, name) = (pick(max(1, guests.count)), "n\(pick(3))")
+            let index = pick(max(1, guests.count))
+            let name = "n\(pick(3))"
             switch guests.isEmpty ? 0 : pick(9) {
             case 0: guests.append((RoomClient(try room.join(name), in: room), "", "0", step, []))
             case 1:
@@ -23,9 +25,12 @@ struct DeliveryTests {
                 room.runTurn { $0.remove(record) }
             case 2:
                 var record = try #require(room.table[guests[index].client.record.key])
-                (record.tags, record.presence) = ([name], Array("\(step)".utf8))
+                record.tags = [name]
+                record.presence = Array("\(step)".utf8)
                 try room.runTurn { try $0.update(record) }
-                (guests[index].tag, guests[index].mood, guests[index].setAt) = (name, "\(step)", step)
+                guests[index].tag = name
+                guests[index].mood = "\(step)"
+                guests[index].setAt = step
             case 3, 4, 5:
                 let choice = pick(3)
                 let audience: ConnectionAudience = [.all, .user(name), .tag(name)][choice]
@@ -56,9 +61,11 @@ struct DeliveryTests {
     @Test("Audiences follow the changes of their own turn")
     func audiencesFollowTheChangesOfTheirOwnTurn() throws {
         var room = Room()
-        var (first, second) = (try room.join("a"), try room.join("a"))
+        var first = try room.join("a")
+        var second = try room.join("a")
         var draft = ConnectionDraft(room.table)
-        (first.user, second.tags) = ("b", ["red"])
+        first.user = "b"
+        second.tags = ["red"]
         for record in [first, second] { try draft.update(record) }
         let audiences: [ConnectionAudience] = [.user("a"), .user("b"), .tag("red"), .all]
         #expect(audiences.map { draft.records(in: $0).map(\.ordinal) } == [[2], [1], [2], [1, 2]])
@@ -106,7 +113,8 @@ struct DeliveryTests {
     @Test("A position reveals nothing about an event for others")
     func aPositionRevealsNothingAboutAnEventForOthers() throws {
         var room = Room()
-        let (reader, other) = (try room.join("a"), try room.join("b"))
+        let reader = try room.join("a")
+        let other = try room.join("b")
         try room.runTurn { try $0.send(event: "e", [0x31], to: .user(other.user)) }
         var cursor = ConnectionCursor(reader, after: nil, in: room.table, presence: nil)
         while cursor.nextEvent(in: room.table) != nil {}
@@ -143,7 +151,8 @@ struct DeliveryTests {
     @Test("A restarted grace period ends only at its new deadline")
     func aRestartedGracePeriodEndsOnlyAtItsNewDeadline() {
         var periods = GracePeriods()
-        let (first, second) = (ConnectionID(rawValue: 1), ConnectionID(rawValue: 2))
+        let first = ConnectionID(rawValue: 1)
+        let second = ConnectionID(rawValue: 2)
         periods.start(first, until: Timestamp(rawValue: 10))
         for time in 20...200 as ClosedRange<UInt64> {
             periods.cancel(second)
@@ -162,7 +171,8 @@ struct DeliveryTests {
             var record = try room.join(names[0], presence: "\(index)")
             record.tags = [names[0]]
             try room.runTurn { try $0.update(record) }
-            (record.user, record.tags) = (name, [name])
+            record.user = name
+            record.tags = [name]
             try room.runTurn { try $0.update(record) }
         }
         let draft = ConnectionDraft(room.table)

@@ -66,9 +66,8 @@ private struct Limit {
     let residentMax: Int
 
     init(residentMax: Int) {
-        (self.residentMax, queue) = (
-            residentMax, LimitQueue(key: "api", items: store.view(of: .limitBacklog))
-        )
+        self.residentMax = residentMax
+        queue = LimitQueue(key: "api", items: store.view(of: .limitBacklog))
     }
 
     /// Performs a change and returns the grants. Like a message's sender, it repeats whatever fails.
@@ -90,9 +89,8 @@ private struct Limit {
 
     mutating func takeOver() throws {
         store.apply()
-        let (items, view) = (
-            store.items(in: .limit).map { (id: $0.id, value: $0.body) }, store.view(of: .limitBacklog)
-        )
+        let items = store.items(in: .limit).map { (id: $0.id, value: $0.body) }
+        let view = store.view(of: .limitBacklog)
         queue =
             try LimitQueue.restore(items, backlog: view).values.first ?? LimitQueue(key: "api", items: view)
     }
@@ -114,10 +112,11 @@ private struct Limit {
 
     @Test("A paged queue behaves like one in memory (W112)", arguments: UInt64(1)...8)
     func aPagedQueueBehavesLikeOneInMemory(seed: UInt64) throws {
-        var (random, model, paged) = (
-            SplitMix64(seed: seed), Limit(residentMax: .max), Limit(residentMax: 1 + Int(seed % 4))
-        )
-        let (address, keys) = (try #require(ActorAddress(path: "job/a")), [UInt64(1), 3, 20][Int(seed % 3)])
+        var random = SplitMix64(seed: seed)
+        var model = Limit(residentMax: .max)
+        var paged = Limit(residentMax: 1 + Int(seed % 4))
+        let address = try #require(ActorAddress(path: "job/a"))
+        let keys = [UInt64(1), 3, 20][Int(seed % 3)]
         var (live, holders, pagedMax): ([UInt64], [UInt64], Int) = ([], [], 0)
         for number in UInt64(1)...400 where number < 160 || !live.isEmpty {
             // Mix all operations, add a burst of arrivals in the middle, and finally drain the queue.
@@ -132,9 +131,8 @@ private struct Limit {
                 var entry = LimitEntry(
                     id, actor: .partition, address: address, step: "s\(number)", cost: 1, since: 5)
                 entry.demand = demand
-                (live, holders) = (
-                    live.filter { $0 != id.number } + [id.number], holders.filter { $0 != id.number }
-                )
+                live = live.filter { $0 != id.number } + [id.number]
+                holders = holders.filter { $0 != id.number }
                 change = { try $0.acquire(entry, declaring: demand.rule, isFull: $1) }
             case 6: change = { queue, _ in try queue.redeclare(Self.id(other), demand, at: 5) }
             case 7:
@@ -143,7 +141,8 @@ private struct Limit {
                 try #require(paged.store.readCount == reads, "a takeover read the backlog")
             default:
                 let ended = choice == 8 ? other : holders.first ?? other
-                (live, holders) = (live.filter { $0 != ended }, holders.filter { $0 != ended })
+                live = live.filter { $0 != ended }
+                holders = holders.filter { $0 != ended }
                 change = { queue, _ in try queue.release(Self.id(ended), pauseMicros: 0, at: 5) }
             }
             if random.next() % 3 == 0 { paged.store.apply(Int(random.next() % 8)) }
@@ -164,7 +163,8 @@ private struct Limit {
 
     @Test("Requests in the format of version 3 can wait on disk")
     func requestsInTheFormatOfVersion3CanWaitOnDisk() throws {
-        var (limit, grants) = (Limit(residentMax: 1), [UInt64]())
+        var limit = Limit(residentMax: 1)
+        var grants = [UInt64]()
         let address = try #require(ActorAddress(path: "job/a"))
         for number in UInt64(1)...5 {
             let entry = LimitEntry(
@@ -185,15 +185,15 @@ private struct Limit {
 
     @Test("A claim backlog returns each claim by actor and by queue (W113)", arguments: UInt64(1)...3)
     func aClaimBacklogReturnsEachClaimByActorAndByQueue(seed: UInt64) throws {
-        var (random, store) = (SplitMix64(seed: seed), LaggingStore())
+        var random = SplitMix64(seed: seed)
+        var store = LaggingStore()
         var backlog = ClaimBacklog(store.view(of: .claimBacklog))
         var model: [UInt64: ClaimBacklog.Entry] = [:]
         let address = try #require(ActorAddress(path: "job/a"))
         for _ in 0..<120 {
             let sequence = random.next() % 24
-            let (actor, key) = (
-                ActorID(rawValue: 1 + sequence % 5), [nil, "a", "ab"][Int(random.next() % 3)]
-            )
+            let actor = ActorID(rawValue: 1 + sequence % 5)
+            let key = [nil, "a", "ab"][Int(random.next() % 3)]
             let record = ClaimRecord(.waiting, actor: actor, address: address, step: "s", limit: key)
             let entry = ClaimBacklog.Entry(
                 sequence, record, Self.demand(&random, keys: 2).group, isInherited: false)

@@ -99,7 +99,8 @@ private struct Model {
     }
 
     mutating func advance(at now: UInt64) -> [UInt64] {
-        var (granted, rates) = ([UInt64](), declaredRule.rates)
+        var granted = [UInt64]()
+        var rates = declaredRule.rates
         if let rate = override.rate { rates[rate.periodMicros == rates[1].periodMicros ? 1 : 0] = rate }
         let isDeclared = (waitingSteps + holders).contains { $0.demand.rule.concurrency != nil }
         let slots = override.concurrency ?? (isDeclared ? declaredRule.concurrency : nil) ?? .max
@@ -225,9 +226,11 @@ private struct Model {
 
     @Test("Random traffic never exceeds a bound", arguments: 1...20 as ClosedRange<UInt64>)
     func randomTrafficNeverExceedsABound(seed: UInt64) throws {
-        var (random, limit) = (SplitMix64(seed: seed), Harness())
+        var random = SplitMix64(seed: seed)
+        var limit = Harness()
         let rule = LimitRule(concurrency: 4, rate: .init(count: 20, periodMicros: 640_000_000))
-        var (costs, holders) = ([UInt64: UInt64](), [UInt64]())
+        var costs = [UInt64: UInt64]()
+        var holders = [UInt64]()
         var starts: [(number: UInt64, time: UInt64)] = []
         func note(_ grants: [UInt64]) {
             for number in grants where !holders.contains(number) {
@@ -298,7 +301,9 @@ private struct Model {
         "Grants equal those of a reference model while the settings change",
         arguments: 1...10 as ClosedRange<UInt64>)
     func grantsMatchReferenceModel(seed: UInt64) throws {
-        var (random, limit, model) = (SplitMix64(seed: seed), Harness(), Model())
+        var random = SplitMix64(seed: seed)
+        var limit = Harness()
+        var model = Model()
         func pick(_ values: UInt64...) -> UInt64 { values[Int(random.next() % UInt64(values.count))] }
         for number in 1...400 as ClosedRange<UInt64> {
             var next = demand(
@@ -393,10 +398,12 @@ private struct Model {
 
     @Test("The encodings of format version 4 match the golden bytes")
     func goldenBytesOfVersion4() throws {
-        var (limit, demand) = (Harness(), LimitDemand())
+        var limit = Harness()
+        var demand = LimitDemand()
         for count: UInt64 in [8, 9] { demand.add(.init(count: count, periodMicros: 1_000), cost: count - 6) }
         let rule: [UInt8] = [0, 2, 8, 0xE8, 7, 9, 0xE8, 7]
-        (demand.group.priority, demand.group.fairnessKey) = (-2, "t".exact)
+        demand.group.priority = -2
+        demand.group.fairnessKey = "t".exact
         let tail: [UInt8] = rule + [2, 3, 0, 3, 1, 116, 0]
         let messages: [(LimitMessage, [UInt8])] = [
             (.demand(step: "a", demand), [1, 4, 1, 97]), (.redeclare(number: 9, demand), [1, 5, 9]),

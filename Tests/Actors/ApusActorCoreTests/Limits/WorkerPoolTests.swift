@@ -20,10 +20,14 @@ struct WorkerPoolTests {
         "No worker is offered more than its free slots, and no slot is idle while a step waits",
         arguments: UInt64(1)...10)
     func offersMatchFreeSlots(seed: UInt64) throws {
-        var (random, queue, now) = (SplitMix64(seed: seed), LimitQueue(key: Self.key), UInt64(5))
+        var random = SplitMix64(seed: seed)
+        var queue = LimitQueue(key: Self.key)
+        var now = UInt64(5)
         var stored: [[UInt8]: [UInt8]] = [:]
-        var (open, slots) = ([UInt64](), [String: Int]())
-        var (offered, running) = ([UInt64: String](), [UInt64: String]())
+        var open = [UInt64]()
+        var slots = [String: Int]()
+        var offered = [UInt64: String]()
+        var running = [UInt64: String]()
         func connect(_ worker: String, _ count: Int?) {
             (slots[worker], offered) = (count, offered.filter { $0.value != worker })
         }
@@ -54,7 +58,8 @@ struct WorkerPoolTests {
                 queue =
                     try LimitQueue.restore(stored.map { ($0.key, $0.value) }).values.first
                     ?? LimitQueue(key: Self.key)
-                (slots, offered) = ([:], [:])
+                slots = [:]
+                offered = [:]
             default: now += 3
             }
             func used(_ worker: String) -> Int { [offered, running].joined().count { $0.value == worker } }

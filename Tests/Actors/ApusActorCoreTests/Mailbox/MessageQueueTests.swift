@@ -73,7 +73,8 @@ import Testing
         var random = SplitMix64(seed: 5)
         func any(_ range: ClosedRange<UInt64>) -> UInt64 { .random(in: range, using: &random) }
         for _ in 0..<200 {
-            var (queue, model) = (MessageQueue(), [QueuedMessage]())
+            var queue = MessageQueue()
+            var model = [QueuedMessage]()
             var places: [UInt64] = [0, 0]
             for now in UInt64(20)..<80 {
                 switch any(0...7) {

@@ -145,7 +145,8 @@ struct CronTests {
         let clock = try #require(ZoneDatabase.system.rules(for: "Europe/Berlin") as? ZoneFile)
         for expression in ["30 2 * * *", "*/7 * * * *", "0 0 1 */3 *", "0 0 29 2 *"] {
             let cron = try CronExpression(expression)
-            let (early, now) = (try seconds("2027-01-01T12:00:00Z"), try seconds("2029-07-01T12:34:56Z"))
+            let early = try seconds("2027-01-01T12:00:00Z")
+            let now = try seconds("2029-07-01T12:34:56Z")
             let last = try #require(cron.last(through: now, after: early, in: clock))
             #expect(last <= now)
             #expect(try #require(cron.next(after: last - 1, in: clock)) == last)

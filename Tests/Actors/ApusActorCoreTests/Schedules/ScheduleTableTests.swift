@@ -61,7 +61,8 @@ struct ScheduleTableTests {
             (.once, [10], [70]), (.all, [10], [20, 30, 40, 50, 60, 70]), (.none, [10], [70]),
         ]
         for (missed, atOnce, late) in expected {
-            var (table, stored) = (ScheduleTable(), ItemStore())
+            var table = ScheduleTable()
+            var stored = ItemStore()
             stored.apply(table.set(try schedule(missed: missed)))
             #expect(fire(&table, at: 9, &stored) == [])
             #expect(fire(&table, at: 11, &stored) == atOnce)
@@ -69,7 +70,8 @@ struct ScheduleTableTests {
             #expect(table.timerDeadline == Self.at(80))
             #expect(try stored.read().timerDeadline == Self.at(80))
         }
-        var (table, stored) = (ScheduleTable(), ItemStore())
+        var table = ScheduleTable()
+        var stored = ItemStore()
         stored.apply(table.set(try schedule(every: 3600, missed: .none)))
         // A firing that is two minutes late is skipped as missed. A firing that is 30 seconds late still
         // runs.
@@ -79,7 +81,8 @@ struct ScheduleTableTests {
 
     @Test("A crash repeats only the firings whose outcome was not recorded")
     func crashRepeatsUnrecordedFirings() throws {
-        var (table, stored) = (ScheduleTable(), ItemStore())
+        var table = ScheduleTable()
+        var stored = ItemStore()
         stored.apply(table.set(try schedule()))
         guard case .fire(let firing, let advance) = table.processNextDue(at: Self.at(10)) else {
             Issue.record("it is due")
@@ -141,7 +144,8 @@ struct ScheduleTableTests {
 
     @Test("The last hundred firings are kept, and at most a thousand schedules")
     func firingsAndSchedulesAreLimited() throws {
-        var (table, stored) = (ScheduleTable(), ItemStore())
+        var table = ScheduleTable()
+        var stored = ItemStore()
         stored.apply(table.set(try schedule()))
         for turn in 1...250 { #expect(fire(&table, at: turn * 10, &stored).count == 1) }
         #expect(table.firings.map(\.number) == Array(151...250))

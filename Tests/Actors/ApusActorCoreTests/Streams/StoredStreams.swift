@@ -57,7 +57,8 @@ struct StoredStreams {
     /// Simulates a crash: discards the in-memory state and all uncommitted records, and reloads the streams.
     mutating func crash() throws {
         apply()
-        (uncommitted, registry) = ([], StreamRegistry())
+        uncommitted = []
+        registry = StreamRegistry()
         try registry.load(fetch)
     }
 

@@ -262,13 +262,15 @@ import Testing
     mutating func aLateAnswerWritesNoMoreThanAnEarlyOne() throws {
         var costs: [Int] = []
         for answer in 0..<200 {
-            let (writer, before) = (StreamRegistry.Writer(step: "ask", number: 1), streams.writtenBytes)
+            let writer = StreamRegistry.Writer(step: "ask", number: 1)
+            let before = streams.writtenBytes
             try streams.registry.emit(json(answer % 10), to: stream(bytesMax: 2_000), by: writer)
             streams.registry.end(writer, nil)
             streams.store()
             costs.append(streams.writtenBytes - before)
         }
-        let (early, late) = (costs[30..<60].reduce(0, +), costs[170..<200].reduce(0, +))
+        let early = costs[30..<60].reduce(0, +)
+        let late = costs[170..<200].reduce(0, +)
         #expect(late < early * 11 / 10)
     }
 
@@ -279,7 +281,8 @@ import Testing
         seed: UInt64
     ) throws {
         var random = SplitMix64(seed: seed)
-        var (received, writer) = ([StreamEntry](), firstWriter)
+        var received = [StreamEntry]()
+        var writer = firstWriter
         try streams.runTurn(.open(stream()))
         streams.store()
         for number in 0..<400 {

@@ -26,7 +26,9 @@ import WorkflowTrials
                 ActorAddress(path: "lab/\(key)").map { ring.partition(of: $0) } == steps
             }
             try #require(keys.count >= 3)
-            (self.limitPartition, self.stepPartition, self.keys) = (limit, steps, Array(keys.prefix(3)))
+            self.limitPartition = limit
+            self.stepPartition = steps
+            self.keys = Array(keys.prefix(3))
         }
     }
 

@@ -35,7 +35,8 @@ import WorkflowTrials
                 try await node.create("blocker")
                 try await node.waitFor("the node is saturated") { service.calls == ["blocker"] }
             }
-            var (random, waiting) = (SplitMix64(seed: seed), [String]())
+            var random = SplitMix64(seed: seed)
+            var waiting = [String]()
             for key in (1...10).map({ "\($0)" }) {
                 if hasLimit { try await node.createInOrder(key) } else { try await node.create(key) }
                 try await node.expect(key, "waiting")

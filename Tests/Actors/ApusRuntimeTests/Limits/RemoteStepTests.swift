@@ -386,7 +386,8 @@ struct RemoteStepTests {
     func eachAttemptHasOneOutcome(seed: UInt64) async throws {
         try await withSteps(100, retry: RetryPolicy(retries: nil, initial: .zero)) { node in
             var random = SplitMix64(seed: seed)
-            var (models, workers) = (["a": Model(), "b": Model()], [TestWorker]())
+            var models = ["a": Model(), "b": Model()]
+            var workers = [TestWorker]()
             for key in models.keys.sorted() { try await node.create(key) }
             for number in UInt64(1)...70 {
                 let offers =

@@ -55,7 +55,8 @@ final class TestWorker: Sendable {
 extension HarnessNode where R == Lab {
     /// Waits until all work that needs no time to pass is done.
     func idle() async throws {
-        var (progress, rounds) = (HostActivity().progressCount, 0)
+        var progress = HostActivity().progressCount
+        var rounds = 0
         var activity = HostActivity()
         try await waitUntil("the node is idle: \(activity)", every: nil) {
             // This also updates `hasMessagesInFlight`.

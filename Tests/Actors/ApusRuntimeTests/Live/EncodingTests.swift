@@ -77,9 +77,8 @@ struct EncodingTests {
                 small: below(2) == 0 ? nil : -3,
                 at: Date(timeIntervalSinceReferenceDate: Double(below(999)) / 4))
         }
-        var (book, memory) = (
-            Book(lines: (0..<40).map { _ in line() }), EncodedCollections() as EncodedCollections?
-        )
+        var book = Book(lines: (0..<40).map { _ in line() })
+        var memory = EncodedCollections() as EncodedCollections?
         for _ in 0..<150 {
             for _ in 0...below(8) {
                 let place = below(book.lines.count)

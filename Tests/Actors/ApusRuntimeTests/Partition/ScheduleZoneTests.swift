@@ -120,7 +120,8 @@ struct ScheduleZoneTests {
             for actor in shard.liveActors.values {
                 guard var schedule = actor.parts.schedules.table["ring"] else { continue }
                 schedule.rule = rule
-                var (effects, turn) = (TurnEffects(), RecordableTurn())
+                var effects = TurnEffects()
+                var turn = RecordableTurn()
                 effects.schedules = [.set(schedule)]
                 // Store the schedule directly, because validation would reject its abbreviated time zone
                 // name.

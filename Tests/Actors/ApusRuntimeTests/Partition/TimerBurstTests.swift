@@ -43,7 +43,8 @@ import WorkflowTrials
 
     @Test("An action overtakes a burst of timers, and all timers still fire")
     func actionOvertakesTimers() throws {
-        let (clock, count) = (WorkClock(), 200)
+        let clock = WorkClock()
+        let count = 200
         var settings = HostSettings(shards: 1, idleOverride: .seconds(10))
         settings.steppedSeed = 1
         let host = ActorHost(
@@ -84,13 +85,17 @@ import WorkflowTrials
         "Timers get a third of a busy shard's time, unless they queue too much work",
         arguments: [(0, 0, 5), (4_000, 1, 20), (100_000, 0, 500), (100_000, 2, 65)])
     func timersDoNotStarve(otherMicros: Int, itemsPerTimer: Int, timersPerRound: Int) {
-        var (pacing, now, fired) = (TimerPacing(), UInt64(0), 0)
+        var pacing = TimerPacing()
+        var now = UInt64(0)
+        var fired = 0
         for _ in 0..<100 {
             pacing.beginRound(at: now)
             fired = 0
             repeat {
-                let (count, start) = (pacing.batchSize, now)
-                (fired, now) = (fired + count, now + 100 * UInt64(count))
+                let count = pacing.batchSize
+                let start = now
+                fired = fired + count
+                now = now + 100 * UInt64(count)
                 pacing.didFire(count, from: start, to: now, hasBacklog: true)
             } while pacing.allowsAnotherBatch(queuedItems: fired * itemsPerTimer)
             now += UInt64(otherMicros)

@@ -76,7 +76,8 @@ struct ActionPartTests {
 
     @Test("Actions time out at their own deadlines")
     func actionsTimeOutAtTheirOwnDeadlines() throws {
-        let (start, first) = (host.now, host.call("slow", "1"))
+        let start = host.now
+        let first = host.call("slow", "1")
         host.now = start + .seconds(10)
         let second = host.call("slow", "2")
         host.commit()

@@ -19,7 +19,8 @@ struct QueuePartTests {
     private func send(
         _ body: String, to queue: String = "jobs", waits: Bool = false, key: String? = nil
     ) -> FakeRequest {
-        let (body, options) = (Payload(body), MessageOptions())
+        let body = Payload(body)
+        let options = MessageOptions()
         let operation: ActorRequest.Operation =
             waits
             ? .request(queue: queue, body: body, timeoutMillis: nil, options: options)

@@ -22,7 +22,8 @@ struct TracePartTests {
         host.admission.version = version
         host.record(host.parts.traces.create(in: trace, host)) {}
         host.commit()
-        let (next, expected) = (try host.reactivated(), version == .v3 ? trace : nil)
+        let next = try host.reactivated()
+        let expected = version == .v3 ? trace : nil
         #expect(next.parts.traces.origin(next) == expected)
         let message = host.message(.call(action: "a", input: []), to: host.address, in: trace)
         #expect(try ActorMessage.decode(message.encoded()).trace == expected)
@@ -30,7 +31,8 @@ struct TracePartTests {
 
     @Test("A trap ends the span of its turn")
     func aTrapEndsTheSpanOfItsTurn() throws {
-        let (host, tracer) = (try FakeHost(Office()), RecordingTracer())
+        let host = try FakeHost(Office())
+        let tracer = RecordingTracer()
         host.settings.tracer = tracer
         _ = try host.turns.perform(.action("crash"), in: trace) {
             host.parts.traces.turnTrapped()
@@ -42,7 +44,8 @@ struct TracePartTests {
 
     @Test("Only an action starts a new trace")
     func onlyAnActionStartsANewTrace() throws {
-        let (host, tracer) = (try FakeHost(Office()), RecordingTracer())
+        let host = try FakeHost(Office())
+        let tracer = RecordingTracer()
         host.settings.tracer = tracer
         for place in [TurnSite.hook("onSleep"), .action("tick")] {
             _ = try host.turns.perform(place) { ((), nil) }

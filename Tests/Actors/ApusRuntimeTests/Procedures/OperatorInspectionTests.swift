@@ -119,7 +119,8 @@ struct OperatorInspectionTests {
             _ = try await node.settledStatus()
             if isParked { _ = try await node.manage("lab", "a", .park(reason: "")) }
             let id = try await node.messages(in: "failures")[0].id
-            let (one, all) = (Steering.Command.redeliver(queue: "failures", message: id), "failures")
+            let one = Steering.Command.redeliver(queue: "failures", message: id)
+            let all = "failures"
             var seen = [try await node.manage("lab", "a", one), try await node.manage("lab", "a", one)]
             seen.append(try await node.messages(in: all).bodies)
             for _ in 1...2 { seen.append(try await node.manage("lab", "a", .redeliver(queue: all))) }

@@ -73,7 +73,10 @@ private struct Factory: Registry {
     let assembly: Assembly
     let supplier: Supplier
     init() { self.init(EffectLog()) }
-    init(_ log: EffectLog) { (assembly, supplier) = (Assembly(log: log), Supplier(log: log)) }
+    init(_ log: EffectLog) {
+        assembly = Assembly(log: log)
+        supplier = Supplier(log: log)
+    }
 }
 
 @Suite("Child runs")

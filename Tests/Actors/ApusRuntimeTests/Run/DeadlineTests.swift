@@ -12,7 +12,8 @@ import WorkflowTrials
 struct DeadlineTests {
     @Test("W60: a timer set at the end of a round, such as a resend timer, wakes the thread")
     func timerSetByFlushWakesThread() async {
-        let (executor, flushes) = (ShardExecutor(), ArrivalLog())
+        let executor = ShardExecutor()
+        let flushes = ArrivalLog()
         let roundHooks = ShardExecutor.RoundHooks(
             begin: {}, flush: { flushes.note("") },
             idleTimeoutMicros: { flushes.all.count == 1 ? 1_000 : nil })
@@ -25,7 +26,9 @@ struct DeadlineTests {
 
     @Test("An idle timeout of zero does not make the shard spin while a step runs")
     func zeroIdleTimeoutDoesNotSpin() async throws {
-        let (clock, log, begun) = (CountingClock(), EffectLog(), ContinuousClock.now)
+        let clock = CountingClock()
+        let log = EffectLog()
+        let begun = ContinuousClock.now
         let lab = Lab(log) { workflow, log in
             try await workflow.step("slow") { try await Task.sleep(for: .milliseconds(300)) }
             log.record("done")

@@ -36,7 +36,8 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     }
 
     private init(_ base: FakeHost, _ effects: EffectLog, record: RunRecord?) {
-        (self.base, self.effects) = (base, effects)
+        self.base = base
+        self.effects = effects
         base.settings.steppedSeed = 1
         var core = RunCore(startedAt: base.now)
         if let record { core = RunCore(record, wake: .atOnce) }

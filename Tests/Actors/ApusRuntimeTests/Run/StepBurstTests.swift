@@ -17,13 +17,15 @@ import WorkflowTrials
     func busyShardResumesFewerSteps() throws {
         let count = 100
         var settings = HostSettings(shards: 1)
-        (settings.steppedSeed, settings.runningStepsMax) = (1, count)
+        settings.steppedSeed = 1
+        settings.runningStepsMax = count
         let host = ActorHost(
             kinds: try RegistryReader.kinds(of: Jobs()), store: MemoryStore(), clock: ManualClock(),
             settings: settings, logger: quietLogger()
         ) { _ in }
         defer { host.crashAndTearDown() }
-        let (shard, capacity) = (host.shards[0], host.shards[0].liveActors.capacity)
+        let shard = host.shards[0]
+        let capacity = host.shards[0].liveActors.capacity
         for key in 0..<count {
             capacity.attemptStarted()
             let target = ActorAddress(kind: try ActorKind("job"), key: try ActorKey(["\(key)"]))

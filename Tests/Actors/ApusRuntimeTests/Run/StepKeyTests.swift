@@ -77,7 +77,8 @@ struct StepKeyTests {
 
     @Test("W11: another message or another input gets other keys and random values")
     func differentWorkGetsDifferentKeys() async throws {
-        let (before, after) = (try await effects(["A", "B"]), try await effects(["A", "C"]))
+        let before = try await effects(["A", "B"])
+        let after = try await effects(["A", "C"])
         #expect(before.prefix(3) == after.prefix(3))
         #expect(Set(before.suffix(2)).isDisjoint(with: after))
         #expect(Set(try await effects(input: 1, ["A", "B"])).isDisjoint(with: before))

@@ -33,7 +33,8 @@ struct HeldHost: Sendable {
         address = try Self.address("a")
         var settings = HostSettings(shards: 1, liveActorsMax: liveActorsMax, idleOverride: idle)
         settings.observerThrottleInterval = .zero
-        (settings.runningStepsMax, settings.residentWaitersMax) = (capacity.running, capacity.resident)
+        settings.runningStepsMax = capacity.running
+        settings.residentWaitersMax = capacity.resident
         host = ActorHost(
             kinds: try RegistryReader.kinds(of: Lab(EffectLog(), script)), store: store, clock: clock,
             settings: settings, logger: logger

@@ -34,7 +34,8 @@ final class Observer: Sendable {
         let incarnation = node.incarnationCount
         let start = observedState.withLock { seen -> (number: Int, after: String?)? in
             guard seen.hasEnded || seen.incarnation != incarnation else { return nil }
-            (seen.hasEnded, seen.incarnation) = (false, incarnation)
+            seen.hasEnded = false
+            seen.incarnation = incarnation
             seen.subscription += 1
             return (seen.subscription, seen.position)
         }

@@ -15,12 +15,14 @@ struct ExitSuspectsTests {
     private func exitsUntilQuarantine(
         of culprit: ExitMark, among actors: [ExitMark: ExitEvidence.Activity], _ random: inout SplitMix64
     ) -> (exits: Int, history: ExitSuspects) {
-        var (history, now) = (ExitSuspects(), Self.second)
+        var history = ExitSuspects()
+        var now = Self.second
         for exits in 0..<30 {
             if history.strikes.values.contains(where: { $0.count >= ExitSuspects.strikesMax }) {
                 return (exits, history)
             }
-            var (queue, active) = (SuspectQueue(history), [ExitMark: ExitEvidence.Activity]())
+            var queue = SuspectQueue(history)
+            var active = [ExitMark: ExitEvidence.Activity]()
             while active[culprit] == nil {
                 now += Self.second
                 for mark in actors.keys.sorted().shuffled(using: &random)
@@ -75,10 +77,14 @@ struct ExitSuspectsTests {
     @Test("D55: on a busy node, ten exits in a row during one suspect's retries quarantine only that suspect")
     func culpritIsFoundBesideNewActors() {
         for seed in 0..<50 as Range<UInt64> {
-            var (random, history, now) = (SplitMix64(seed: seed), ExitSuspects(), Self.second)
-            var (actors, exits) = ([4, 8, 12] as [ExitMark], 0)
+            var random = SplitMix64(seed: seed)
+            var history = ExitSuspects()
+            var now = Self.second
+            var actors = [4, 8, 12] as [ExitMark]
+            var exits = 0
             while history.strikes[4]?.count != ExitSuspects.strikesMax, exits < 30 {
-                var (queue, active) = (SuspectQueue(history), [ExitMark: ExitEvidence.Activity]())
+                var queue = SuspectQueue(history)
+                var active = [ExitMark: ExitEvidence.Activity]()
                 while active[4] == nil {
                     now += Self.second
                     for mark in actors.shuffled(using: &random)

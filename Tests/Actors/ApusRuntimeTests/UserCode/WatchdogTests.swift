@@ -14,13 +14,13 @@ struct WatchdogTests {
     @Test("D56: the running clock omits pauses, even before the watchdog has noticed them")
     func runningClockOmitsPauses() {
         let source = ManualClock()
-        let (clock, limit) = (
-            RunningClock { source.reading().monotonic }, 10_000 + RunningClock.toleranceMicros
-        )
+        let clock = RunningClock { source.reading().monotonic }
+        let limit = 10_000 + RunningClock.toleranceMicros
         var random = SplitMix64(seed: 1)
         for _ in 0..<200 {
             clock.tick(nextWithinMicros: 10_000)
-            let (start, baseline) = (clock.micros, clock.pauseBaseline)
+            let start = clock.micros
+            let baseline = clock.pauseBaseline
             let deadline = clock.deadline(after: .microseconds(limit + 1))
             let gap = UInt64.random(in: 0...[limit, 40_000_000][Int(random.next() % 2)], using: &random)
             source.advance(by: .microseconds(gap))
@@ -48,7 +48,8 @@ struct WatchdogTests {
             try await workflow.sleep("first", for: .seconds(1))
             try await workflow.step("wait", timeout: .seconds(30)) { try await Task.sleep(for: .hours(1)) }
         }
-        (host.base.settings.runningClock, host.executor.runningClock) = (clock, clock)
+        host.base.settings.runningClock = clock
+        host.executor.runningClock = clock
         host.settle()
         host.advance(by: .seconds(1))
         pause()
@@ -63,7 +64,8 @@ struct WatchdogTests {
         let (clock, pause) = pausableClock()
         let host = try FakeHost(Workshops())
         host.settings.runningClock = clock
-        let (start, call) = (host.now, host.call("slow", "1"))
+        let start = host.now
+        let call = host.call("slow", "1")
         host.commit()
         pause()
         let outcomes = [40, 69, 70].map { seconds in
@@ -97,7 +99,8 @@ struct WatchdogTests {
 
     @Test("D35: a shard that is blocked outside user code ends the process")
     func blockedShardEndsProcess() async {
-        let (code, gate) = (Code(blockedMicrosMax: 100_000), DispatchSemaphore(value: 0))
+        let code = Code(blockedMicrosMax: 100_000)
+        let gate = DispatchSemaphore(value: 0)
         code.executor.post { gate.wait() }
         #expect(await eventually { code.log.all.contains("signal \(SIGABRT)") })
         #expect(code.executor.blockedSince.load(ordering: .relaxed) > 0)
@@ -128,7 +131,8 @@ struct WatchdogTests {
         "D57: only an abandoned step that computes loses its priority, and its new threads recover",
         arguments: [true, false])
     func onlyAbandonedThreadsLosePriority(isAbandoned: Bool) async throws {
-        let (code, gate) = (Code(), DispatchSemaphore(value: 0))
+        let code = Code()
+        let gate = DispatchSemaphore(value: 0)
         let (normal, policy) = await code.executor.run { (nice(0), sched_getscheduler(0)) }
         // Without the privilege to raise a priority, only the policy is restored.
         let restored = Self.onNewThread {
@@ -172,7 +176,9 @@ struct WatchdogTests {
 
     @Test("D58: a stalled log reader blocks no writer, and each line is written in order or counted")
     func stalledReaderBlocksNoWriter() async {
-        let (queue, log, gate) = (LogQueue(bytesMax: 10_000), ArrivalLog(), DispatchSemaphore(value: 0))
+        let queue = LogQueue(bytesMax: 10_000)
+        let log = ArrivalLog()
+        let gate = DispatchSemaphore(value: 0)
         queue.add(byteCount: 744, write: { gate.wait() }, reportDrops: log.note)
         for number in 1...100 {
             queue.add(byteCount: 744, write: { log.note("\(number)") }, reportDrops: log.note)

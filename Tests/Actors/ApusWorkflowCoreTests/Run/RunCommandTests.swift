@@ -127,7 +127,8 @@ struct RunCommandTests {
         for number in [0] + Array(0...RunCore.childrenMax) { taken.append(run.adopt(child: "\(number)")) }
         #expect(taken.firstIndex(of: false) == RunCore.childrenMax + 1)
         run.remove(child: "0")
-        let (first, second) = (run.takeChildren().unlinked, run.takeChildren().unlinked)
+        let first = run.takeChildren().unlinked
+        let second = run.takeChildren().unlinked
         #expect(first == (1..<RunCore.childrenMax).map { "\($0)" } && second.isEmpty)
     }
 }

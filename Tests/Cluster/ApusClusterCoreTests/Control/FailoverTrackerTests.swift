@@ -16,7 +16,8 @@ import Testing
     /// of both.
     init() throws {
         let ring = try #require(HashRing(partitionCount: 2, seed: (3, 4)))
-        let (one, two) = (registration(store: 1), registration(store: 2))
+        let one = registration(store: 1)
+        let two = registration(store: 2)
         let constants = ClusterConstants(cluster: one.cluster, ring: ring, formats: one.formats)
         run(.initialize(constants, ClusterSettings(), store: one.store, one.profile))
         run(.confirm(try instance(firstNode)))

@@ -9,7 +9,8 @@ struct SenderTests {
     func nodeCommandsAreAcceptedOnlyFromThatNode() throws {
         var voterGroup = try InMemoryVoterGroup()
         let leader = voterGroup.elect()
-        let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3)
+        let victim = (leader + 1) % 3
+        let other = (leader + 2) % 3
         func ask(_ body: ControlRequest.Body, from index: Int) -> ControlReply.Body? {
             voterGroup.handle(
                 .request(ControlRequest(id: 1, body: body), from: InMemoryVoterGroup.peer(index)), at: leader)

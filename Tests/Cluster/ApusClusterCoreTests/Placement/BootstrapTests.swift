@@ -89,7 +89,8 @@ extension ControlPlane {
         var leader = Leader(zones: ["", "", ""], awaiting: 3, hasData: true)
         for _ in 0..<40 where !leader.isServing { try leader.run(ticks: 1) }
         for number in leader.plane.map.partitions.indices {
-            let (map, partition) = (leader.plane.map, leader.plane.partition(number))
+            let map = leader.plane.map
+            let partition = leader.plane.partition(number)
             #expect(partition.inSync == [leader.plane.instance(1).replica] && partition.owner != nil)
             #expect(map.inSyncMin == 2 && !map.survivesNodeLoss)
             leader.plane.replicate(number, to: 2)

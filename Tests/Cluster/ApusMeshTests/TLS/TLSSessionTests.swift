@@ -21,7 +21,8 @@ struct TLSSessionTests {
         try #require(dialler.isEstablished && listener.isEstablished)
         let sent = (0..<40_000).map { UInt8(truncatingIfNeeded: $0 % 251) }
         #expect(sent.withUnsafeBytes(dialler.write))
-        var (received, buffer) = ([UInt8](), [UInt8](repeating: 0, count: room))
+        var received = [UInt8]()
+        var buffer = [UInt8](repeating: 0, count: room)
         for start in stride(from: 0, to: dialler.output.count, by: cut) {
             listener.receive(UnsafeRawBufferPointer(rebasing: dialler.output[start...].prefix(cut)))
             while case .bytes(let count) = buffer.withUnsafeMutableBytes(listener.read) {

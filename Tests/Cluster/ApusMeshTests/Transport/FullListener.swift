@@ -12,7 +12,8 @@ final class FullListener {
         #else
         let stream = SOCK_STREAM
         #endif
-        let (listener, client) = (socket(AF_INET, stream, 0), socket(AF_INET, stream, 0))
+        let listener = socket(AF_INET, stream, 0)
+        let client = socket(AF_INET, stream, 0)
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
         address.sin_addr.s_addr = inet_addr("127.0.0.1")

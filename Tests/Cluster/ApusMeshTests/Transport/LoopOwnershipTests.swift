@@ -15,8 +15,11 @@ struct LoopOwnershipTests {
 
     @Test("R29: jobs from several threads run one at a time, in each thread's order", arguments: 1...3)
     func jobsRunAloneAndInOrder(seed: Int) async {
-        let (loop, log, ends) = (EventLoop(name: "shared"), Log(), AsyncStream<Void>.makeStream())
-        let (senders, count) = (3, 300)
+        let loop = EventLoop(name: "shared")
+        let log = Log()
+        let ends = AsyncStream<Void>.makeStream()
+        let senders = 3
+        let count = 300
         for sender in 0..<senders {
             Thread.detachNewThread {
                 var random = SplitMix64(seed: UInt64(seed * senders + sender))
@@ -36,7 +39,8 @@ struct LoopOwnershipTests {
             }
         }
         for await _ in ends.stream.prefix(senders) {}
-        let (faults, jobs) = (log.faults.load(ordering: .relaxed), log.jobs.withLock { $0 })
+        let faults = log.faults.load(ordering: .relaxed)
+        let jobs = log.jobs.withLock { $0 }
         #expect(faults == 0)
         #expect(Array(jobs.values) == Array(repeating: Array(0..<count), count: senders))
     }

@@ -364,14 +364,13 @@ struct AccessMatrixTests {
     func renewalKeepsConnectionOpen() async throws {
         try await Self.withGateway { running, make in
             let permissions = #"{"may":"call","expiresInSeconds":600"#
-            let (first, second) = (try await make(permissions + "}"), try await make(permissions + "}"))
+            let first = try await make(permissions + "}")
+            let second = try await make(permissions + "}")
             let narrower = try await make(permissions + #","keys":"b"}"#)
             let call = ClientFrame.request(
                 id: 1, RequestFrame(target: counter("a"), operation: .call(action: "count", input: .null)))
-            let (renewing, late) = (
-                try await RawWebSocket(running, sendsHello: false),
-                try await RawWebSocket(running, sendsHello: false)
-            )
+            let renewing = try await RawWebSocket(running, sendsHello: false)
+            let late = try await RawWebSocket(running, sendsHello: false)
             for (number, socket) in [renewing, late].enumerated() {
                 let session = SessionID(high: 1, low: UInt64(number))
                 try await socket.send(.hello(version: 2, session: session, token: first))

@@ -125,7 +125,8 @@ struct CallerIdentityTests {
             let token =
                 ending == .storedTokenRevoked ? try await make(#"{"may":"call","name":"ann"}"#) : "ann.call."
             let headers = "HTTP/1.1\r\nhost: t\r\ncontent-length: 0\r\nauthorization: Bearer \(token)\r\n\r\n"
-            let (waiting, listening) = (try await running.connect(), try await running.connect())
+            let waiting = try await running.connect()
+            let listening = try await running.connect()
             try await waiting.send("POST /actors/counter/a/await " + headers)
             try await listening.send("GET /actors/counter/a/events/changed " + headers)
             let idle = try await openSocket(running, token)

@@ -27,7 +27,8 @@ import Testing
 
     @Test("A half-close abandons an indefinite wait and a stream of unknown length")
     func halfCloseAbandonsWaits() {
-        var (waiting, streaming) = (Self.answering(), Self.answering())
+        var waiting = Self.answering()
+        var streaming = Self.answering()
         _ = streaming.beginStream(1, hasKnownLength: false, keepAlive: true)
         let actions = [
             waiting.inputClosed(waitsIndefinitely: true), streaming.inputClosed(waitsIndefinitely: false),
@@ -37,7 +38,8 @@ import Testing
 
     @Test("A stopping node ends only the streams of unknown length", arguments: [true, false])
     func stopEndsOpenStreams(hasKnownLength: Bool) {
-        var (early, late) = (Self.answering(), Self.answering())
+        var early = Self.answering()
+        var late = Self.answering()
         _ = early.stop()
         _ = late.beginStream(1, hasKnownLength: hasKnownLength, keepAlive: true)
         let actions = [early.beginStream(1, hasKnownLength: hasKnownLength, keepAlive: true), late.stop()]
@@ -48,8 +50,12 @@ import Testing
     func generatedEventsKeepInvariants() {
         var reuseCount = 0
         for seed in UInt64(1)...2_000 {
-            var (random, state) = (SplitMix64(seed: seed), State())
-            var (responses, isComplete, mustClose, isEarly) = (0, false, false, false)
+            var random = SplitMix64(seed: seed)
+            var state = State()
+            var responses = 0
+            var isComplete = false
+            var mustClose = false
+            var isEarly = false
             for _ in 0..<30 {
                 var action = State.Action.nothing
                 let flag = random.next() % 4 > 0
@@ -60,21 +66,29 @@ import Testing
                     isComplete = true
                 case (6..<10, _):
                     guard state.beginResponse(keepAlive: flag, closing: false) else { break }
-                    (responses, isEarly, mustClose) = (responses + 1, !isComplete, mustClose || !flag)
+                    responses = responses + 1
+                    isEarly = !isComplete
+                    mustClose = mustClose || !flag
                 case (10..<13, .answering):
                     action = state.beginStream(1, hasKnownLength: flag, keepAlive: true)
                     responses += 1
                 case (13..<16, _): state.endStream()
                 case (16..<22, _): action = state.responseWritten()
-                case (22, _): (action, mustClose) = (state.inputClosed(waitsIndefinitely: false), true)
-                case (23, _): (action, mustClose) = (state.stop(), true)
+                case (22, _):
+                    action = state.inputClosed(waitsIndefinitely: false)
+                    mustClose = true
+                case (23, _):
+                    action = state.stop()
+                    mustClose = true
                 default: break
                 }
                 #expect(responses <= 1, "seed \(seed)")
                 switch action {
                 case .readNextRequest:
                     #expect(responses == 1 && isComplete && !mustClose, "seed \(seed)")
-                    (responses, isComplete, reuseCount) = (0, false, reuseCount + 1)
+                    responses = 0
+                    isComplete = false
+                    reuseCount = reuseCount + 1
                 case .close: #expect(mustClose && !isEarly, "seed \(seed)")
                 case .linger: #expect(isEarly, "seed \(seed)")
                 case .abort: _ = state.close()

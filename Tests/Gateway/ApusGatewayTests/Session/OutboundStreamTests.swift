@@ -6,7 +6,8 @@ import Testing
 @Suite("Streamed replies of a session") struct OutboundStreamTests {
     private func session(streamsMax: Int = 8) -> ClientSession {
         var limits = SessionLimits()
-        (limits.streamsMax, limits.inFlightMax) = (streamsMax, 2)
+        limits.streamsMax = streamsMax
+        limits.inFlightMax = 2
         var session = ClientSession(limits: limits, node: "n")
         _ = session.receive(.hello(version: 2, session: SessionID(high: 1, low: 1)))
         return session
@@ -19,7 +20,8 @@ import Testing
     ) throws -> String? {
         let target = try #require(ActorAddress(path: "radio/a"))
         var frame = RequestFrame(target: target, operation: .call(action: "tail", input: .null))
-        (frame.credit, frame.after) = (credit, after)
+        frame.credit = credit
+        frame.after = after
         if case .send(.error(_, let error)) = session.receive(.request(id: id, frame)) { return error.code }
         _ = session.streamOpened(id: id)
         return nil

@@ -11,7 +11,9 @@ import Testing
 
     init() throws {
         var limits = SessionLimits()
-        (limits.inFlightMax, limits.waitingMax, limits.waitingBytesMax) = (4, 6, 1_000)
+        limits.inFlightMax = 4
+        limits.waitingMax = 6
+        limits.waitingBytesMax = 1_000
         session = ClientSession(limits: limits, node: "n")
         _ = session.receive(.hello(version: 1, session: SessionID(high: 1, low: 1)))
         target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
@@ -29,12 +31,12 @@ import Testing
     mutating func waitingRequestsAreLimited() {
         let codes = (1...7).map { send($0, Self.waitingOperation) }
         #expect(codes == Array(repeating: nil, count: 6) + ["too_many_waiting"])
-        let (mayRead, call) = (session.mayRead(), send(8, .get))
+        let mayRead = session.mayRead()
+        let call = send(8, .get)
         #expect(mayRead && call == nil)
         _ = session.receive(.cancel(id: 1))
-        let (large, small) = (
-            send(9, Self.waitingOperation, bytes: 996), send(10, Self.waitingOperation, bytes: 995)
-        )
+        let large = send(9, Self.waitingOperation, bytes: 996)
+        let small = send(10, Self.waitingOperation, bytes: 995)
         #expect(large == "too_many_waiting" && small == nil)
         let abandoned = session.end().map(\.rawValue).sorted()
         #expect(abandoned == [2, 3, 4, 5, 6, 8, 10])

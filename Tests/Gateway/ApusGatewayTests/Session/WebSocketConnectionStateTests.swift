@@ -7,7 +7,8 @@ import Testing
     /// A connection that has a pending read, and holds frames 1 and 2 until an authorization ends.
     private static func authorizing() -> State {
         var state = State()
-        (state.awaitsAuth, state.isReadPending) = (true, true)
+        state.awaitsAuth = true
+        state.isReadPending = true
         for frame in 1...2 { _ = state.hold(frame, bytes: 10) }
         return state
     }
@@ -52,7 +53,8 @@ import Testing
         if isClosing { _ = state.beginClosing() }
         state.disconnect()
         state.awaitsAuth = false
-        let (held, sendsClose) = (state.takeHeldFrame(), state.beginClosing())
+        let held = state.takeHeldFrame()
+        let sendsClose = state.beginClosing()
         #expect(held == nil && !sendsClose)
         #expect(state.phase == .closed && !state.mayWrite)
     }

@@ -93,7 +93,8 @@ struct AccessTests {
     func grantEncodingIsStable() throws {
         var grant = grant(7, name: "shop", [.read, .call])
         (grant.kinds, grant.keys) = (["order"], [try #require(KeyPattern("o-*"))])
-        (grant.createdAt, grant.expiresAt) = (Timestamp(rawValue: 5), Timestamp(rawValue: 6))
+        grant.createdAt = Timestamp(rawValue: 5)
+        grant.expiresAt = Timestamp(rawValue: 6)
         grant.rate = 50
         var writer = ByteWriter()
         grant.encode(into: &writer)
@@ -110,7 +111,8 @@ struct AccessTests {
         var table = AccessTable()
         for number in 0..<AccessTable.grantsMax + 1 {
             var digest = [UInt8](repeating: 0, count: 32)
-            (digest[0], digest[1]) = (UInt8(number >> 8), UInt8(number & 255))
+            digest[0] = UInt8(number >> 8)
+            digest[1] = UInt8(number & 255)
             let isAdded = table.add(
                 AccessGrant(digest: digest, name: "", scopes: .call, createdAt: Self.now))
             #expect(isAdded == (number < AccessTable.grantsMax))

@@ -11,19 +11,40 @@ import Testing
     @Test("The direct encoding equals the synthesized encoding for every member")
     func encodingsAreEqual() {
         let run = RunDocument {
-            ($0.status, $0.since, $0.startedAt) = (.waiting, Instant(micros: 1_000), Instant(micros: .max))
-            ($0.id, $0.reason, $0.waitingFor, $0.explanation, $0.step) = ("a", "b", "c", "d\"", "e")
+            $0.status = .waiting
+            $0.since = Instant(micros: 1_000)
+            $0.startedAt = Instant(micros: .max)
+            $0.id = "a"
+            $0.reason = "b"
+            $0.waitingFor = "c"
+            $0.explanation = "d\""
+            $0.step = "e"
             ($0.error, $0.failure) = (FailureDocument(), FailureDocument { $0.type = "f" })
-            ($0.waits, $0.awaits, $0.failedBranches) = (["g"], ["h"], [FailureDocument()])
-            ($0.open, $0.output, $0.previous) = ([.string("i")], .string("j"), .string("k"))
-            ($0.steering, $0.strikes) = ([CommandDocument()], [StrikeDocument()])
+            $0.waits = ["g"]
+            $0.awaits = ["h"]
+            $0.failedBranches = [FailureDocument()]
+            $0.open = [.string("i")]
+            $0.output = .string("j")
+            $0.previous = .string("k")
+            $0.steering = [CommandDocument()]
+            $0.strikes = [StrikeDocument()]
         }
         let actor = ActorDocument {
-            ($0.kind, $0.key, $0.awake, $0.kept, $0.run) = ("l", ["{", ""], true, false, run)
-            ($0.expiresAt, $0.parent, $0.callers) = (Instant(micros: 2_000), "m", ["n"])
-            ($0.state, $0.input) = (.encoded(Array("{}".utf8)), .encoded(Array("{".utf8)))
-            ($0.attributes, $0.undelivered, $0.limits) = (.string("o"), .string("p"), [.string("q")])
-            ($0.queues, $0.schedules) = (["s": 1, "r": 2], [ScheduleDocument()])
+            $0.kind = "l"
+            $0.key = ["{", ""]
+            $0.awake = true
+            $0.kept = false
+            $0.run = run
+            $0.expiresAt = Instant(micros: 2_000)
+            $0.parent = "m"
+            $0.callers = ["n"]
+            $0.state = .encoded(Array("{}".utf8))
+            $0.input = .encoded(Array("{".utf8))
+            $0.attributes = .string("o")
+            $0.undelivered = .string("p")
+            $0.limits = [.string("q")]
+            $0.queues = ["s": 1, "r": 2]
+            $0.schedules = [ScheduleDocument()]
         }
         for member in Array(Mirror(reflecting: actor).children) + Array(Mirror(reflecting: run).children) {
             #expect("\(member.value)" != "nil", "set \(member.label ?? "") in this test")

@@ -43,7 +43,8 @@ import Testing
     @Test("A search has golden bytes")
     func searchEncodingIsStable() throws {
         var search = ActorSearch(limit: 5, groupings: [])
-        (search.keyPatterns, search.now) = ([try #require(KeyPattern("a*"))], 9)
+        search.keyPatterns = [try #require(KeyPattern("a*"))]
+        search.now = 9
         var writer = ByteWriter()
         search.write(to: &writer)
         #expect(writer.bytes == [1, 7] + Array("limit=5".utf8) + [1, 2, 97, 42, 9])
@@ -54,7 +55,10 @@ import Testing
     @Test("A result has golden bytes")
     func resultEncodingIsStable() throws {
         var result = SearchResult()
-        (result.count, result.unindexedCount, result.searchedPartitions, result.partitionCount) = (2, 3, 4, 5)
+        result.count = 2
+        result.unindexedCount = 3
+        result.searchedPartitions = 4
+        result.partitionCount = 5
         result.hits = [.init(position: try position("07~k/a"), description: Payload("1"))]
         result.groups = [[nil, AttributeValue(.boolean(true))]: .init(count: 2)]
         let golden: [UInt8] = [1, 2, 3, 4, 5, 0, 1, 1, 7, 1, 107, 1, 1, 97, 1, 49, 1, 2, 0, 1, 2, 4, 1, 2, 0]

@@ -9,7 +9,8 @@ import Testing
     func slowRequestIsRerouted() throws {
         var (harness, silent) = try RoutingHarness.connectedToFirst()
         let actor = try RoutingHarness.actor(in: 0)
-        let (id, subscription) = (harness.request(actor), harness.subscribe(actor))
+        let id = harness.request(actor)
+        let subscription = harness.subscribe(actor)
         harness.advance(.milliseconds(400))
         #expect(harness.pendingConnections.isEmpty)
         harness.advance(.milliseconds(200))

@@ -36,7 +36,8 @@ import Testing
     @Test("A stream without positions is sent again only before its first value")
     func aStreamWithoutPositionsIsSentAgainOnlyBeforeItsFirstValue() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
-        let (untouched, started) = (try openStream(&harness), try openStream(&harness))
+        let untouched = try openStream(&harness)
+        let started = try openStream(&harness)
         for id in [untouched, started] { harness.receive(.opened(id: id), from: first) }
         harness.receive(.value(id: started, Payload("1")), from: first)
         harness.disconnect(first)

@@ -82,12 +82,14 @@ struct StagingTests {
     }
 
     private func export(_ database: ActorDatabase, between: () throws -> Void = {}) throws -> [UInt8] {
-        var (file, place) = ([UInt8](), DatabaseDocuments.ChunkRequest(offset: 0, snapshot: true))
+        var file = [UInt8]()
+        var place = DatabaseDocuments.ChunkRequest(offset: 0, snapshot: true)
         while true {
             let piece = try database.readChunk(at: place)
             try #require(place.version == nil || place.version == piece.version)
             file += piece.bytes
-            (place.offset, place.version) = (file.count, piece.version)
+            place.offset = file.count
+            place.version = piece.version
             if file.count == piece.size { return file }
             try between()
         }
@@ -106,9 +108,8 @@ struct StagingTests {
         "After a crash at any record, recovery leaves exactly the old or the new pages",
         arguments: [(0, 60), (40, 90), (90, 20)])
     func recoveryLeavesOldOrNewPages(rowsBefore: Int, rowsAfter: Int) throws {
-        let (old, new) = (
-            rowsBefore == 0 ? ItemTable() : try table(rows: rowsBefore), try table(rows: rowsAfter)
-        )
+        let old = rowsBefore == 0 ? ItemTable() : try table(rows: rowsBefore)
+        let new = try table(rows: rowsAfter)
         if rowsBefore == 0 { old.setPageCount(0) }
         let database = ActorDatabase(source: old)
         try upload(try export(ActorDatabase(source: new)), to: database)

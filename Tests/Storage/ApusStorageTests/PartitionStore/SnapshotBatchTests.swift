@@ -42,7 +42,8 @@ import Testing
 
     private func open(_ disk: FaultyDisk) throws -> PartitionStore {
         var configuration = StoreConfiguration.snapshots(disk.root + "/data")
-        (configuration.isStepped, configuration.clock) = (true, { .zero })
+        configuration.isStepped = true
+        configuration.clock = { .zero }
         let store = try PartitionStore.open(configuration)
         store.start(onDurable: { _ in }, onFailure: { _ in })
         return store
@@ -71,11 +72,13 @@ import Testing
 
     @Test("D79: power fails at each point of a batch, and every partition is old or new")
     func powerFailureDuringBatchLeavesEachPartitionOldOrNew() throws {
-        var (point, isInterrupted) = (0, true)
+        var point = 0
+        var isInterrupted = true
         while isInterrupted {
             point += 1
             var random = SplitMix64(seed: UInt64(point))
-            let (disk, replies) = (FaultyDisk(), Replies())
+            let disk = FaultyDisk()
+            let replies = Replies()
             let store = try open(disk)
             // Two partitions already have a record, in a state store with a write-ahead log.
             let order = Array(0..<Self.partitions).shuffled(using: &random)
@@ -100,7 +103,8 @@ import Testing
             let installed = replies.installed.withLock { $0 }
             #expect(isInterrupted || installed.count == Self.partitions)
             for number in order {
-                let (partition, mark) = (PartitionID(number), snapshots[number].header.mark)
+                let partition = PartitionID(number)
+                let mark = snapshots[number].header.mark
                 let end = again.logEnd(of: partition).position
                 let names = Set(
                     try again.actors(in: partition, kind: nil, limit: 9, after: nil).map(\.address))
@@ -117,7 +121,8 @@ import Testing
     @Test("Concurrent imports share the journal commit and three directory syncs")
     func concurrentImportsShareSyncs() throws {
         func operationCount(_ batches: [[Int]]) throws -> Int {
-            let (disk, replies) = (FaultyDisk(), Replies())
+            let disk = FaultyDisk()
+            let replies = Replies()
             let store = try open(disk)
             defer { store.abandon() }
             let before = disk.operationCount
@@ -132,7 +137,8 @@ import Testing
 
     @Test("D16: a failed directory sync fails every import that shares it")
     func failedDirectorySyncFailsEveryImportThatSharesIt() throws {
-        let (disk, replies) = (FaultyDisk(), Replies())
+        let disk = FaultyDisk()
+        let replies = Replies()
         let store = try open(disk)
         defer { store.abandon() }
         try install([0], in: store, replies)

@@ -13,8 +13,11 @@ struct Comparison {
 
     init(run: ProgramRun, _ found: RandomNode.Outcome, _ world: EffectRecorder, _ given: [ProgramRun.Command])
     {
-        (self.run, self.actual, expected) = (run, found, Expectation(run.program))
-        (successes, compensations) = (world.successes, world.compensations)
+        self.run = run
+        self.actual = found
+        expected = Expectation(run.program)
+        successes = world.successes
+        compensations = world.compensations
         interruptions = run.crashPoints.count + given.count { $0 == .pause || $0 == .stop }
         rewinds = found.appliedCommands.filter { !$0.targetPath.isEmpty }
         cancel = found.appliedCommands.last.flatMap { $0.targetPath.isEmpty ? $0 : nil }
@@ -95,7 +98,8 @@ struct Comparison {
     private func checkCompensations() throws {
         let counts = Dictionary(compensations.map { ($0, 1) }, uniquingKeysWith: +)
         for place in Set(expected.compensations.keys).union(counts.keys) {
-            let (count, right) = (counts[place, default: 0], expected.compensations[place] ?? 0...0)
+            let count = counts[place, default: 0]
+            let right = expected.compensations[place] ?? 0...0
             try expect(
                 right.lowerBound...right.upperBound + (right.upperBound > 0 ? interruptions : 0) ~= count,
                 "\(place) was undone \(count) times, and not \(right)")

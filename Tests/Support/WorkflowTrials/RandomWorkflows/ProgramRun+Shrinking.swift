@@ -1,7 +1,8 @@
 extension ProgramRun {
     /// Shrinks a failing scenario. Returns the smallest failing scenario found and the error that it throws.
     package func shrunk(_ problem: any Error) -> (run: ProgramRun, problem: any Error) {
-        var (smallest, problem) = (self, problem)
+        var smallest = self
+        var problem = problem
         var isSmaller = true
         while isSmaller {
             isSmaller = false

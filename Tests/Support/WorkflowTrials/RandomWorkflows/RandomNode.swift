@@ -61,7 +61,8 @@ struct RandomNode {
     private var replies = ReplyBox()
 
     init(_ run: ProgramRun, _ world: EffectRecorder) throws {
-        (self.run, self.mockService) = (run, world)
+        self.run = run
+        self.mockService = world
         kinds = try RegistryReader.kinds(of: RandomPrograms(run.program, world))
         crashesLeft = run.crashPoints[...]
         store = MemoryStore(crashAfter: crashesLeft.popFirst())
@@ -203,7 +204,8 @@ struct RandomNode {
                 continue
             }
             let json = try JSONSerialization.jsonObject(with: Data(document.bytes)) as? [String: Any] ?? [:]
-            let (state, run) = (json["state"] as? [String: Any] ?? [:], json["run"] as? [String: Any] ?? [:])
+            let state = json["state"] as? [String: Any] ?? [:]
+            let run = json["run"] as? [String: Any] ?? [:]
             if kind == "peer" {
                 outcome.calls = state["calls"] as? Int ?? 0
                 outcome.peerMessageCount = (json["queues"] as? [String: Any])?["gifts"] as? Int ?? 0

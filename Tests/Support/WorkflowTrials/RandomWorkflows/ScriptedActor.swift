@@ -150,7 +150,8 @@ struct Child: DurableActor {
     let world: EffectRecorder
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
-        let (world, place) = (world, try workflow.input ?? "")
+        let world = world
+        let place = try workflow.input ?? ""
         let result = try await workflow.step("work") { try world.attempt(place, failures: 0) }
         try await workflow.sleep("rest", for: .seconds(3))
         return result

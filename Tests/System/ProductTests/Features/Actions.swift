@@ -16,7 +16,8 @@ struct Actions: Feature {
     private var expectedValues: [Int] = []
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, bytes) = (dice.nextID(), dice.pick([0, 4_000, 9_000]))
+        let id = dice.nextID()
+        let bytes = dice.pick([0, 4_000, 9_000])
         return dice.pick([
             .append(id), .append(id), .appendAsTool(id), .appendAsync(id), .appendAndThrow(id),
             .pad(bytes: bytes),

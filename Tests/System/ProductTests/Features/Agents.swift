@@ -39,7 +39,8 @@ struct Agents: Feature {
     }
 
     func check(_ actor: TestActor) async throws {
-        let (calls, answers) = (actor.list(Self.callsList), actor.list(Self.answersList))
+        let calls = actor.list(Self.callsList)
+        let answers = actor.list(Self.answersList)
         try verify(
             Set(answers).isSubset(of: calls), "an answer contains the result of a committed tool call",
             "calls \(calls), answers \(answers)")

@@ -29,7 +29,9 @@ struct Backups: Feature {
         let actors: [String]
 
         init(of world: World, in folder: String, options: [String]) {
-            (self.folder, self.options, models) = (folder, options, world.models)
+            self.folder = folder
+            self.options = options
+            models = world.models
             actors = ActorKeys.all.filter { world.actor($0).exists && $0 != ActorKeys.child }
         }
     }
@@ -49,7 +51,8 @@ struct Backups: Feature {
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        let (world, deployment) = (actor.world, actor.deployment)
+        let world = actor.world
+        let deployment = actor.deployment
         if case .markTime = operation { return try await markTime(world) }
         guard let backup = latest, !operation.isCreate else {
             var (folder, options) = destination ?? (deployment.newPath(), [])
@@ -59,7 +62,8 @@ struct Backups: Feature {
             }
             try await world.runCLI(
                 ["backup", "create", "--to", folder, "--keep", "2"] + options, port: deployment.ports[0])
-            (latest, destination) = (Backup(of: world, in: folder, options: options), (folder, options))
+            latest = Backup(of: world, in: folder, options: options)
+            destination = (folder, options)
             return
         }
         switch operation {

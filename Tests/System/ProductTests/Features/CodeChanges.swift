@@ -44,7 +44,8 @@ struct CodeChanges: Feature {
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        let (world, services) = (actor.world, actor.deployment.services)
+        let world = actor.world
+        let services = actor.deployment.services
         switch operation {
         case .start(let id, let change, let isInFlight):
             let key = "c\(id)"

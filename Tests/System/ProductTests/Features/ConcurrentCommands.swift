@@ -10,7 +10,8 @@ struct ConcurrentCommands: Feature {
     static func randomOperation(_ dice: inout Dice) -> Operation { dice.pick([.keep, .restart, .park]) }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
-        let (world, path) = (actor.world, "/v2/actors/ticket/contested")
+        let world = actor.world
+        let path = "/v2/actors/ticket/contested"
         _ = try await world.send(.PUT, path)
         try await actor.deployment.settle()
         let run = try await world.get(path).body["run"]?["id"]?.string
@@ -20,7 +21,8 @@ struct ConcurrentCommands: Feature {
         let ports = actor.deployment.ports
         async let deletion = Self.post("delete", condition, port: ports[0])
         let other = try await Self.post("\(operation)", "", port: ports[ports.count - 1])
-        let (deleted, exists) = (try await deletion, try await world.get(path).isSuccess)
+        let deleted = try await deletion
+        let exists = try await world.get(path).isSuccess
         try verify(
             deleted.didChange != other.didChange && exists == other.didChange,
             "a deletion never overtakes an acknowledged command", "\(deleted) and \(other)")
@@ -28,7 +30,8 @@ struct ConcurrentCommands: Feature {
     }
 
     private static func post(_ command: String, _ body: String, port: Int) async throws -> Response {
-        let (wire, key) = (WireExchange(port: port), "Idempotency-Key: \(UInt64.random(in: 0...UInt64.max))")
+        let wire = WireExchange(port: port)
+        let key = "Idempotency-Key: \(UInt64.random(in: 0...UInt64.max))"
         for _ in 0..<500 {
             let reply = try await wire.send("POST ticket/contested/" + command, body, headers: [key])
             if reply.status != 503 { return Response(status: reply.status, body: try JSONValue(reply.body)) }

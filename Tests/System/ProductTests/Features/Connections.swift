@@ -40,7 +40,8 @@ struct Connections: Feature {
     }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, client) = (dice.nextID(), dice.number(0...2))
+        let id = dice.nextID()
+        let client = dice.number(0...2)
         return dice.pick([
             .join(guest: client, number: id), .join(guest: client, number: id), .leave(guest: client),
             .kick(guest: client), .announce(id), .announce(id), .whisper(id, user: user(of: client)),
@@ -54,7 +55,8 @@ struct Connections: Feature {
         case .join(let client, let number):
             guard number > lastNumber else { return }
             end(client)
-            (clients[client], lastNumber) = (ExpectedClient(number: number), number)
+            clients[client] = ExpectedClient(number: number)
+            lastNumber = number
             expectedHooks.append(number)
             let position = try await read(client, actor).position
             clients[client]?.position = position
@@ -121,14 +123,16 @@ struct Connections: Feature {
     ) async throws
         -> (notes: [Int], users: JSONValue, position: String?)
     {
-        let (number, start) = (clients[index]?.number ?? 0, clients[index]?.position)
+        let number = clients[index]?.number ?? 0
+        let start = clients[index]?.position
         var seen = (notes: [Int](), users: JSONValue.null, position: start)
         let input = #"{"number":\#(number),"parameters":[\#(index),\#(number)]}"#
         try await Self.send(.connect, input, as: index, after: start, to: actor) { part in
             guard case .value(let json, let position) = part else { return true }
             let value = try JSONValue(json.bytes)
             if value["name"]?.string == "note" { seen.notes.append(value["payload"]?.integer ?? 0) }
-            (seen.users, seen.position) = (value["users"] ?? .null, position)
+            seen.users = value["users"] ?? .null
+            seen.position = position
             return value["users"] == nil
         }
         return seen
@@ -189,7 +193,8 @@ extension Subject {
 
     /// Registers a connection. `parameters` contains the client's index and its connection number.
     func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: [Int]) {
-        (connection.user, connection.tags) = (Connections.user(of: parameters[0]), ["\(parameters[0])"])
+        connection.user = Connections.user(of: parameters[0])
+        connection.tags = ["\(parameters[0])"]
         connection.presence = parameters[1]
         turn.append(parameters[1], to: Connections.name)
     }

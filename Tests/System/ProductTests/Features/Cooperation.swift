@@ -130,9 +130,8 @@ struct Cooperation: Feature {
 
     func check(_ actor: TestActor) async throws {
         guard isInUse else { return }
-        let (complaint, notepad) = (
-            try await actor.world.get(Self.path), try await actor.world.get(Self.notepadPath)
-        )
+        let complaint = try await actor.world.get(Self.path)
+        let notepad = try await actor.world.get(Self.notepadPath)
         let events: Int? = complaint.isSuccess ? complaint.body["queues"]?["mail"]?.integer ?? 0 : nil
         try verify(events == model?.eventCount, "an actor expires only without unread events", "\(complaint)")
         try verify(

@@ -20,7 +20,8 @@ struct Crashes: Feature {
     static var closingOperations: [Operation] { [.crashAll] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (node, delay) = (dice.number(0...2), dice.number(0...6_000))
+        let node = dice.number(0...2)
+        let delay = dice.number(0...6_000)
         return dice.pick([
             .crashAll, .restartGracefully(node: node), .failOver(node: node), .failOver(node: node),
             .crashDuringNextRequest(afterMicroseconds: delay),

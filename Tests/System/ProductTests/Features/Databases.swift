@@ -17,7 +17,8 @@ struct Databases: Feature {
     static var closingOperations: [Operation] { [.read] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, bytes) = (dice.nextID(), dice.pick([10, 5_000, 40_000]))
+        let id = dice.nextID()
+        let bytes = dice.pick([10, 5_000, 40_000])
         return dice.pick([
             .insert(id, bytes: bytes), .insert(id, bytes: 1), .insertAndThrow(id), .insertAsOperator(id),
             .deleteMultiples(of: 3), .read, .read,

@@ -12,7 +12,8 @@ struct Deployments: Feature {
     static func randomOperation(_ dice: inout Dice) -> Operation { .deployAndRollBack }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        let (world, deployment) = (actor.world, actor.deployment)
+        let world = actor.world
+        let deployment = actor.deployment
         let workers = ActorKeys.workers.map(world.actor).filter(\.exists)
         guard completedDeploys < 2, workers.allSatisfy(\.isWaitingForJob),
             workers.contains(where: { !$0.list(Queues.name).isEmpty })

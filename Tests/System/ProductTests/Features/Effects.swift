@@ -108,7 +108,8 @@ struct Effects: Feature {
     }
 
     private func checkHistory(contains effects: [MockServices.Effect], _ actor: TestActor) async throws {
-        var (missing, history) = (effects, "")
+        var missing = effects
+        var history = ""
         // Skip the finished calls of a paged fan-out, which deletes each finished page from the history.
         missing.removeAll { $0.outcome != .inFlight && $0.path.contains("/paged/") }
         for isPrevious in [false, true] where !missing.isEmpty {
@@ -140,7 +141,8 @@ struct Effects: Feature {
             let repeated = actor.effects.last { $0.offset >= effectCount && known.contains($0.element.key) }
             if let repeated { resetIndices.append(repeated.offset + 1) }
         }
-        (firstEffectIndex, cancellation) = (effectCount, nil)
+        firstEffectIndex = effectCount
+        cancellation = nil
         resetIndices.append(effectCount)
     }
 
@@ -152,7 +154,8 @@ struct Effects: Feature {
         if resetIndices != backup.resetIndices || actor.model(of: Approvals.self).isUsed {
             resetIndices.append(firstEffectIndex)
         }
-        (interruptedCalls, cancellation) = ([], backup.cancellation)
+        interruptedCalls = []
+        cancellation = backup.cancellation
     }
 }
 

@@ -39,7 +39,8 @@ struct Expiry: Feature {
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        let (world, deployment) = (actor.world, actor.deployment)
+        let world = actor.world
+        let deployment = actor.deployment
         let now = deployment.clock.reading().wall
         isInUse = true
         switch operation {

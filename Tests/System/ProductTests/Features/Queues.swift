@@ -31,7 +31,8 @@ struct Queues: Feature {
     static var targets: [String] { ActorKeys.workers }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, seconds) = (dice.nextID(), dice.number(1...100))
+        let id = dice.nextID()
+        let seconds = dice.number(1...100)
         return dice.pick([
             .send(id), .send(id), .send(id), .sendWithPriority(id), .sendDelayed(id, seconds: seconds),
             .sendFromActor(id, to: ""), .sendSleeping(id, seconds: seconds),
@@ -40,7 +41,8 @@ struct Queues: Feature {
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        var (options, due) = ("", actor.deployment.now)
+        var options = ""
+        var due = actor.deployment.now
         switch operation {
         case .send, .sendSleeping: break
         case .sendWithPriority: options = #","priority":5"#
@@ -87,9 +89,8 @@ struct Queues: Feature {
     }
 
     private static func postEvent(_ event: Int, _ call: Call, to actor: TestActor) async throws {
-        let (body, scheme) = (
-            try call.json, SignatureScheme(.header(name: "Signature", prefix: ""), secrets: ["secret"])
-        )
+        let body = try call.json
+        let scheme = SignatureScheme(.header(name: "Signature", prefix: ""), secrets: ["secret"])
         let response = try await actor.world.send(
             .POST, "/webhooks/subject/jobs?key=\(actor.key)&event=\(event)", body, token: "none",
             headers: scheme.headers(signing: Array(body.utf8), now: 0).map { ($0.name, $0.value) })
@@ -123,7 +124,9 @@ struct Queues: Feature {
         case .parentRepeated: break
         case .rewound: repeatableIDs = sentIDs
         case .restarted: (deadlineByMessage, repeatableIDs, mayHaveEnded) = ([:], sentIDs, false)
-        case .cancelled: (deadlineByMessage, mayHaveEnded) = ([:], true)
+        case .cancelled:
+            deadlineByMessage = [:]
+            mayHaveEnded = true
         }
     }
 

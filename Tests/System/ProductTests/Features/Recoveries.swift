@@ -13,7 +13,8 @@ struct Recoveries: Feature {
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        let (world, deployment) = (actor.world, actor.deployment)
+        let world = actor.world
+        let deployment = actor.deployment
         guard case .loseMajority(let survivor) = operation, deployment.isCluster, !world.isReference,
             !hasRecovered
         else { return }

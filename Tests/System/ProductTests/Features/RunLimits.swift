@@ -31,7 +31,8 @@ struct RunLimits: Feature {
 
     func perform(_ operation: Operation, on target: TestActor) async throws {
         guard case .run(let limit, let isAbove) = operation else { return }
-        let (actor, deployment) = (target.world.actor("large"), target.deployment)
+        let actor = target.world.actor("large")
+        let deployment = target.deployment
         deployment.services.set(isAbove ? .rejecting : .normal, for: Self.oversizeService)
         try await actor.create(Self.self, operation)
         if limit == .reply {

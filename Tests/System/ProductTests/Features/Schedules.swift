@@ -27,7 +27,8 @@ struct Schedules: Feature {
     private var firedTimes: [Int] = []
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (name, seconds) = (dice.pick(["x", "y", "z"]), dice.number(1...200))
+        let name = dice.pick(["x", "y", "z"])
+        let seconds = dice.number(1...200)
         return dice.pick([
             .once(name: name, afterSeconds: seconds), .once(name: name, afterSeconds: seconds),
             .every(name: name, seconds: 90 + seconds), .declareAtWake, .cancel(name: name),

@@ -77,7 +77,8 @@ struct StepLimits: Feature {
         let limit = limits.first { $0["key"]?.string == key }
         let outerSlots = limits.first { $0["key"]?.string == "\(key)/outer" }?["used"]?.integer ?? 0
         let running = Self.runningAttempts(of: actor)
-        let (used, waiting) = (limit?["used"]?.integer ?? 0, limit?["waiting"]?.integer ?? 0)
+        let used = limit?["used"]?.integer ?? 0
+        let waiting = limit?["waiting"]?.integer ?? 0
         let detail = "\(running) attempts run; \(limit ?? .null); \(actor.runSummary)"
         try verify(used == running, "used slots equal running holders", detail)
         try verify(

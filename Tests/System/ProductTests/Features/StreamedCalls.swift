@@ -42,7 +42,8 @@ struct StreamedCalls: Feature {
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int {
         guard case .fetch(let id, let isCut) = operation else { return 0 }
-        let (bytes, retry) = (Array("job \(id)".utf8), RetryPolicy(retries: 1_000, initial: .zero))
+        let bytes = Array("job \(id)".utf8)
+        let retry = RetryPolicy(retries: 1_000, initial: .zero)
         try await workflow.step("deliver", retry: retry, timeout: nil) { (attempt: StepAttempt) -> [String] in
             var events: [String] = []
             for try await event in try await EventService.open(bytes, isCut: isCut && attempt.number == 1)

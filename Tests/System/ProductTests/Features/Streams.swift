@@ -83,7 +83,8 @@ struct Streams: Feature {
         try verify(
             all.isEmpty || !actor.hasEnded || contents.end != nil, "the end of a run ends its streams",
             "\(Self.text(all)); \(actor.runSummary)")
-        (receivedEntries, appendedValues) = (all, [])
+        receivedEntries = all
+        appendedValues = []
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {

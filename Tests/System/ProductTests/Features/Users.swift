@@ -43,7 +43,8 @@ struct Users: Feature {
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard case .call(let user) = operation, actor.acceptsActions else { return }
-        let (token, world) = (try Self.token(for: user), actor.world)
+        let token = try Self.token(for: user)
+        let world = actor.world
         let call = try Call(Self.self, operation).json
         let response = try await world.send(.POST, actor.path + "/actions/perform", call, token: token)
         try verify(response.isSuccess, "a turn sees the user's subject and claims", "\(response)")

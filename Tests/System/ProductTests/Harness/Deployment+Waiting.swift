@@ -17,10 +17,13 @@ extension Deployment {
     /// Waits until all partitions are served and every run waits for a timer, a message or a hanging service.
     func settle() async throws {
         let deadline = ContinuousClock.now + Self.timeout
-        var (last, rounds, idleRounds) = (HostActivity(), 0, 0)
+        var last = HostActivity()
+        var rounds = 0
+        var idleRounds = 0
         while idleRounds < 2 {
             if let failure { throw Violation("a node keeps running", failure) }
-            var (activity, served) = (HostActivity(), 0)
+            var activity = HostActivity()
+            var served = 0
             for host in hosts {
                 host.clockDidAdvance()
                 activity.add(await host.activity())
@@ -47,10 +50,12 @@ extension Deployment {
 
     /// Advances the virtual time in fixed steps, so that all runs of a script see the same times.
     func advance(by duration: Duration) async throws {
-        var (remaining, step) = (duration, Hibernation.idleTimeout * 2)
+        var remaining = duration
+        var step = Hibernation.idleTimeout * 2
         while remaining > .zero {
             clock.advance(by: min(step, remaining))
-            (remaining, step) = (remaining - step, .seconds(60))
+            remaining = remaining - step
+            step = .seconds(60)
             try await settle()
         }
     }
@@ -75,7 +80,8 @@ extension Deployment {
         let deadline = ContinuousClock.now + Self.timeout
         while true {
             if let failure { throw Violation("a node keeps running", failure) }
-            var (readyNodes, body) = (0, [UInt8]())
+            var readyNodes = 0
+            var body = [UInt8]()
             for port in ports {
                 let caller = HTTPCaller(host: "127.0.0.1", port: port, token: Self.operatorToken)
                 body = (try? await caller.send(.GET, "/cluster/partitions"))?.body ?? []

@@ -70,7 +70,8 @@ final class Deployment {
         let isInMemory = FileManager.default.isWritableFile(atPath: "/dev/shm") && Self.hasRoomInMemory
         folder = (isInMemory ? "/dev/shm/" : NSTemporaryDirectory()) + "apus-product-\(UUID())"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-        (shippingFolder, backupKeyFile) = (folder + "/shipped", folder + "/backup.key")
+        shippingFolder = folder + "/shipped"
+        backupKeyFile = folder + "/backup.key"
         try Self.operatorToken.write(toFile: backupKeyFile, atomically: false, encoding: .utf8)
         slots = try (0..<nodes).map { _ in
             Slot(directory: newPath(), port: try FreePorts.take(), meshPort: try FreePorts.take())
@@ -190,7 +191,8 @@ final class Deployment {
         configuration.gateway.tlsListener = .init(
             host: "127.0.0.1", port: 0,
             certificate: try ServerCertificate(chain: identity.file, key: identity.keyFile))
-        (configuration.settings.tracer, configuration.gateway.tracer) = (slot.tracer, slot.tracer)
+        configuration.settings.tracer = slot.tracer
+        configuration.gateway.tracer = slot.tracer
         configuration.diskReserveBytes = diskReserveBytes
         if registry == nil { configuration.mcpKinds = ["subject"] }
         configuration.formatVersion = formatVersion

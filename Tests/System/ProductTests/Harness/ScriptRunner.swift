@@ -130,7 +130,8 @@ struct ScriptRunner {
         let family = [ActorKeys.parent, ActorKeys.child]
         let named = family.contains(line.target) ? family : [line.target]
         for key in script.actors where !named.contains(key) && line.target != ActorKeys.deployment {
-            let (before, after) = (observations.last?.actors[key], observation.actors[key])
+            let before = observations.last?.actors[key]
+            let after = observation.actors[key]
             try verify(
                 before == after, "an operation changes only the actor that it names",
                 "\(key) was \(before ?? "absent") and is \(after ?? "absent")")

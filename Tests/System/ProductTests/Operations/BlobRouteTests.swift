@@ -47,7 +47,8 @@ struct BlobRouteTests {
 
     private func checkRanges() async throws {
         let path = try await upload("0123456789")
-        let (tag, whole) = ("\"\(path.suffix(32))\"", "200 - 0123456789")
+        let tag = "\"\(path.suffix(32))\""
+        let whole = "200 - 0123456789"
         let cases: [String: String] = [
             "Range: bytes=2-4": "206 bytes 2-4/10 234", "Range: bytes=-2": "206 bytes 8-9/10 89",
             "Range: bytes=9-99999999999999999999": "206 bytes 9-9/10 9",
@@ -97,9 +98,8 @@ struct BlobRouteTests {
             ("upload", token, [201, 403, 403, 403]), ("download", token, [403, 200, 200, 403]),
             ("a", "x", [401, 401, 401, 401]),
         ] {
-            let (path, user) = (
-                try await upload("x", to: "\(key)/blobs"), WireExchange(port: wire.port, token: secret)
-            )
+            let path = try await upload("x", to: "\(key)/blobs")
+            let user = WireExchange(port: wire.port, token: secret)
             var statuses: [Int] = []
             for line in [
                 "POST album/\(key)/blobs", "GET \(path)", "POST album/\(key)/actions/apus:blob-read",
@@ -112,17 +112,20 @@ struct BlobRouteTests {
     }
 
     private func checkRetryAndRestore() async throws {
-        let (text, key) = (String(repeating: "1234567", count: 160_000), "Idempotency-Key: 1")
+        let text = String(repeating: "1234567", count: 160_000)
+        let key = "Idempotency-Key: 1"
         let path = try await upload(text, to: "b/blobs", key)
         #expect(try await upload(text, to: "b/blobs", key) == path)
         #expect(try await upload("other", to: "b/blobs", key) != path)
         #expect(Payload(try await wire.send("GET album/b/blobs").body)["blobs"]?.elements?.count == 2)
-        let (host, address) = (deployment.hosts[0], try #require(ActorAddress(path: "album/b")))
+        let host = deployment.hosts[0]
+        let address = try #require(ActorAddress(path: "album/b"))
         let partition = host.ring.partition(of: address)
         let id = try #require(try host.store.actor(at: address, in: partition)).id
         #expect(try host.store.items(of: id, in: partition, space: .blobChunk).count == 6)
 
-        let (world, folder) = (World(deployment, isReference: false), deployment.newPath())
+        let world = World(deployment, isReference: false)
+        let folder = deployment.newPath()
         try await world.runCLI(["backup", "create", "--to", folder], port: wire.port)
         _ = try await wire.send("DELETE album/b")
         #expect(try await wire.send("GET \(path)").status == 404)

@@ -12,7 +12,8 @@ struct CommandTests {
         format: FormatVersion = .current, _ body: (World) async throws -> Void
     ) async throws {
         let deployment = try Deployment(nodes: 1, idleTimeout: .seconds(10))
-        (deployment.registry, deployment.formatVersion) = (Workshop(), format)
+        deployment.registry = Workshop()
+        deployment.formatVersion = format
         do {
             try await deployment.bootstrap()
             try await body(World(deployment, isReference: false))

@@ -54,7 +54,8 @@ struct OperationTests {
     private func check(
         _ path: OperationPath, _ tokens: (allowed: String, denied: String)
     ) async throws -> [String] {
-        let (definition, example) = (path.definition, Payload(path.definition.example ?? "null"))
+        let definition = path.definition
+        let example = Payload(path.definition.example ?? "null")
         let name = Comment(rawValue: definition.name)
         var outcomes = [try await path.send(example, tokens.denied)]
         #expect(outcomes[0].hasPrefix("error forbidden"), name)
@@ -101,7 +102,8 @@ private struct OperationPath {
         _ definition: OperationDefinition, _ key: String, isForwarded: Bool, isHTTP: Bool,
         _ deployment: Deployment
     ) async throws {
-        (self.definition, self.isHTTP) = (definition, isHTTP)
+        self.definition = definition
+        self.isHTTP = isHTTP
         address = try #require(ActorAddress(path: "piece/" + key))
         for (host, port) in zip(deployment.hosts, deployment.ports) {
             let isOwner = await host.servedPartitions().contains(host.ring.partition(of: address))

@@ -51,7 +51,8 @@ private struct Checks {
     let probe: RadioProbe
 
     init(_ deployment: Deployment, port: Int, token: String, probe: RadioProbe) throws {
-        (self.deployment, self.probe) = (deployment, probe)
+        self.deployment = deployment
+        self.probe = probe
         var configuration = ClientConfiguration()
         configuration.accessToken = token
         // With one connection, the client cannot bypass the node's forwarding.
@@ -77,7 +78,8 @@ private struct Checks {
 
     /// Waits until the producers have stopped yielding, and returns the number of values that they yielded.
     private func awaitStall() async throws -> Int {
-        var (last, stableRounds) = (0, 0)
+        var last = 0
+        var stableRounds = 0
         while stableRounds < 5, last < 2_000 {
             try await Task.sleep(for: .milliseconds(10))
             let count = probe.yieldedCount.load(ordering: .relaxed)
@@ -214,7 +216,8 @@ private struct Checks {
     func checkFailover() async throws {
         // In a cluster, choose an actor that the client's node does not own, so that this node survives and
         // resumes the stream.
-        var (key, owner) = ("failover", 0)
+        var key = "failover"
+        var owner = 0
         while deployment.isCluster, owner == 0 {
             key += "x"
             let partition = deployment.hosts[0].ring.partition(of: client.radio(key).address)

@@ -38,7 +38,8 @@ struct CommandHelp: Decodable {
 
     /// The command's detailed help text as lines of Markdown. Indented lines become code blocks.
     var discussionLines: [String] {
-        var (lines, isCode) = ([String](), false)
+        var lines = [String]()
+        var isCode = false
         for line in (discussion ?? "").split(separator: "\n") {
             let isCommand = line.hasPrefix("apus ")
             if (line.hasPrefix("  ") || isCommand) != isCode {
@@ -63,7 +64,8 @@ struct CommandHelp: Decodable {
 extension CommandHelp.Argument {
     /// The argument as it is typed, such as `--limit <limit>`.
     var synopsis: String {
-        let (name, value) = (preferredName?.name ?? "", "<\(valueName ?? "")>")
+        let name = preferredName?.name ?? ""
+        let value = "<\(valueName ?? "")>"
         return switch kind {
         case "positional": isRepeating ? "`\(value) ...`" : "`\(value)`"
         case "flag": "`--\(name)`"
@@ -74,7 +76,8 @@ extension CommandHelp.Argument {
     /// The synopsis, the default value and the description, as a table row.
     var row: [String] {
         let hasDefault = kind != "flag" && defaultValue?.isEmpty == false
-        var (text, fallback) = (abstract ?? "", hasDefault ? "`\(defaultValue ?? "")`" : "")
+        var text = abstract ?? ""
+        var fallback = hasDefault ? "`\(defaultValue ?? "")`" : ""
         // A default that is computed at run time appears only in the help text, so extract it from there.
         if let stated = text.firstMatch(of: /\s\(default: ([^)]*)\)/) {
             fallback = CommandHelp.markdown(String(stated.1))

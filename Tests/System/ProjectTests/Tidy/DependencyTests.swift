@@ -16,7 +16,8 @@ struct DependencyTests {
         if !withTraits {
             package.replace(/optional\("\w+", trait: "\w+"\)/, with: "")
         }
-        var (found, pending) = (Set(roots), roots)
+        var found = Set(roots)
+        var pending = roots
         // Match each target declaration. It is indented by 8 spaces, and its dependency list ends at the
         // first `]`.
         let targetPattern =

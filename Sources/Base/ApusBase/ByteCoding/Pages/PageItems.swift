@@ -14,7 +14,8 @@ package final class PageItems: PageStore {
     init(read: @escaping (_ id: [UInt8]) throws -> [UInt8]?) throws {
         self.read = read
         storedCount = try Self.decodePageCount(read(Self.countID))
-        (count, lowestPageCount) = (storedCount, storedCount)
+        count = storedCount
+        lowestPageCount = storedCount
     }
 
     package static let countID: [UInt8] = TurnOperation.itemID(0)

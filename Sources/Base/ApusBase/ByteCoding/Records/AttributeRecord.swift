@@ -9,7 +9,9 @@ package struct AttributeRecord: Hashable, Sendable {
         package var values: [AttributeValue]
 
         package init(name: String, isList: Bool, values: [AttributeValue]) {
-            (self.name, self.isList, self.values) = (name, isList, values)
+            self.name = name
+            self.isList = isList
+            self.values = values
         }
     }
 
@@ -21,7 +23,8 @@ package struct AttributeRecord: Hashable, Sendable {
     package var attributes: [Attribute]
 
     package init(signature: UInt64, attributes: [Attribute]) {
-        (self.signature, self.attributes) = (signature, attributes)
+        self.signature = signature
+        self.attributes = attributes
     }
 
     package subscript(name: String) -> [AttributeValue] { attributes.first { $0.name == name }?.values ?? [] }
@@ -70,7 +73,10 @@ package struct AttributeSchema: Hashable, Sendable {
 
         package init(name: String, type: AttributeType, isList: Bool, version: Int, isClamped: Bool = false) {
             self.isClamped = isClamped
-            (self.name, self.type, self.isList, self.version) = (name, type, isList, version)
+            self.name = name
+            self.type = type
+            self.isList = isList
+            self.version = version
         }
     }
 

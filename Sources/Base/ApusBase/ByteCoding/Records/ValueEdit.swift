@@ -73,7 +73,8 @@ extension ValueEdit {
         _ matches: [Match], _ old: UnsafeRawBufferPointer, _ new: UnsafeRawBufferPointer,
         to writer: inout ByteWriter, limit: Int
     ) -> Bool {
-        var (oldEnd, newEnd) = (0, 0)
+        var oldEnd = 0
+        var newEnd = 0
         for match in matches + [Match(oldOffset: old.count, newOffset: new.count, count: 0)] {
             if match.count == 0, match.newOffset == newEnd { break }
             let own = UnsafeRawBufferPointer(rebasing: new[newEnd..<match.newOffset])
@@ -81,7 +82,8 @@ extension ValueEdit {
             writer.blob(own)
             writer.varint(match.oldOffset - oldEnd)
             writer.varint(match.count)
-            (oldEnd, newEnd) = (match.oldOffset + match.count, match.newOffset + match.count)
+            oldEnd = match.oldOffset + match.count
+            newEnd = match.newOffset + match.count
         }
         return writer.count <= limit
     }
@@ -131,7 +133,8 @@ extension ValueEdit {
             return equalCount(old, found, new, place, limit: limit)
         }
         var matches: [Match] = []
-        var (oldEnd, newEnd) = (oldRange.lowerBound, newRange.lowerBound)
+        var oldEnd = oldRange.lowerBound
+        var newEnd = newRange.lowerBound
         var place = newEnd
         while place + blockBytes <= newRange.upperBound {
             // First look for the block at the same relative offset in the old value. If it is not there, look
@@ -158,7 +161,8 @@ extension ValueEdit {
                 continue
             }
             matches.append(Match(oldOffset: found - before, newOffset: place - before, count: count + before))
-            (oldEnd, newEnd) = (found + count, place + count)
+            oldEnd = found + count
+            newEnd = place + count
             place = newEnd
         }
         return matches

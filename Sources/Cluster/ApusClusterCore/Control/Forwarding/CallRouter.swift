@@ -56,7 +56,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     /// `timeout` is how long a call waits for a partition that has no owner or does not respond. `waitingMax`
     /// is the maximum number of calls that may wait for an owner.
     package init(me: NodeID, timeout: Duration = .seconds(10), waitingMax: Int = 16_384) {
-        (self.localNode, self.timeout, self.waitingMax) = (me, timeout, waitingMax)
+        self.localNode = me
+        self.timeout = timeout
+        self.waitingMax = waitingMax
     }
 
     package var waitingCount: Int { waitingCalls.count }

@@ -33,7 +33,9 @@ package struct PeerCallTable<Caller> {
     package init(
         seed: UInt64, outgoingMax: Int = 16_384, incomingMax: Int = 32_768, connectionsMax: Int = 131_072
     ) {
-        (self.outgoingMax, self.incomingMax, self.connectionsMax) = (outgoingMax, incomingMax, connectionsMax)
+        self.outgoingMax = outgoingMax
+        self.incomingMax = incomingMax
+        self.connectionsMax = connectionsMax
         lastID = seed << 24
     }
 

@@ -92,14 +92,18 @@ final class CapturedPages {
         if let spool { return spool }
         let made = PageSpool(try ScratchFile(in: directory))
         for (page, bytes) in dirtyPages { try made.write(page, bytes) }
-        (spool, dirtyPages) = (made, [:])
+        spool = made
+        dirtyPages = [:]
         return made
     }
 
     /// Replaces the whole database with `pages` in the current transaction. The pages must be consecutive,
     /// starting at page 1.
     func replace(with pages: PageSpool) {
-        (spool, dirtyPages, lowestPageCount, pendingPageCount) = (pages, [:], 0, UInt32(pages.count))
+        spool = pages
+        dirtyPages = [:]
+        lowestPageCount = 0
+        pendingPageCount = UInt32(pages.count)
     }
 
     func truncate(to count: UInt32) {

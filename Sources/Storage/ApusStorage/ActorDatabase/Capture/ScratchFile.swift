@@ -11,7 +11,8 @@ final class ScratchFile {
         var opened: Int32 = -1
         let code = apus_scratch_open(directory, &opened)
         guard code == 0 else { throw Self.error(code, in: directory) }
-        (descriptor, self.directory) = (opened, directory)
+        descriptor = opened
+        self.directory = directory
     }
 
     deinit { apus_scratch_close(descriptor) }
@@ -23,7 +24,8 @@ final class ScratchFile {
     }
 
     func read(_ count: Int, at offset: Int) throws(DatabaseError) -> [UInt8] {
-        var (bytes, isShort) = ([UInt8](repeating: 0, count: count), Int32(0))
+        var bytes = [UInt8](repeating: 0, count: count)
+        var isShort = Int32(0)
         try check(apus_scratch_read(descriptor, &bytes, count, Int64(offset), &isShort))
         return bytes
     }

@@ -49,7 +49,8 @@ final class DatabaseConnection {
 
         /// Compares bytes, as SQLite does. Swift considers "é" equal to "e" with a combining accent.
         static func == (left: Self, right: Self) -> Bool {
-            var (one, other) = (left.sql, right.sql)
+            var one = left.sql
+            var other = right.sql
             return left.isPrivileged == right.isPrivileged
                 && one.withUTF8 { one in other.withUTF8 { one.elementsEqual($0) } }
         }

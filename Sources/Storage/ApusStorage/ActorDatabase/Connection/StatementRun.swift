@@ -91,7 +91,8 @@ struct StatementRun {
     ) throws(DatabaseError) -> Int64 {
         let handle = connection.handle
         let changesBefore = sqlite3_total_changes64(handle)
-        let (collector, rowsBefore) = (script?.collectsRows == true ? script : nil, rowCount)
+        let collector = script?.collectsRows == true ? script : nil
+        let rowsBefore = rowCount
         sqlite3_set_last_insert_rowid(handle, 0)
         while true {
             let code = sqlite3_step(statement.handle)
@@ -156,7 +157,8 @@ struct StatementRun {
     /// Sets a missing error offset to the start of the failed statement, unless it is the first statement.
     private func addingOffset(_ error: DatabaseError, at start: Int) -> DatabaseError {
         guard start > 0, error.offset == nil, error.statement != nil else { return error }
-        var (tokens, located) = (SQLTokens(sql.text.utf8.dropFirst(start)), error)
+        var tokens = SQLTokens(sql.text.utf8.dropFirst(start))
+        var located = error
         located.offset = start + (tokens.next()?.startIndex ?? 0)
         return located
     }

@@ -9,7 +9,9 @@ struct ScriptRunner {
     private var needsForeignKeyCheck = false
 
     init(on connection: DatabaseConnection, access: ActorDatabase.Access, isMigration: Bool) {
-        (self.connection, self.access, self.isMigration) = (connection, access, isMigration)
+        self.connection = connection
+        self.access = access
+        self.isMigration = isMigration
     }
 
     /// Runs a script. Foreign keys are enforced, except during `DROP TABLE` or if the script disables them.

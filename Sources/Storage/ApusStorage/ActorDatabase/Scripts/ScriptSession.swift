@@ -46,7 +46,8 @@ final class ScriptSession {
             throw DatabaseError(.statement, "the script has a BEGIN without a COMMIT; it may be truncated")
         }
         if access == .write {
-            (result.changedRows, result.lastRowId) = (changes.changedRows, changes.lastRowID)
+            result.changedRows = changes.changedRows
+            result.lastRowId = changes.lastRowID
         }
     }
 
@@ -73,11 +74,14 @@ final class ScriptSession {
             connection.enforceForeignKeys(enforcesForeignKeys)
         // Require a final foreign key check, because turning `defer_foreign_keys` off discards pending
         // violations.
-        case .temporarySetting: (hasSettings, needsForeignKeyCheck) = (true, true)
+        case .temporarySetting:
+            hasSettings = true
+            needsForeignKeyCheck = true
         case .tuning: break
         case .dropTable(let name):
             guard try isReferenced(name) else { return }
-            (hasDroppedParent, needsForeignKeyCheck) = (true, true)
+            hasDroppedParent = true
+            needsForeignKeyCheck = true
             connection.enforceForeignKeys(false)
         }
     }

@@ -25,7 +25,8 @@ package struct StagingCleanup: Sendable {
     /// Returns the operations of the next cleanup record, or nil if cleanup is complete. The last record
     /// deletes the marker.
     package mutating func nextRecord(pagesMax: Int, read: PageReader) throws -> [TurnOperation]? {
-        var (operations, pages) = ([TurnOperation](), 0)
+        var operations = [TurnOperation]()
+        var pages = 0
         while pages < pagesMax, let range = Self.take(pagesMax, from: &shadowedPages) {
             let from = PageItems.id(of: StagingMarker.shadowBase + range.lowerBound)
             let through = PageItems.id(of: StagingMarker.shadowBase + range.upperBound)
@@ -42,7 +43,8 @@ package struct StagingCleanup: Sendable {
         // Delete surplus pages in batches, because one large deletion would block the state store for
         // seconds.
         if let range = Self.take(pagesMax, from: &surplusPages) {
-            let (from, through) = (PageItems.id(of: range.lowerBound), PageItems.id(of: range.upperBound))
+            let from = PageItems.id(of: range.lowerBound)
+            let through = PageItems.id(of: range.upperBound)
             return [.deleteRange(.page, from: from, through: through)]
         }
         defer { isFinished = true }

@@ -24,7 +24,9 @@ package struct StagingMarker: Hashable, Sendable {
     package let newPageCount: UInt32
 
     package init(isCommitted: Bool, pagesBefore: UInt32, pagesAfter: UInt32) {
-        (self.isCommitted, self.oldPageCount, self.newPageCount) = (isCommitted, pagesBefore, pagesAfter)
+        self.isCommitted = isCommitted
+        self.oldPageCount = pagesBefore
+        self.newPageCount = pagesAfter
     }
 
     /// Encodes the marker in version 1: the commit flag and both page counts, padded with zeros to the size

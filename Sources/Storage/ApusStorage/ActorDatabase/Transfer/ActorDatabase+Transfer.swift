@@ -35,9 +35,8 @@ extension ActorDatabase {
     ) throws(DatabaseError) -> DatabaseDocuments.Chunk {
         let pages = try loadedPages()
         let snapshot = pages.snapshots.first { $0.version == place.version }
-        let (version, pageCount) = (
-            snapshot?.version ?? pages.version, snapshot?.pageCount ?? pages.pageCount
-        )
+        let version = snapshot?.version ?? pages.version
+        let pageCount = snapshot?.pageCount ?? pages.pageCount
         let size = Int(pageCount) * PageDelta.pageBytes
         if let wanted = place.version, wanted != version {
             return DatabaseDocuments.Chunk(offset: place.offset, size: size, version: version, bytes: [])
@@ -80,7 +79,8 @@ extension ActorDatabase {
             throw rejectedUpload.error
         }
         if piece.offset == 0 {
-            (upload, rejectedUpload) = (nil, nil)
+            upload = nil
+            rejectedUpload = nil
             upload = try DatabaseUpload(
                 version: piece.version, size: piece.size, limits: limits, scratchDirectory: scratchDirectory)
         }

@@ -18,7 +18,8 @@ final class DatabaseUpload {
             throw DatabaseError(
                 .limit, "the file has \(size) bytes, but a database is limited to \(limits.databaseBytesMax)")
         }
-        (self.version, self.size) = (version, size)
+        self.version = version
+        self.size = size
         file = try ScratchFile(in: scratchDirectory)
         // Require twice the size, because the temporary file and the stored pages exist at the same time.
         try file.requireSpace(for: 2 * size)

@@ -9,7 +9,8 @@ final class ExportSnapshot {
     private let savedPages: PageSpool
 
     init(version: String, pageCount: UInt32, scratchDirectory: String) throws(DatabaseError) {
-        (self.version, self.pageCount) = (version, pageCount)
+        self.version = version
+        self.pageCount = pageCount
         savedPages = PageSpool(try ScratchFile(in: scratchDirectory))
     }
 

@@ -22,7 +22,9 @@ package struct ActorImage: Hashable, Sendable {
         package var body: [UInt8]
 
         package init(_ space: ItemSpace, id: [UInt8], body: [UInt8]) {
-            (self.space, self.id, self.body) = (space, id, body)
+            self.space = space
+            self.id = id
+            self.body = body
         }
     }
 
@@ -69,7 +71,8 @@ package struct ActorImage: Hashable, Sendable {
 
     /// Splits the image into chunks: first the head, then the items in chunks of about 1 MiB.
     package var chunks: [ActorImage] {
-        var (pieces, bytes) = ([ActorImage()], Self.chunkBytes)
+        var pieces = [ActorImage()]
+        var bytes = Self.chunkBytes
         pieces[0].head = head
         for item in items {
             let count = item.id.count + item.body.count
@@ -102,7 +105,8 @@ package struct ActorImage: Hashable, Sendable {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActorImage {
-        var (reader, image) = (ByteReader(bytes), ActorImage())
+        var reader = ByteReader(bytes)
+        var image = ActorImage()
         try reader.checkVersion(of: "actor image", newest: version)
         image.isLast = try reader.bool()
         image.head = try reader.optional { reader throws(WireError) in

@@ -36,7 +36,10 @@ package struct DeployCheck: Codable, Sendable {
     /// The number of actors in `incompatibleCount` whose findings are all undecided.
     package private(set) var undecidedCount: Int?
 
-    package init(cluster: String, kinds: [String]) { (self.cluster, self.kinds) = (cluster, kinds) }
+    package init(cluster: String, kinds: [String]) {
+        self.cluster = cluster
+        self.kinds = kinds
+    }
 
     package var hasPassed: Bool { problems.isEmpty && ignoredDeclarations.isEmpty }
 

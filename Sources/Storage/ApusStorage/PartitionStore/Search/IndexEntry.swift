@@ -13,8 +13,11 @@ package struct IndexEntry: Hashable, Sendable {
     package init(
         id: ActorID, address: ActorAddress, createdAt: UInt64, run: RunFacts, attributes: AttributeRecord?
     ) {
-        (self.id, self.address, self.createdAt) = (id, address, createdAt)
-        (self.run, self.attributes) = (run, attributes)
+        self.id = id
+        self.address = address
+        self.createdAt = createdAt
+        self.run = run
+        self.attributes = attributes
     }
 
     /// Creates the entry for a stored actor. Returns nil if the actor was destroyed or its run cannot be

@@ -49,7 +49,9 @@ package struct IndexRange: Hashable, Sendable {
     package private(set) var upper = IndexRange.end
 
     private init(_ field: Field, _ kind: String, _ qualifier: [UInt8] = [], hasValue: Bool = false) {
-        (self.field, self.kind, self.hasValue) = (field, kind, hasValue)
+        self.field = field
+        self.kind = kind
+        self.hasValue = hasValue
         var writer = ByteWriter(capacity: kind.utf8.count + qualifier.count + 2)
         writer.byte(field.rawValue)
         writer.raw(kind.utf8)
@@ -116,5 +118,8 @@ package struct Posting: Hashable, Sendable {
     package var suffix: [UInt8]
     package var actor: ActorID
 
-    package init(suffix: [UInt8], actor: ActorID) { (self.suffix, self.actor) = (suffix, actor) }
+    package init(suffix: [UInt8], actor: ActorID) {
+        self.suffix = suffix
+        self.actor = actor
+    }
 }

@@ -175,9 +175,8 @@ struct SearchTable {
     /// key.
     func write(deleting old: [[UInt8]], inserting new: [(term: [UInt8], actor: ActorID)]) throws(SQLiteError)
     {
-        let (delete, insert) = (
-            try connection.statement(Self.deleteSQL), try connection.statement(Self.insertSQL)
-        )
+        let delete = try connection.statement(Self.deleteSQL)
+        let insert = try connection.statement(Self.insertSQL)
         for term in old.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
             try delete.bind(copying: term, at: 1)
             try delete.run()

@@ -7,7 +7,8 @@ package struct DiskSpace: Sendable {
     package var totalBytes: Int
 
     package init(freeBytes: Int, totalBytes: Int) {
-        (self.freeBytes, self.totalBytes) = (freeBytes, totalBytes)
+        self.freeBytes = freeBytes
+        self.totalBytes = totalBytes
     }
 
     /// Measures the disk that contains a directory; nil if its file system reports no size.

@@ -27,7 +27,8 @@ struct SpaceReclaimer {
     mutating func beginRound(isDiskLow: Bool) {
         let indices = isDiskLow && !wasDiskLow ? Array(isCandidate.indices) : changedPartitions.sorted()
         for index in indices { enqueue(index) }
-        (changedPartitions, wasDiskLow) = ([], isDiskLow)
+        changedPartitions = []
+        wasDiskLow = isDiskLow
     }
 
     mutating func next() -> Int? {
