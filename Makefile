@@ -42,7 +42,7 @@ DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata zlib1g-dev
 COMPOSE = $(shell docker compose version > /dev/null 2>&1 && echo docker compose || echo docker-compose)
 APUS_PROJECT ?= apus
 COMPOSE_FILE = deploy/docker-compose$(if $(filter zones,$(LAYOUT)),.zones).yml
-CHAOS_PROGRAMS = announced outside-world apus apus-load apus-probe
+CHAOS_PROGRAMS = example-node mock-services apus apus-load apus-probe
 chaos_mix = mix --seconds $$(( $(MINUTES) * 60 )) $(if $(FAULTS),--faults "$(FAULTS)")
 chaos_scale = scale
 chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
@@ -146,7 +146,8 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
-	@for product in announced outside-world apus ThirdReleasedProgram FourthReleasedProgram; do \
+	@for product in example-node mock-services apus ThirdReleasedProgram FourthReleasedProgram \
+		FifthReleasedProgram; do \
 		$(BUILD) --product $$product || exit 1; done
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
@@ -157,7 +158,7 @@ test-deploy: ## Operate the Helm chart on Kubernetes under load, and test nginx 
 	CONTEXT='$(CONTEXT)' LOAD='$(LOAD)' ./Scripts/test-deploy
 
 test-inspector: deps ## Perform an operator's tasks in the inspector, in Chromium
-	@for product in announced chat-node help-desk outside-world steered-shop; do \
+	@for product in example-node chat-node help-desk mock-services steered-shop; do \
 		$(BUILD) --product $$product || exit 1; done
 	clients/javascript/run-tests $(TEST_FOLDER)/debug test/inspector/operator.browser.js
 
@@ -167,12 +168,12 @@ test-model: build ## Run a tool loop against a small real model in llama.cpp (do
 
 soak: ## Check that disk and memory level off on three nodes with kills (MINUTES=10, RATE, PROGRAMS)
 	@./Scripts/install-missing procps python3 $(if $(PROGRAMS),,$(DEBIAN_PACKAGES))
-	@$(call build_release,announced apus)
+	@$(call build_release,example-node apus)
 	Tests/Soak/soak.py "$(RELEASE)" --minutes $(MINUTES) $(if $(RATE),--rate $(RATE))
 
 drills: deps ## Run the disaster recovery runbook on three nodes under load (options: ONLY, PARTITIONS, SEAWEEDFS)
 	@./Scripts/install-missing python3
-	@for product in announced apus; do $(BUILD) --product $$product || exit 1; done
+	@for product in example-node apus; do $(BUILD) --product $$product || exit 1; done
 	@# Unpack Debian's package instead of installing it, which would start a Prometheus server.
 	@cd $(TEST_FOLDER)/debug && { command -v promtool || test -x promtool || { apt-get download -qq prometheus && \
 		dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x --strip-components 3 ./usr/bin/promtool; }; } > /dev/null
@@ -214,7 +215,7 @@ bench-compare: deps ## Compare benchmarks with the commit BASE (options: PAIRS=1
 
 bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs temporal or micromamba; ROUNDS, SECTIONS)
 	@./Scripts/install-missing python3-venv postgresql strace
-	@$(call build_release,bench announced)
+	@$(call build_release,bench example-node)
 	Benchmarks/peers/compare "$(RELEASE)"
 
 ##@ Documentation

@@ -31,31 +31,9 @@ let nioTLS: Target.Dependency = .product(name: "NIOTLS", package: "swift-nio")
 let nioWebSocket: Target.Dependency = .product(name: "NIOWebSocket", package: "swift-nio")
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
 
-/// Each of these folders in Examples has an actor, its test and a README.
-let basicExamples = [
-    "Onboarding", "Order", "Counter", "Worker", "EmailDrip", "Migration", "Auction", "Checkout",
-    "OrderProcessor",
-]
-let advancedExamples = ["Agent", "Subscription", "Chat", "ChatRoom", "Library"]
-let examples: [String] = basicExamples + advancedExamples
-let exampleWorkflows: [String] =
-    basicExamples.map { "\($0)/\($0).swift" } + ["Shared/BasicWorkflows.swift", "Shared/Services.swift"]
-let exampleActors: [String] =
-    advancedExamples.map { "\($0)/\($0).swift" } + [
-        "Agent/AgentHistory.swift", "Chat/DemoModel.swift", "Shared/ExampleRegistry.swift",
-        "Shared/Models.swift", "Shared/Services+HTTP.swift",
-    ]
-let exampleTests = examples.map { "\($0)/\($0)Tests.swift" } + ["Shared/FakeServices.swift"]
-let otherExampleFiles =
-    examples.map { "\($0)/README.md" } + [
-        "README.md", "Demo", "ExampleNode", "OrderProgress", "OutsideWorldServer", "Chat/Node", "Chat/page",
-        "Chat/run", "Chat/serve.js", "ChatRoom/page", "ChatRoom/serve.js", "HelpDesk", "package.json",
-        "Library/ask.py", "Library/requirements.txt", "Library/run", "Library/worker.py",
-    ]
-
-/// The files to exclude from one of the targets that share the Examples folder.
-@MainActor func exampleFiles(except sources: [String]) -> [String] {
-    [exampleWorkflows, exampleActors, exampleTests, otherExampleFiles].filter { $0 != sources }.flatMap { $0 }
+/// A program in `Examples`, compiled with default settings like a user's package.
+func example(_ name: String, in folder: String, _ dependencies: [Target.Dependency]) -> Target {
+    .executableTarget(name: name, dependencies: dependencies, path: "Examples/\(folder)")
 }
 
 /// A module in `Sources/SUBJECT`.
@@ -88,10 +66,12 @@ func tool(_ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSe
 
 /// A program that was written for the release `commit`. It sees only the public API, and keeps using
 /// deprecated names because it cannot be edited.
-func released(_ name: String, _ commit: String, _ dependencies: [Target.Dependency]) -> Target {
+func released(
+    _ name: String, _ commit: String, _ dependencies: [Target.Dependency], otherFiles: [String] = []
+) -> Target {
     .executableTarget(
         name: name, dependencies: ["Apus", "ApusClient", "ApusNode"] + dependencies,
-        path: "Tests/Released/\(commit)", exclude: ["data.tar.gz"], packageAccess: false,
+        path: "Tests/Released/\(commit)", exclude: ["data.tar.gz"] + otherFiles, packageAccess: false,
         swiftSettings: [.unsafeFlags(["-suppress-warnings"])])
 }
 
@@ -120,12 +100,15 @@ let package = Package(
         .executable(name: "example-node", targets: ["ExampleNode"]),
         .executable(name: "chat-node", targets: ["ChatNode"]),
         .executable(name: "help-desk", targets: ["HelpDeskNode"]),
-        .executable(name: "announced", targets: ["Announced"]),
+        .executable(name: "shop-node", targets: ["ShopNode"]),
         .executable(name: "steered-shop", targets: ["SteeredShop"]),
-        .executable(name: "outside-world", targets: ["OutsideWorld"]),
+        .executable(name: "mock-services", targets: ["MockServicesCommand"]),
         .executable(name: "scripted-model", targets: ["ScriptedModelServer"]),
         .executable(name: "apus-probe", targets: ["ChaosProbe"]),
         .executable(name: "apus-proxy", targets: ["FaultProxy"]),
+        // The former names of example-node and mock-services
+        .executable(name: "announced", targets: ["ExampleNode"]),
+        .executable(name: "outside-world", targets: ["MockServicesCommand"]),
     ],
     traits: [
         .trait(name: "TLS", description: "HTTPS and secure WebSockets in ApusClient and on the client port"),
@@ -306,33 +289,27 @@ let package = Package(
         module("ClientProtocol", in: "Deprecated", ["ApusProtocol"]),
         module("ScheduleCore", in: "Deprecated", ["ApusActorCore", "ApusBase"]),
 
-        // Examples, compiled with default settings like a user's package
+        // Examples
         .target(
-            name: "ExampleWorkflows", dependencies: ["Apus"], path: "Examples",
-            exclude: exampleFiles(except: exampleWorkflows), sources: exampleWorkflows),
-        .target(
-            name: "ExampleActors", dependencies: ["ExampleWorkflows", "Apus", "ApusAgents", "ApusHTTP"],
-            path: "Examples", exclude: exampleFiles(except: exampleActors), sources: exampleActors),
+            name: "ExampleActors", dependencies: ["Apus", "ApusAgents", "ApusBase", "ApusHTTP"],
+            path: "Examples/Actors"),
+        example("ExampleNode", in: "ExampleNode", ["ApusNode", "ExampleActors"]),
+        example("ChatNode", in: "Chat/Node", ["ApusAgents", "ApusNode", "ExampleActors"]),
+        example(
+            "HelpDeskNode", in: "HelpDesk/Backend", ["ApusAgents", "ApusHTTP", "ApusNode", "ExampleActors"]),
+        example("ShopNode", in: "Shop", ["ApusHTTP", "ApusNode"]),
+        example("MockServicesCommand", in: "MockServices", ["OutsideWorldServer", argumentParser]),
         .testTarget(
-            name: "ExampleTests",
-            dependencies: ["ExampleActors", "Apus", "ApusAgents", "ApusClient", "ApusTesting"],
-            path: "Examples", exclude: exampleFiles(except: exampleTests), sources: exampleTests),
-        .executableTarget(
-            name: "ExampleNode", dependencies: ["ExampleActors", "ApusNode"], path: "Examples/ExampleNode"),
-        .executableTarget(
-            name: "ChatNode", dependencies: ["ExampleActors", "ApusAgents", "ApusNode"],
-            path: "Examples/Chat/Node"),
-        .executableTarget(
-            name: "HelpDeskNode", dependencies: ["ExampleActors", "ApusAgents", "ApusHTTP", "ApusNode"],
-            path: "Examples/HelpDesk/Backend"),
+            name: "ExampleTests", dependencies: ["ApusTesting", "ChatNode", "ExampleActors"],
+            path: "Examples/Tests"),
 
         // The demo of `make run`, which must not depend on a slow library, and its mock services
         .executableTarget(
             name: "ApusDemo",
             dependencies: [
-                "Apus", "ApusBase", "ApusGateway", "ApusServer", "ApusTransport", "ExampleWorkflows",
+                "Apus", "ApusBase", "ApusGateway", "ApusServer", "ApusTransport",
                 "OutsideWorldServer", logging, nioHTTP1,
-            ], path: "Examples/Demo", exclude: ["README.md"], swiftSettings: settings),
+            ], path: "Examples/Demo", swiftSettings: settings),
         .target(
             name: "OutsideWorldServer", dependencies: ["ApusBase", nioCore, nioHTTP1, nioPosix],
             path: "Examples/OutsideWorldServer", swiftSettings: settings),
@@ -343,7 +320,6 @@ let package = Package(
             name: "FuzzTargets", dependencies: ["ApusCLI", "ApusCluster", "ApusGateway", "ApusProviders"],
             path: "Tests/Fuzz/FuzzTargets", swiftSettings: settings),
         .target(name: "CFaultyDisk", dependencies: ["CApusSQLite"], path: "Tests/Support/CFaultyDisk"),
-        support("AnnouncedPrograms", ["Apus", "ExampleActors"], []),
         support("FaultyDisk", ["ApusStorage", "CFaultyDisk"]),
         support("Linearizability", []),
         support("ProtocolModel", ["ApusBase"], optimized),
@@ -352,10 +328,8 @@ let package = Package(
             "Simulator", ["ApusClusterCore", "ApusGateway", "ApusRuntime", "ApusTransport", "FaultyDisk"]),
         support("TestSupport", ["ApusProtocol", "CApusOpenSSL", nioCore, nioHTTP1, nioPosix, tracing]),
         support("WorkflowTrials", ["ApusRuntime", "TestSupport"]),
-        tool("Announced", ["AnnouncedPrograms", "ApusNode"], []),
         tool("ChaosProbe", ["ApusCLI", "Linearizability"]),
         tool("FaultProxy", ["ApusMesh", argumentParser]),
-        tool("OutsideWorld", ["OutsideWorldServer", argumentParser]),
         tool("RogueNode", ["ApusNode", "RogueActors"]),
         tool("ScriptedModelServer", ["ApusModels", "TestSupport", argumentParser]),
         tool("SteeredShop", ["ApusHTTP", "ApusNode"], []),
@@ -368,7 +342,7 @@ let package = Package(
         tests("ApusAgents", in: "API", ["ApusTesting", "ScriptedModelServer"]),
         tests("ApusClient", in: "API", ["ApusGateway", "TestSupport"]),
         tests(
-            "ApusHTTP", in: "API", ["AnnouncedPrograms", "ApusNode", "OutsideWorldServer", "WorkflowTrials"]),
+            "ApusHTTP", in: "API", ["ApusNode", "ExampleActors", "OutsideWorldServer", "WorkflowTrials"]),
         tests("ApusNode", in: "API", ["ApusCLI", "ApusHTTP", "ApusTesting", "TestSupport"]),
         tests("ApusProviders", in: "API", ["ScriptedModelServer"]),
         tests("ApusTesting", in: "API"),
@@ -388,16 +362,16 @@ let package = Package(
         tests("ApusCLI", in: "Tools"),
         tests(
             "ApusLoad", in: "Tools",
-            ["AnnouncedPrograms", "ApusServer", "ChaosProbe", "OutsideWorldServer", "TestSupport"]),
+            ["ApusServer", "ChaosProbe", "ExampleActors", "OutsideWorldServer", "TestSupport"]),
 
         // The tests of the whole system
         tests("Fuzz", in: "System", ["FuzzTargets"]),
         tests(
             "Process", in: "System",
             [
-                "Announced", "ApusCLI", "ApusCommand", "ApusDemo", "ApusHTTP", "ApusLoad", "ChatNode",
-                "FaultProxy", "Linearizability", "OutsideWorld", "RogueNode", "ScriptedModelServer",
-                "SteeredShop",
+                "ApusCLI", "ApusCommand", "ApusDemo", "ApusHTTP", "ApusLoad", "ChatNode", "ExampleNode",
+                "FaultProxy", "Linearizability", "MockServicesCommand", "RogueNode", "ScriptedModelServer",
+                "ShopNode",
             ]),
         tests("Product", in: "System", ["ApusAgents", "ApusCLI", "ApusNode", "TestSupport"]),
         tests("Project", in: "System", ["ApusAgents", "ApusLoad", "ApusNode", "ApusTesting", "TestSupport"]),
@@ -418,6 +392,7 @@ package.targets += [
         path: "Benchmarks/Sources/CApusEcho"),
     released("ThirdReleasedProgram", "c61d97e8", ["ApusAgents", "ApusHTTP"]),
     released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
+    released("FifthReleasedProgram", "ba50a294", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
 ]
 #endif
 

@@ -1,7 +1,7 @@
 # Builds three images:
 #
 #   runtime   the example node and the `apus` command (the default target)
-#   tools     adds the mock services, the verifying load and the node that the load needs
+#   tools     adds the mock services and the verifying load
 #   chaos     adds a library that injects disk and clock faults
 #
 #   docker build -f deploy/Dockerfile -t apus .
@@ -33,9 +33,9 @@ RUN objcopy --compress-debug-sections -R .debug_names -R '.debug_loc*' /out/exam
 
 FROM build AS build-tools
 RUN --mount=type=cache,target=/apus/.build-dist,sharing=locked \
-    Scripts/build-release announced apus-load apus-probe outside-world \
-    && cd .build-dist/release && install -D -t /tools announced apus-load apus-probe outside-world
-RUN cd /tools && objcopy --compress-debug-sections announced && strip apus-load apus-probe outside-world
+    Scripts/build-release apus-load apus-probe mock-services \
+    && cd .build-dist/release && install -D -t /tools apus-load apus-probe mock-services
+RUN cd /tools && strip apus-load apus-probe mock-services
 COPY deploy/chaos/faults.c deploy/chaos/faults.c
 RUN cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o /libchaos.so deploy/chaos/faults.c
 
@@ -62,10 +62,10 @@ CMD ["example-node", "serve"]
 
 FROM runtime AS tools
 USER root
-RUN rm /usr/local/bin/announced
+# Earlier images had the mock services under this name.
+RUN ln -s mock-services /usr/local/bin/outside-world
 USER apus
 COPY --from=build-tools /tools/ /usr/local/bin/
-CMD ["announced", "serve"]
 
 # deploy/chaos preloads libchaos.so, which delays disk writes, kills the node during a sync and shifts its clock.
 FROM tools AS chaos

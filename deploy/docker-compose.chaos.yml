@@ -8,6 +8,7 @@ x-chaos: &chaos
 x-environment: &environment
   LD_PRELOAD: /usr/local/lib/libchaos.so
   CHAOS_CONTROL: /chaos/control
+  APUS_EXAMPLE_POISON: "1"
   APUS_LISTEN_TLS: 0.0.0.0:7443
   APUS_TLS_CERTIFICATE: /chaos/tls/node.pem
   APUS_TLS_KEY: /chaos/tls/node.key

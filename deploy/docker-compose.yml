@@ -69,7 +69,7 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
       target: tools
-    command: [outside-world, --listen, "0.0.0.0:7500"]
+    command: [mock-services, --listen, "0.0.0.0:7500"]
     restart: unless-stopped
     ports: ["127.0.0.1:${APUS_OUTSIDE_PORT:-7500}:7500"]
     healthcheck: {disable: true}

@@ -2,7 +2,7 @@
 
 As in temporal_steps.py, one Python process is both the client and the worker, and has 100 slots.
 
-usage: apus_steps.py ANNOUNCED-PROGRAM (RUNS STEPS ROUNDS)...
+usage: apus_steps.py EXAMPLE-NODE (RUNS STEPS ROUNDS)...
 """
 
 import asyncio

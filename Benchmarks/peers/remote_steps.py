@@ -1,6 +1,6 @@
 """Compares remote steps with Temporal's activities, in alternating rounds with new servers.
 
-usage: remote_steps.py ANNOUNCED-PROGRAM TEMPORAL-PROGRAM ROUNDS
+usage: remote_steps.py EXAMPLE-NODE TEMPORAL-PROGRAM ROUNDS
 """
 
 import itertools
@@ -42,10 +42,10 @@ def sample(script: str, *arguments: str) -> dict[str, float]:
     }
 
 
-def main(announced: str, temporal: str, rounds: int) -> None:
+def main(node: str, temporal: str, rounds: int) -> None:
     pairs: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
     for _ in range(rounds):
-        ours, theirs = sample("apus_steps.py", announced), sample("temporal_steps.py", temporal, "activities")
+        ours, theirs = sample("apus_steps.py", node), sample("temporal_steps.py", temporal, "activities")
         for name in ours:
             pairs[name].append((ours[name], theirs[name]))
     print(f"{f'Empty Python handlers, median of {rounds}':<36}{'Apus':>10}{'Temporal':>10}  Ratio (range)")

@@ -3,7 +3,7 @@
 Each waiting step has a run of its own, which queues its next step at once, so the backlog is constant.
 The workers use the HTTP protocol directly, because 200 processes would measure the scheduler instead.
 
-usage: task_backlog.py ANNOUNCED-PROGRAM ROUNDS [LONG-BACKLOG]
+usage: task_backlog.py EXAMPLE-NODE ROUNDS [LONG-BACKLOG]
 """
 
 import asyncio

@@ -1,5 +1,4 @@
 import Apus
-import ExampleWorkflows
 
 /// Answers prompts with the mock model, and stores its messages in the actor's SQLite database.
 ///

@@ -1,6 +1,5 @@
 import Apus
 import ApusTransport
-import ExampleWorkflows
 import Foundation
 import NIOHTTP1
 
@@ -8,7 +7,7 @@ import NIOHTTP1
 struct DemoRegistry: Registry {
     let onboarding: Onboarding
     let order: Order
-    let counter: Counter
+    let counter = Counter()
     let worker: Worker
     let emailDrip: EmailDrip
     let migration: Migration
@@ -19,17 +18,15 @@ struct DemoRegistry: Registry {
 
     init() {
         let services = Services(send: { path, body in try await Self.post(path, body) })
-        let workflows = BasicWorkflows(services: services)
-        onboarding = workflows.onboarding
-        order = workflows.order
-        counter = workflows.counter
-        worker = workflows.worker
-        emailDrip = workflows.emailDrip
-        migration = workflows.migration
-        auction = workflows.auction
-        checkout = workflows.checkout
+        onboarding = Onboarding(services: services)
+        order = Order(services: services)
+        worker = Worker(services: services)
+        emailDrip = EmailDrip(services: services, day: .exampleDay)
+        migration = Migration(services: services)
+        auction = Auction(services: services, day: .exampleDay)
+        checkout = Checkout(services: services)
         agent = DemoAgent(services: services)
-        orderProcessor = workflows.orderProcessor
+        orderProcessor = OrderProcessor(services: services)
     }
 
     private static let mockServices: NodeAddress? = NodeAddress(Services.defaultURL)

@@ -304,7 +304,7 @@ DRILLS: dict[str, Callable[[Drill], None]] = {
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("programs", type=Path, help="the directory that contains announced and apus")
+    parser.add_argument("programs", type=Path, help="the directory that contains example-node and apus")
     parser.add_argument("--only", nargs="+", choices=DRILLS, default=list(DRILLS))
     parser.add_argument("--partitions", type=int, default=8)
     parser.add_argument(

@@ -31,7 +31,7 @@ from typing import Any
 
 TOKEN = secrets.token_hex(32)
 MIB = 1 << 20
-# The shortest period in Tests/Support/AnnouncedPrograms/Soak.swift.
+# The shortest period in Examples/Actors/Load/Soak.swift.
 RETENTION_SECONDS = 20
 PATIENCE_SECONDS = 180
 OUTCOMES = ["completed"] * 7 + ["failed", "cancelled", "waiting"]
@@ -77,7 +77,7 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self, *options: str) -> None:
-        command = [str(self.programs / "announced"), "--data", str(self.directory)]
+        command = [str(self.programs / "example-node"), "--data", str(self.directory)]
         command += ["--listen", f"127.0.0.1:{self.port}", "--mesh", f"127.0.0.1:{self.mesh_port}"]
         # The default journal would take most of the test to reach its final size.
         command += ["--journal-mib", "4", "--shards", "2", *options]
@@ -298,14 +298,14 @@ class Soak:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("programs", type=Path, help="a directory with the programs announced and apus")
+    parser.add_argument("programs", type=Path, help="a directory with the programs example-node and apus")
     parser.add_argument("--minutes", type=float, default=30, help="the duration of the load (default: 30)")
     parser.add_argument("--rate", type=float, default=10, help="new runs per second (default: 10)")
     parser.add_argument("--kill-seconds", type=float, default=45, help="time between kills (default: 45)")
     options = parser.parse_args()
     if options.minutes < 1 or options.rate < 1 or options.kill_seconds <= 0:
         parser.error("--minutes and --rate must be at least 1, and --kill-seconds must be positive")
-    for name in ("announced", "apus"):
+    for name in ("example-node", "apus"):
         if not (options.programs / name).is_file():
             parser.error(f"{options.programs} does not contain the program {name}")
     options.programs = options.programs.resolve()

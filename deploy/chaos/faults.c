@@ -2,7 +2,7 @@
 // standard error.
 //
 //   cc -shared -fPIC -O2 -o libchaos.so faults.c
-//   CHAOS_CONTROL=/somewhere/control LD_PRELOAD=/somewhere/libchaos.so announced serve ...
+//   CHAOS_CONTROL=/somewhere/control LD_PRELOAD=/somewhere/libchaos.so example-node serve ...
 //
 // The control file selects the faults. Each line has 32 bytes: a name, and a number in columns 21 to 31. The
 // scripts in deploy/chaos/faults change the file while the node runs. Only tests load this library.

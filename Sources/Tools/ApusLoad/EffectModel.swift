@@ -1,7 +1,7 @@
 /// Verifies the calls that the mock services recorded. Calls with the same idempotency key count as one
 /// effect, and calls with different keys as separate effects.
 package struct EffectModel: Sendable {
-    /// One call, as recorded by the `outside-world` mock server.
+    /// One call, as recorded by `mock-services`.
     package struct Call: Hashable, Sendable, Decodable {
         package var path: String
         package var idempotencyKey: String?

@@ -13,7 +13,7 @@ package struct LoadCommand: AsyncParsableCommand {
         abstract: "Generate load and verify that every acknowledged operation took effect exactly once.",
         discussion: """
             Run it against a node that serves the example actors:
-              announced serve --data /tmp/load &
+              example-node serve --data /tmp/load &
               apus-load --seconds 60
             or against several nodes of a cluster:
               apus-load --node http://a:7420 --node http://b:7420
@@ -81,7 +81,7 @@ package struct LoadCommand: AsyncParsableCommand {
     @Option(help: "The number of accounts per bank. A bank closes after 50 transfers per account.")
     var accounts = 50
 
-    @Option(help: "The percentage of calls that approve or reject a new order. Requires outside-world.")
+    @Option(help: "The percentage of calls that approve or reject a new order. Requires mock-services.")
     var orders = 0
 
     @Option(help: "The number of workflows that sleep and record when they wake.")
@@ -98,7 +98,7 @@ package struct LoadCommand: AsyncParsableCommand {
     @Option(
         help: ArgumentHelp(
             """
-            The URL of the nodes' mock services (outside-world). Each timer calls them when it fires, and \
+            The URL of the nodes' mock services (mock-services). Each timer calls them when it fires, and \
             apus-load verifies the recorded calls.
             """,
             valueName: "url"))
@@ -199,7 +199,7 @@ package struct LoadCommand: AsyncParsableCommand {
                 description:
                     """
                     the node at \(node) has no kind "\(kind)"; start a node that serves the example \
-                    actors (`announced`)
+                    actors (`example-node`)
                     """)
         }
     }

@@ -1,8 +1,9 @@
-import AnnouncedPrograms
 import Apus
 import Foundation
 import Testing
 import WorkflowTrials
+
+@testable import ExampleActors
 
 /// The example agent as it was before actors had databases.
 private struct LegacyRegistry: Registry { let agent = EarlierAgent() }
@@ -24,7 +25,7 @@ struct EarlierAgentTests {
                 _ = try await node.call(
                     "agent", "a", "add", #"{"role":"user","content":"\#(text)"}"#)
             }
-            try node.deploy(AnnouncedRegistry(services: Services(baseURL: "http://127.0.0.1:1")))
+            try node.deploy(ExampleRegistry(services: Services(baseURL: "http://127.0.0.1:1")))
             var texts: [String] = []
             // Read before and after a crash, to check that the migration runs only once.
             for _ in 0..<2 {

@@ -1,4 +1,3 @@
-import AnnouncedPrograms
 import Apus
 import ApusBase
 import ApusProtocol
@@ -6,6 +5,8 @@ import ApusRuntime
 import OutsideWorldServer
 import Testing
 import WorkflowTrials
+
+@testable import ExampleActors
 
 /// W12: runs recover from a one-hour service outage without operator action.
 @Suite("The examples during a service outage", .timeLimit(.minutes(2)))
@@ -28,7 +29,7 @@ struct OutageTests {
             try await world.stop()
         }
         let harness = WorkflowHarness { _ in
-            AnnouncedRegistry(services: Services(baseURL: "http://127.0.0.1:\(port)"), day: .seconds(10))
+            ExampleRegistry(services: Services(baseURL: "http://127.0.0.1:\(port)"), day: .seconds(10))
         }
         let (seen, _, _) = try await harness.run(.live) { node in
             for (kind, queue, body) in Self.programs {

@@ -30,7 +30,7 @@ final class ClusterFixture: LoadTarget {
         var arguments: [String] = []
         var logLevel = "notice"
         /// The node executable.
-        var program = "announced"
+        var program = "example-node"
         /// Additional environment variables for each node.
         var environment: [String: String] = [:]
     }

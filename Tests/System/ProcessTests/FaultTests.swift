@@ -116,7 +116,7 @@ extension ProcessTests {
                 for (arguments, environment, words) in cases {
                     let base = fixture.environment.merging(["APUS_DATA": fixture.dataDirectory]) { $1 }
                     let process = try ChildProcess(
-                        try Programs.path("announced"), arguments,
+                        try Programs.path("example-node"), arguments,
                         environment: base.merging(environment) { $1 })
                     #expect(try await process.waitForExit() == .exited(64), "\(arguments) \(environment)")
                     #expect(process.output.text.contains(words), "\(process.output.text)")

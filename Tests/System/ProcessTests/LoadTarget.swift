@@ -50,7 +50,7 @@ struct MockServicesProcess: Sendable {
     let port: Int
 
     init() async throws {
-        process = try ChildProcess(try Programs.path("outside-world"), ["--listen", "127.0.0.1:0"])
+        process = try ChildProcess(try Programs.path("mock-services"), ["--listen", "127.0.0.1:0"])
         port = try process.port(in: try await process.line(containing: "listening on "))
     }
 

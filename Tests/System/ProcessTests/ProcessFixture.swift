@@ -36,7 +36,7 @@ final class ProcessFixture: LoadTarget {
     /// Runs `body` with the mock services, and then stops all processes. After a failure, the directory is
     /// kept and its path is reported.
     static func with<Value>(
-        program: String = "announced", _ body: (ProcessFixture) async throws -> Value
+        program: String = "example-node", _ body: (ProcessFixture) async throws -> Value
     ) async throws -> Value {
         let directory = NSTemporaryDirectory() + "apus-process-\(UUID().uuidString.prefix(8))"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)

@@ -27,7 +27,7 @@ extension ProcessTests {
         /// Starts a node, and returns its port.
         private func start(_ identity: TestCertificate, _ arguments: [String] = []) async throws -> Int {
             let node = try ChildProcess(
-                try Programs.path("announced"),
+                try Programs.path("example-node"),
                 [
                     "--data", "\(scratchDirectory)/node\(nodes.count)", "--listen", "none", "--listen-tls",
                     "127.0.0.1:0",

@@ -35,13 +35,13 @@ struct SteeringPageTests {
     func verifyChecksNodeAndBackup() async throws {
         let terminal = try Terminal()
         defer { terminal.close() }
-        _ = try await terminal.execute("outside-world --listen 127.0.0.1:7500 &")
-        _ = try await terminal.execute("steered-shop &")
+        _ = try await terminal.execute("mock-services --listen 127.0.0.1:7500 &")
+        _ = try await terminal.execute("shop-node &")
         _ = try await terminal.execute("curl -s -X PUT 'localhost:7420/actors/order/[1-5]'")
         try await eventually {
             try await terminal.execute("apus actors list").ranges(of: "waiting").count == 5
         }
-        let verify = "apus verify --with $(which steered-shop)"
+        let verify = "apus verify --with $(which shop-node)"
         let report = try await terminal.execute("RELEASE=2 \(verify)")
         #expect(report.contains(#"and 2 more: at "check""#) && report.hasSuffix("5 checked: 5 incompatible"))
         _ = try await terminal.execute("apus backup create --to backups")
@@ -56,10 +56,10 @@ struct SteeringPageTests {
     func watchAndAwaitAuthenticate() async throws {
         let terminal = try Terminal()
         defer { terminal.close() }
-        let serve = "steered-shop --listen 127.0.0.1:7420 --operator-token-file token &"
+        let serve = "shop-node --listen 127.0.0.1:7420 --operator-token-file token &"
         let runs = "APUS_ACCESS_TOKEN_FILE=token apus runs"
         _ = try await terminal.execute("echo a-token-that-is-long-enough-for-an-operator > token")
-        _ = try await terminal.execute("outside-world --listen 127.0.0.1:7500 &")
+        _ = try await terminal.execute("mock-services --listen 127.0.0.1:7500 &")
         _ = try await terminal.execute(serve)
         let early = try await terminal.execute("\(runs) await order o --input null --timeout 1s")
         #expect(early == "apus: timed out")

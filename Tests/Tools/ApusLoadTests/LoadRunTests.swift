@@ -1,4 +1,3 @@
-import AnnouncedPrograms
 import ApusBase
 import ApusCLI
 import ApusGateway
@@ -12,6 +11,7 @@ import TestSupport
 import Testing
 
 @testable import ApusLoad
+@testable import ExampleActors
 
 /// A counter service that can duplicate or lose an increment, or drop responses.
 private final class FaultyService: ActorService {
@@ -82,7 +82,7 @@ struct LoadRunTests {
         let world = try await OutsideWorldServer.start(port: 0)
         let outside = NodeLocation(host: "127.0.0.1", port: world.port)
         let node = try await Node.start(
-            AnnouncedRegistry(services: Services(baseURL: outside.description)),
+            ExampleRegistry(services: Services(baseURL: outside.description)),
             configuration: NodeConfiguration(dataDirectory: directory, port: 0), logger: quietLogger
         ) { error in Issue.record("the journal failed: \(error)") }
         var settings = settings

@@ -22,14 +22,14 @@ def folder():
 
 @pytest.fixture(scope="session")
 def services(folder):
-    with Process("outside-world", folder / "services") as process:
+    with Process("mock-services", folder / "services") as process:
         process.wait_until_listening()
         yield process
 
 
 @pytest.fixture(scope="session")
 def node(folder, services):
-    with Node("announced", folder / "single", services) as node:
+    with Node("example-node", folder / "single", services) as node:
         node.wait_until_listening()
         yield node
 
@@ -64,9 +64,9 @@ def cluster(folder, services):
     # Each module gets a new cluster, because its tests kill nodes.
     folder = Path(tempfile.mkdtemp(dir=folder))
     with (
-        Node("announced", folder / "member-1", services, is_member=True) as first,
-        Node("announced", folder / "member-2", services, is_member=True) as second,
-        Node("announced", folder / "member-3", services, is_member=True) as third,
+        Node("example-node", folder / "member-1", services, is_member=True) as first,
+        Node("example-node", folder / "member-2", services, is_member=True) as second,
+        Node("example-node", folder / "member-3", services, is_member=True) as third,
     ):
         nodes = [first, second, third]
         for node in nodes:

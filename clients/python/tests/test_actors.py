@@ -223,7 +223,7 @@ def test_tls_needs_a_trusted_certificate(folder, services):
     names = ["-addext", "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key]
     subprocess.run([*command.split(), *names], check=True, capture_output=True)
     flags = ["--listen-tls", address, "--tls-certificate", certificate, "--tls-key", key]
-    with Node("announced", folder / "tls", services, *flags) as node:
+    with Node("example-node", folder / "tls", services, *flags) as node:
         node.wait_until_listening()
         trusted = ssl.create_default_context(cafile=certificate)
         with apus.Client(f"https://{address}", token=TOKEN, tls=trusted) as client:

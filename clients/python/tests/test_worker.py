@@ -37,7 +37,7 @@ def task():
 @pytest.fixture(scope="module")
 def hasty(folder, services):
     """A node with short leases."""
-    with Node("announced", folder / "hasty", services, "--job-lease-seconds", str(LEASE_SECONDS)) as node:
+    with Node("example-node", folder / "hasty", services, "--job-lease-seconds", str(LEASE_SECONDS)) as node:
         node.wait_until_listening()
         with apus.Client(node.url, token=TOKEN, timeout=120) as node.client:
             yield node

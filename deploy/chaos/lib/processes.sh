@@ -29,9 +29,9 @@ node_start() { # NODE
     rm -f "$folder/stopped"
     setsid "$chaos_folder/lib/keep-running" "$folder" ip netns exec "$CHAOS_NAME-$1" \
         env LD_PRELOAD="$CHAOS_DIR/libchaos.so" CHAOS_CONTROL="$folder/control" \
-        APUS_OUTSIDE_URL="$(outside_url)" APUS_LISTEN_TLS="$address:7443" \
+        APUS_EXAMPLE_POISON=1 APUS_OUTSIDE_URL="$(outside_url)" APUS_LISTEN_TLS="$address:7443" \
         APUS_TLS_CERTIFICATE="$CHAOS_DIR/tls/node.pem" APUS_TLS_KEY="$CHAOS_DIR/tls/node.key" \
-        "$APUS_BIN/announced" serve --data "$folder/disk/data" --listen "$address:7420" \
+        "$APUS_BIN/example-node" serve --data "$folder/disk/data" --listen "$address:7420" \
         --mesh "$address:7430" --zone "$(node_zone "$1")" > /dev/null 2>&1 < /dev/null &
 }
 
@@ -92,7 +92,7 @@ cluster_up() {
     for program in ip iptables mkfs.ext4 cc; do
         command -v "$program" > /dev/null || stop "$program is not installed"
     done
-    for program in announced apus apus-load apus-probe outside-world; do
+    for program in example-node apus apus-load apus-probe mock-services; do
         [[ -x $APUS_BIN/$program ]] \
             || stop "$APUS_BIN/$program not found; run Scripts/build-release $program"
     done
@@ -101,9 +101,9 @@ cluster_up() {
     ip -n "$CHAOS_NAME-switch" link add switch type bridge
     ip -n "$CHAOS_NAME-switch" link set switch up
     plug_in client "$client_address"
-    mkdir -p "$CHAOS_DIR/outside-world"
-    setsid "$chaos_folder/lib/keep-running" "$CHAOS_DIR/outside-world" ip netns exec "$CHAOS_NAME-client" \
-        "$APUS_BIN/outside-world" --listen "$client_address:7500" > /dev/null 2>&1 < /dev/null &
+    mkdir -p "$CHAOS_DIR/mock-services"
+    setsid "$chaos_folder/lib/keep-running" "$CHAOS_DIR/mock-services" ip netns exec "$CHAOS_NAME-client" \
+        "$APUS_BIN/mock-services" --listen "$client_address:7500" > /dev/null 2>&1 < /dev/null &
     certificate_make
     for node in $(node_names); do
         node_prepare "$node"
@@ -115,7 +115,7 @@ cluster_down() {
     local node name
     # Include the nodes that `scale` has added.
     while [[ -d $CHAOS_DIR/node$((CHAOS_NODES + 1)) ]]; do CHAOS_NODES=$((CHAOS_NODES + 1)); done
-    for name in outside-world $(node_names); do
+    for name in mock-services $(node_names); do
         [[ -d $CHAOS_DIR/$name ]] && node_resume "$name" && node_kill "$name"
     done
     for node in $(node_names); do

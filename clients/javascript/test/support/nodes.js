@@ -51,7 +51,7 @@ export async function ask(url, method = "GET", body) {
   return answer.json()
 }
 
-/** Nodes with the announced programs, alone or as a cluster, and the services that these call. */
+/** Nodes with the example actors, alone or as a cluster, and the services that these call. */
 export class Nodes {
   /** @type {Program[]} */
   all = []
@@ -60,7 +60,7 @@ export class Nodes {
    * @param {{ count?: number, origins?: string[], token?: string, program?: string, services?: string,
    *   args?: string[] }} [options] `services` is a URL that replaces the standard mock services
    */
-  static async start({ count = 1, origins = [], token, program = "announced", services, args = [] } = {}) {
+  static async start({ count = 1, origins = [], token, program = "example-node", services, args = [] } = {}) {
     const nodes = new Nodes()
     nodes.args = args
     nodes.services = services
@@ -68,7 +68,7 @@ export class Nodes {
     nodes.program = program
     nodes.folder = await mkdtemp(join(tmpdir(), "apus-nodes-"))
     nodes.origins = origins
-    nodes.outside = await Program.start("outside-world", ["--listen", "127.0.0.1:0"])
+    nodes.outside = await Program.start("mock-services", ["--listen", "127.0.0.1:0"])
     nodes.ports = await freePorts(2 * count)
     nodes.count = count
     for (let index = 0; index < count; index++) await nodes.begin(index)

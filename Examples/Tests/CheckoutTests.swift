@@ -1,0 +1,20 @@
+import Apus
+import ApusClient
+import ApusTesting
+import Testing
+
+@testable import ExampleActors
+
+@Test func declinedChargeReleasesOnlyItsOwnReservation() async throws {
+    let services = FakeServices()
+    let node = try await TestNode(services.actors)
+    let checkout = node.client.checkout("c-1")
+    try await checkout.send(.init(id: "o-1"), to: \.orders)
+    try await node.settle()
+
+    node.fail(step: "charge-card", with: Unretryable("card declined"))
+    try await checkout.send(.init(id: "o-2"), to: \.orders)
+    try await node.settle()
+    #expect(
+        services.paths == ["/inventory/reserve", "/v1/charges", "/inventory/reserve", "/inventory/release"])
+}
