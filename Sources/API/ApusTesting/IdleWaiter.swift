@@ -11,28 +11,41 @@ struct IdleWaiter {
     let currentActivity: @Sendable () async -> HostActivity?
 
     /// Waits until every run has ended or is waiting for a timer, a message or an operator.
-    /// - Throws: `NodeIsBusy` on timeout.
+    /// - Throws: `NodeIsBusy` if the hosts stop making progress, or never finish.
     func wait() async throws -> HostActivity {
-        let end = ContinuousClock.now + timeout
+        var busyTimeout = BusyTimeout(timeout)
         var last = HostActivity()
         var idleStreak = 0
-        repeat {
-            let activity = await currentActivity()
-            let isStillIdle =
-                activity.map {
-                    $0.isQuiescent(exceptAttempts: delayedAttemptCount())
-                        && $0.progressCount == last.progressCount
-                } ?? false
-            idleStreak = isStillIdle ? idleStreak + 1 : 0
-            last = activity ?? last
-            // Poll for longer if messages are undelivered. They may be about to arrive, but a full queue can
-            // also block them indefinitely, so the wait must be bounded.
-            if idleStreak >= (last.hasMessagesInFlight ? 200 : 3) { return last }
-            if idleStreak == 0 { try await Task.sleep(for: .microseconds(100)) } else { await Task.yield() }
-        } while ContinuousClock.now < end
-        let isAtStep = last.runningAttemptCount != delayedAttemptCount()
-        let work = isAtStep ? last.runningStep ?? "a step" : "undelivered messages"
-        throw NodeIsBusy(with: last.busyActor ?? work, after: timeout)
+        while true {
+            let pollStart = ContinuousClock.now
+            let polled = await currentActivity()
+            let activity = polled ?? last
+            let sawProgress = activity.progressCount != last.progressCount
+            let isQuiescent = polled != nil && activity.isQuiescent(exceptAttempts: delayedAttemptCount())
+            last = activity
+            if isQuiescent && !sawProgress {
+                idleStreak += 1
+                // Poll for longer if messages are undelivered. They may be about to arrive, but a full queue
+                // can also block them indefinitely, so the wait must be bounded.
+                let idlePollsNeeded = activity.hasMessagesInFlight ? 200 : 3
+                if idleStreak >= idlePollsNeeded { return activity }
+                await Task.yield()
+                continue
+            }
+            idleStreak = 0
+            if let limit = busyTimeout.reachedLimit {
+                throw NodeIsBusy(with: pendingWork(in: activity), after: limit)
+            }
+            try await Task.sleep(for: busyTimeout.nextPause)
+            busyTimeout.recordPoll(lasting: pollStart.duration(to: .now), sawProgress: sawProgress)
+        }
+    }
+
+    /// Names the actor or the step that keeps the hosts busy.
+    private func pendingWork(in activity: HostActivity) -> String {
+        if let actor = activity.busyActor { return actor }
+        if activity.runningAttemptCount == delayedAttemptCount() { return "undelivered messages" }
+        return activity.runningStep ?? "a step"
     }
 
     /// Advances time from one deadline to the next, and waits for the hosts to become idle at each.

@@ -30,7 +30,7 @@ public final class TestCluster<R: Registry>: Sendable {
     ///   - nodes: The number of nodes, from 2 to 16.
     ///   - seed: Determines the placement of actors and the outcome of failovers.
     ///   - start: The initial virtual time.
-    ///   - timeout: The real time that `settle` and `advance` wait for work to finish.
+    ///   - timeout: The real time that `settle` and `advance` wait for work that makes no progress.
     ///   - logger: The logger. The default logs only critical messages.
     public init(
         _ registry: R, nodes: Int = 3, seed: UInt64 = 0,
@@ -80,13 +80,13 @@ public final class TestCluster<R: Registry>: Sendable {
     public var now: Date { Date(hosts.clock.reading().wall) }
 
     /// Advances virtual time. Fires timers in order, and waits for the cluster to become idle after each.
-    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
+    /// - Throws: ``NodeIsBusy`` if work makes no progress for the timeout, or never ends.
     public func advance(by duration: Duration) async throws {
         try await idleWaiter.advance(by: duration, due: { nil }, move: { hosts.clock.advance(to: $0) })
     }
 
     /// Waits until every run has ended or is waiting for a timer, a message or an operator.
-    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
+    /// - Throws: ``NodeIsBusy`` if work makes no progress for the timeout, or never ends.
     public func settle() async throws { _ = try await idleWaiter.wait() }
 
     /// Returns the zero-based index of the node that owns an actor.

@@ -35,7 +35,7 @@ public final class TestNode<R: Registry>: Sendable {
     /// - Parameters:
     ///   - registry: The actors, with any fake dependencies.
     ///   - start: The initial virtual time.
-    ///   - timeout: The real time that `settle` and `advance` wait for work to finish.
+    ///   - timeout: The real time that `settle` and `advance` wait for work that makes no progress.
     ///   - logger: The logger. The default logs only critical messages.
     public convenience init(
         _ registry: R, startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
@@ -93,7 +93,7 @@ public final class TestNode<R: Registry>: Sendable {
     public var now: Date { Date(restartableHost.clock.reading().wall) }
 
     /// Advances virtual time. Fires timers in order, and waits for the node to become idle after each.
-    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
+    /// - Throws: ``NodeIsBusy`` if work makes no progress for the timeout, or never ends.
     public func advance(by duration: Duration) async throws {
         try await idleWaiter.advance(
             by: duration, due: { faults.nextWake },
@@ -106,7 +106,7 @@ public final class TestNode<R: Registry>: Sendable {
     /// Waits until every run has ended or is waiting for a timer, a message or an operator.
     ///
     /// Await client calls first, because requests that have not reached the node are not considered.
-    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
+    /// - Throws: ``NodeIsBusy`` if work makes no progress for the timeout, or never ends.
     public func settle() async throws { _ = try await idleWaiter.wait() }
 
     private var idleWaiter: IdleWaiter {
