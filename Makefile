@@ -33,6 +33,9 @@ TEST_BUILD = --scratch-path $(TEST_FOLDER) -debug-info-format none -Xswiftc -ind
 SWIFT = env SWIFT_DETERMINISTIC_HASHING=1 swift
 BUILD = ./Scripts/build-quietly $(TEST_FOLDER)/build.log $(SWIFT) build $(TEST_BUILD)
 TEST = swift test $(TEST_BUILD) --skip-build --disable-xctest
+TEST_QUIETLY = ./Scripts/test-quietly $(TEST_FOLDER)/test.log $(TEST)
+SHOW_WARNINGS = grep '^[^ ].*warning:' $(TEST_FOLDER)/build.log | sort -u
+filter_option = $(if $(value FILTER),--filter '$(subst ','\'',$(value FILTER))')
 # All release goals share another folder and the flags of the shipped programs. PROGRAMS names prebuilt programs.
 RELEASE = $(abspath $(or $(PROGRAMS),.build-dist/release))
 build_release = $(if $(PROGRAMS),,./Scripts/build-release $(1))
@@ -56,6 +59,9 @@ chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
 	exit $$status
 
 .DEFAULT_GOAL := help
+
+# Package.swift declares the targets of the system tier only if this variable is set.
+build test-system test-product test-upgrade test-inspector test-model reference: export APUS_SYSTEM_TESTS = 1
 
 ##@ Get started
 .PHONY: run new deps help
@@ -87,33 +93,38 @@ help: ## List the goals
 		/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Develop
-.PHONY: build test test-fast lint format api-check api-update clean
+.PHONY: build build-quick test test-system test-fast lint format api-check api-update clean
 
-build: deps ## Build all libraries, programs and tests
+build: deps ## Build all libraries, programs and tests of both tiers
 	@echo "Building all libraries, programs and tests."
 	@$(BUILD) --build-tests
-	@grep '^[^ ].*warning:' $(TEST_FOLDER)/build.log | sort -u
+	@$(SHOW_WARNINGS)
 
-test: deps ## Check the style, build, and run all tests (FILTER=PATTERN runs only matching Swift tests)
-ifdef FILTER
-	@$(MAKE) --no-print-directory build
-	$(TEST) --no-parallel --filter '$(subst ','\'',$(value FILTER))'
-else
-	@echo "On two cores, a first run takes about 40 minutes: half to build and half to test."
+build-quick: deps
+	@echo "Building the libraries, the examples and the quick tier of tests."
+	@$(BUILD) --build-tests
+	@$(SHOW_WARNINGS)
+
+test: build-quick ## Run the quick tier: all modules, a short simulation and one cluster (FILTER=PATTERN)
+	@$(TEST_QUIETLY) $(filter_option)
+
+test-system: build ## Run the system tier: processes, long simulations, clients and the manual (FILTER=PATTERN)
 	@./Scripts/install-missing binutils curl nginx-light python3 python3-venv
-	@$(MAKE) --no-print-directory -j 2 lint build
+ifdef FILTER
+	@$(TEST_QUIETLY) --no-parallel $(filter_option)
+else
 	./Scripts/run-tests $(TEST_FOLDER)/debug
 endif
 
-test-fast: build ## Run only the pure test suites, in parallel
-	$(TEST) --parallel --filter '$(FAST_TESTS)' --skip '^ApusClusterCoreTests\.SimulationTests'
+test-fast: build-quick ## Run only the test suites without I/O
+	@$(TEST_QUIETLY) --filter '$(FAST_TESTS)'
 
 lint: ## Check the Swift, Python and shell sources without changing files
 	@./Scripts/install-missing dash python3 python3-venv shellcheck
 	shellcheck --shell sh $(POSIX_SCRIPTS)
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	shellcheck deploy/build-image deploy/wait-for-cluster Scripts/test-containers Scripts/test-deploy \
-		Tests/Deploy/local-cluster
+		Scripts/simulate Scripts/test-quietly Tests/Deploy/local-cluster
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/python-env --check
@@ -136,7 +147,7 @@ clean: ## Remove all build output
 ##@ Longer tests
 .PHONY: test-seeds test-product test-upgrade test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple
 
-test-seeds: build ## Run many more simulated clusters, random workflows and failovers than `make test` does
+test-seeds: build ## Run many more simulated clusters, random workflows and failovers than the two tiers do
 	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 APUS_ROUNDS=20 \
 		./Scripts/run-tests $(TEST_FOLDER)/debug process simulation random-workflows
 

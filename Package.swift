@@ -1,6 +1,9 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
+/// Adds the tests of `make test-system`, their fixtures and the benchmarks.
+let includesSystemTier: Bool = Context.environment["APUS_SYSTEM_TESTS"] == "1"
+
 let settings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"), .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
@@ -50,11 +53,14 @@ func optional(_ name: String, trait: String) -> Target.Dependency {
     .target(name: name, condition: .when(traits: [trait]))
 }
 
-/// A library in `Tests/Support`.
+/// A library in `Tests/Support`. It is a test target, which `swift build` skips, unless the programs of the
+/// system tier need to import it.
 func support(_ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSetting]? = nil) -> Target {
-    .target(
-        name: name, dependencies: dependencies, path: "Tests/Support/\(name)",
-        swiftSettings: flags ?? settings)
+    let path = "Tests/Support/\(name)"
+    if includesSystemTier {
+        return .target(name: name, dependencies: dependencies, path: path, swiftSettings: flags ?? settings)
+    }
+    return .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: flags ?? settings)
 }
 
 /// A program in `Tests/Support`.
@@ -77,8 +83,9 @@ func released(
 
 /// The tests of a module in `Sources/SUBJECT`, or of the whole system.
 func tests(_ name: String, in subject: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    .testTarget(
-        name: "\(name)Tests", dependencies: (subject == "System" ? [] : [.target(name: name)]) + dependencies,
+    let testedModule: [Target.Dependency] = subject == "System" ? [] : [.target(name: name)]
+    return .testTarget(
+        name: "\(name)Tests", dependencies: testedModule + dependencies + ["TestTiers"],
         path: "Tests/\(subject)/\(name)Tests", swiftSettings: settings)
 }
 
@@ -101,11 +108,8 @@ let package = Package(
         .executable(name: "chat-node", targets: ["ChatNode"]),
         .executable(name: "help-desk", targets: ["HelpDeskNode"]),
         .executable(name: "shop-node", targets: ["ShopNode"]),
-        .executable(name: "steered-shop", targets: ["SteeredShop"]),
         .executable(name: "mock-services", targets: ["MockServicesCommand"]),
-        .executable(name: "scripted-model", targets: ["ScriptedModelServer"]),
-        .executable(name: "apus-probe", targets: ["ChaosProbe"]),
-        .executable(name: "apus-proxy", targets: ["FaultProxy"]),
+        .executable(name: "scripted-model", targets: ["ScriptedModelServer", "TestSupport"]),
         // The former names of example-node and mock-services
         .executable(name: "announced", targets: ["ExampleNode"]),
         .executable(name: "outside-world", targets: ["MockServicesCommand"]),
@@ -315,36 +319,31 @@ let package = Package(
             path: "Examples/OutsideWorldServer", swiftSettings: settings),
 
         // Test support: mock services, fault injection, the simulator and nodes for tests
-        // A test target, because `swift build -c release` cannot compile its `@testable` imports.
-        .testTarget(
-            name: "FuzzTargets", dependencies: ["ApusCLI", "ApusCluster", "ApusGateway", "ApusProviders"],
-            path: "Tests/Fuzz/FuzzTargets", swiftSettings: settings),
         .target(name: "CFaultyDisk", dependencies: ["CApusSQLite"], path: "Tests/Support/CFaultyDisk"),
+        .target(name: "CTestParallelism", path: "Tests/Support/CTestParallelism"),
+        .target(
+            name: "StubServer", dependencies: [nioCore, nioHTTP1, nioPosix], path: "Tests/Support/StubServer",
+            swiftSettings: settings),
+        .testTarget(
+            name: "TestTiers", dependencies: ["CTestParallelism"], path: "Tests/Support/TestTiers",
+            swiftSettings: settings),
         support("FaultyDisk", ["ApusStorage", "CFaultyDisk"]),
-        support("Linearizability", []),
-        support("ProtocolModel", ["ApusBase"], optimized),
         support("RogueActors", ["Apus"], optimized),
         support(
             "Simulator", ["ApusClusterCore", "ApusGateway", "ApusRuntime", "ApusTransport", "FaultyDisk"]),
-        support("TestSupport", ["ApusProtocol", "CApusOpenSSL", nioCore, nioHTTP1, nioPosix, tracing]),
-        support("WorkflowTrials", ["ApusRuntime", "TestSupport"]),
-        tool("ChaosProbe", ["ApusCLI", "Linearizability"]),
-        tool("FaultProxy", ["ApusMesh", argumentParser]),
-        tool("RogueNode", ["ApusNode", "RogueActors"]),
-        tool("ScriptedModelServer", ["ApusModels", "TestSupport", argumentParser]),
-        tool("SteeredShop", ["ApusHTTP", "ApusNode"], []),
-        tool("count-steps", ["ApusServer", "TestSupport", argumentParser]),
-        tool("simulate", ["Simulator", argumentParser]),
-        released("ReleasedProgram", "6164b99", []),
-        released("SecondReleasedProgram", "36ae3b2", ["ApusHTTP"]),
+        support("TestSupport", ["ApusProtocol", "CApusOpenSSL", "StubServer", nioCore, nioPosix, tracing]),
+        .testTarget(
+            name: "WorkflowTrials", dependencies: ["ApusRuntime", "TestSupport"],
+            path: "Tests/Support/WorkflowTrials", swiftSettings: settings),
+        tool("ScriptedModelServer", ["ApusModels", "StubServer", argumentParser]),
 
         // The tests of each module
-        tests("ApusAgents", in: "API", ["ApusTesting", "ScriptedModelServer"]),
+        tests("ApusAgents", in: "API", ["ApusTesting", "ScriptedModelServer", "TestSupport"]),
         tests("ApusClient", in: "API", ["ApusGateway", "TestSupport"]),
         tests(
             "ApusHTTP", in: "API", ["ApusNode", "ExampleActors", "OutsideWorldServer", "WorkflowTrials"]),
         tests("ApusNode", in: "API", ["ApusCLI", "ApusHTTP", "ApusTesting", "TestSupport"]),
-        tests("ApusProviders", in: "API", ["ScriptedModelServer"]),
+        tests("ApusProviders", in: "API", ["ScriptedModelServer", "TestSupport"]),
         tests("ApusTesting", in: "API"),
         tests("ApusActorCore", in: "Actors"),
         tests("ApusRuntime", in: "Actors", ["RogueActors", "WorkflowTrials"]),
@@ -362,39 +361,65 @@ let package = Package(
         tests("ApusCLI", in: "Tools"),
         tests(
             "ApusLoad", in: "Tools",
-            ["ApusServer", "ChaosProbe", "ExampleActors", "OutsideWorldServer", "TestSupport"]),
+            ["ApusServer", "ExampleActors", "OutsideWorldServer", "TestSupport"]),
 
-        // The tests of the whole system
+        // A short simulation, and a real cluster that loses a node
+        tests("Smoke", in: "System", ["ApusCommand", "ApusLoad", "ExampleNode", "Simulator", "TestSupport"]),
+    ],
+    swiftLanguageModes: [.v6]
+)
+
+if includesSystemTier {
+    package.products += [
+        .executable(name: "apus-probe", targets: ["ChaosProbe"]),
+        .executable(name: "apus-proxy", targets: ["FaultProxy"]),
+        .executable(name: "steered-shop", targets: ["SteeredShop"]),
+    ]
+    package.targets += [
+        // A test target, because `swift build -c release` cannot compile its `@testable` imports.
+        .testTarget(
+            name: "FuzzTargets", dependencies: ["ApusCLI", "ApusCluster", "ApusGateway", "ApusProviders"],
+            path: "Tests/Fuzz/FuzzTargets", swiftSettings: settings),
+        support("Linearizability", []),
+        support("ProtocolModel", ["ApusBase"], optimized),
+        tool("ChaosProbe", ["ApusCLI", "Linearizability"]),
+        tool("FaultProxy", ["ApusMesh", argumentParser]),
+        tool("RogueNode", ["ApusNode", "RogueActors"]),
+        tool("SteeredShop", ["ApusHTTP", "ApusNode"], []),
+        tool("count-steps", ["ApusServer", "TestSupport", argumentParser]),
+        tool("simulate", ["Simulator", argumentParser]),
+        released("ReleasedProgram", "6164b99", []),
+        released("SecondReleasedProgram", "36ae3b2", ["ApusHTTP"]),
+        tests("ChaosProbe", in: "System", ["ApusLoad", "ChaosProbe", "TestSupport"]),
         tests("Fuzz", in: "System", ["FuzzTargets"]),
         tests(
             "Process", in: "System",
             [
                 "ApusCLI", "ApusCommand", "ApusDemo", "ApusHTTP", "ApusLoad", "ChatNode", "ExampleNode",
                 "FaultProxy", "Linearizability", "MockServicesCommand", "RogueNode", "ScriptedModelServer",
-                "ShopNode",
+                "ShopNode", "TestSupport",
             ]),
         tests("Product", in: "System", ["ApusAgents", "ApusCLI", "ApusNode", "TestSupport"]),
         tests("Project", in: "System", ["ApusAgents", "ApusLoad", "ApusNode", "ApusTesting", "TestSupport"]),
         tests("Simulation", in: "System", ["Linearizability", "ProtocolModel", "Simulator"]),
-    ],
-    swiftLanguageModes: [.v6]
-)
+    ]
 
-// These programs use system calls that only Linux has.
-#if os(Linux)
-package.products.append(.executable(name: "bench", targets: ["ApusBenchmarks"]))
-package.targets += [
-    .executableTarget(
-        name: "ApusBenchmarks", dependencies: ["ApusAgents", "ApusClient", "ApusServer", "CApusEcho"],
-        path: "Benchmarks/Sources/ApusBenchmarks"),
-    .target(
-        name: "CApusEcho", dependencies: ["CApusLibUV", "CApusOpenSSL"],
-        path: "Benchmarks/Sources/CApusEcho"),
-    released("ThirdReleasedProgram", "c61d97e8", ["ApusAgents", "ApusHTTP"]),
-    released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
-    released("FifthReleasedProgram", "ba50a294", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
-]
-#endif
+    // These programs use system calls that only Linux has.
+    #if os(Linux)
+    package.products.append(.executable(name: "bench", targets: ["ApusBenchmarks"]))
+    package.targets += [
+        .executableTarget(
+            name: "ApusBenchmarks", dependencies: ["ApusAgents", "ApusClient", "ApusServer", "CApusEcho"],
+            path: "Benchmarks/Sources/ApusBenchmarks"),
+        .target(
+            name: "CApusEcho", dependencies: ["CApusLibUV", "CApusOpenSSL"],
+            path: "Benchmarks/Sources/CApusEcho"),
+        released("ThirdReleasedProgram", "c61d97e8", ["ApusAgents", "ApusHTTP"]),
+        released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
+        released("FifthReleasedProgram", "ba50a294", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
+    ]
+    #endif
+}
 
 // Only `make docs` needs the plugin, so packages that depend on Apus do not fetch it.
 if Context.environment["APUS_DOCS"] != nil {

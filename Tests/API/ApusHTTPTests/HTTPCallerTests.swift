@@ -2,6 +2,7 @@ import ApusTransport
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import StubServer
 import TestSupport
 import Testing
 

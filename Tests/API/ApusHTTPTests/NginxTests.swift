@@ -1,5 +1,6 @@
 #if os(Linux)
 import Foundation
+import StubServer
 import TestSupport
 import Testing
 

@@ -1,5 +1,6 @@
 import Apus
 import Foundation
+import StubServer
 import Synchronization
 import TestSupport
 import Testing

@@ -8,6 +8,7 @@ import ApusProtocol
 import ApusServer
 import Foundation
 import Logging
+import StubServer
 import Synchronization
 import TestSupport
 import Testing

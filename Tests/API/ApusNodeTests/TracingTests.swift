@@ -2,6 +2,7 @@ import Apus
 import ApusClient
 import ApusHTTP
 import ApusTesting
+import StubServer
 import Synchronization
 import TestSupport
 import Testing

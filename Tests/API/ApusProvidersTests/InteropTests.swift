@@ -2,6 +2,7 @@ import ApusBase
 import ApusProviders
 import Foundation
 import ScriptedModelServer
+import StubServer
 import Synchronization
 import TestSupport
 import Testing

@@ -1,6 +1,7 @@
 import Apus
 import ApusWorkflowCore
 import ScriptedModelServer
+import StubServer
 import TestSupport
 import Testing
 

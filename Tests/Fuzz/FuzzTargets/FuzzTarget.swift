@@ -2,7 +2,7 @@ import ApusBase
 
 /// A decoder to fuzz. Any input must produce a value or a typed error, never a trap.
 ///
-/// Each target runs in `swift test`, on seeded mutations of its corpus, and under libFuzzer (`make fuzz
+/// Each target runs in `FuzzTests`, on seeded mutations of its corpus, and under libFuzzer (`make fuzz
 /// SECONDS_EACH=600`).
 ///
 /// To add a decoder, add its target to `FuzzTarget.all` and its file to `FuzzTests.targetsByFile`. If it is

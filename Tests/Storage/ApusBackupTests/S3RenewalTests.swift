@@ -2,6 +2,7 @@
 import ApusTransport
 import ArgumentParser
 import Foundation
+import StubServer
 import Synchronization
 import TestSupport
 import Testing

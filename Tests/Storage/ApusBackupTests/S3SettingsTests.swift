@@ -3,6 +3,7 @@ import ApusHTTP
 import ApusTransport
 import ArgumentParser
 import Foundation
+import StubServer
 import Synchronization
 import TestSupport
 import Testing

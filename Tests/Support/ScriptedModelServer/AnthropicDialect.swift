@@ -1,5 +1,5 @@
 import ApusModels
-import TestSupport
+import StubServer
 
 /// The Anthropic messages API. A signed thinking block precedes all tool calls.
 struct AnthropicDialect: ModelDialect {

@@ -1,5 +1,5 @@
 import ApusModels
-import TestSupport
+import StubServer
 
 /// OpenAI chat completions, with Gemini's thought signatures on tool calls.
 struct OpenAIDialect: ModelDialect {

@@ -1,5 +1,5 @@
 import ApusModels
-import TestSupport
+import StubServer
 
 /// The stateless form of the OpenAI Responses API, with encrypted reasoning before tool calls.
 struct ResponsesDialect: ModelDialect {

@@ -1,7 +1,7 @@
 import ApusModels
 import Foundation
+import StubServer
 import Synchronization
-import TestSupport
 
 /// A mock language model server for the OpenAI Chat Completions, OpenAI Responses and Anthropic Messages
 /// APIs. It rejects malformed conversations as the real APIs do.

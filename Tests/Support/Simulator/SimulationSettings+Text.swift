@@ -34,7 +34,7 @@ extension SimulationSettings {
 
     /// Returns the command line that reproduces the run.
     package func command(machines: Int? = nil, copies: Int? = nil) -> String {
-        var words = ["swift run -c release simulate\(whole == nil ? "" : " --whole") --seed \(seed)"]
+        var words = ["Scripts/simulate\(whole == nil ? "" : " --whole") --seed \(seed)"]
         if let machines { words.append("--machines \(machines)") }
         if let copies { words.append("--copies \(copies)") }
         if measuresHealth { words.append("--slow-node") }

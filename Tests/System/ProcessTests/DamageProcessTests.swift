@@ -1,6 +1,7 @@
 import ApusBase
 import Foundation
 import NIOHTTP1
+import TestSupport
 import Testing
 
 extension ProcessTests {

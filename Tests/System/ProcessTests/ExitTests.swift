@@ -2,6 +2,7 @@ import Foundation
 import NIOCore
 import NIOHTTP1
 import RogueActors
+import TestSupport
 import Testing
 
 extension ProcessTests {

@@ -17,7 +17,7 @@ extension ProcessTests {
             let environment = ProcessInfo.processInfo.environment
             let rounds = Self.rounds
             let seed = environment["APUS_SEED"].flatMap { UInt64($0) } ?? UInt64.random(in: 0..<1_000_000)
-            let again = "APUS_SEED=\(seed) APUS_ROUNDS=\(rounds) swift test --filter FailoverTests"
+            let again = "APUS_SEED=\(seed) APUS_ROUNDS=\(rounds) make test-system FILTER=FailoverTests"
             do {
                 let verdict = try await ClusterFixture.with { fixture in
                     try await Self.runScenario(fixture, rounds: rounds, seed: seed)

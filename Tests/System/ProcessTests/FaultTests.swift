@@ -1,6 +1,7 @@
 import Foundation
 import NIOCore
 import NIOHTTP1
+import TestSupport
 import Testing
 
 extension ProcessTests {
@@ -309,7 +310,7 @@ enum SmallDisk {
     /// Fills all remaining space.
     static func fill(_ path: String) throws {
         let descriptor = open(path, O_WRONLY | O_CREAT, 0o644)
-        guard descriptor >= 0 else { throw ChildProcess.NotStarted(reason: "\(path) cannot be made") }
+        try #require(descriptor >= 0, "cannot create \(path)")
         defer { close(descriptor) }
         var block = [UInt8](repeating: 1, count: 64 << 10)
         while !block.isEmpty {

@@ -2,6 +2,7 @@ import ApusBase
 import Foundation
 import NIOHTTP1
 import Synchronization
+import TestSupport
 
 /// Generates client traffic during crashes and restarts, and records the responses.
 final class Load: Sendable {

@@ -62,13 +62,3 @@ struct MockServicesProcess: Sendable {
         ]
     }
 }
-
-extension ChildProcess {
-    /// The port in a line such as "listening on 127.0.0.1:7420, ...".
-    func port(in line: String) throws -> Int {
-        guard let part = line.split(separator: "listening on ").last?.split(separator: ",").first,
-            let port = part.split(separator: ":").last.flatMap({ Int($0) })
-        else { throw NotStarted(reason: "no port in \"\(line)\"") }
-        return port
-    }
-}

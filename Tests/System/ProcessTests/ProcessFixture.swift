@@ -2,6 +2,7 @@ import Foundation
 import NIOCore
 import NIOHTTP1
 import Synchronization
+import TestSupport
 
 /// Runs the mock services and one restartable node as real processes.
 final class ProcessFixture: LoadTarget {
@@ -132,22 +133,4 @@ final class ProcessFixture: LoadTarget {
         throw DeadlineExceeded(
             expectation: "an answer to \(method) \(path) (last: \(last))", limit: .seconds(90))
     }
-}
-
-/// Locates the built executables.
-enum Programs {
-    struct Missing: Error { var path: String }
-
-    static func path(_ name: String) throws -> String {
-        let path = directory + "/" + name
-        guard FileManager.default.isExecutableFile(atPath: path) else { throw Missing(path: path) }
-        return path
-    }
-
-    /// The directory that contains the test bundle. On Linux, the bundle is the running executable.
-    private static let directory: String = {
-        let bundle = Bundle.allBundles.first { $0.bundlePath.hasSuffix(".xctest") }?.bundlePath
-        let path = bundle ?? Bundle.main.executablePath ?? CommandLine.arguments[0]
-        return URL(fileURLWithPath: path).deletingLastPathComponent().path
-    }()
 }

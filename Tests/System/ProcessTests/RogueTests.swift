@@ -1,5 +1,6 @@
 import Foundation
 import RogueActors
+import TestSupport
 import Testing
 
 extension ProcessTests {

@@ -1,5 +1,6 @@
 import ApusBase
 import Foundation
+import TestSupport
 import Testing
 
 /// Tests that run the real executables. They are serialized because each needs the whole machine.
@@ -19,7 +20,7 @@ extension ProcessTests {
             let environment = ProcessInfo.processInfo.environment
             let kills = environment["APUS_KILLS"].flatMap { Int($0) } ?? 100
             let seed = environment["APUS_SEED"].flatMap { UInt64($0) } ?? UInt64.random(in: 0..<1_000_000)
-            let again = "APUS_SEED=\(seed) APUS_KILLS=\(kills) swift test --filter SigkillTests"
+            let again = "APUS_SEED=\(seed) APUS_KILLS=\(kills) make test-system FILTER=SigkillTests"
             do {
                 // Restarts dominate the time, so split the kills between two concurrent nodes.
                 let halves = [kills - kills / 2, kills / 2].filter { $0 > 0 }

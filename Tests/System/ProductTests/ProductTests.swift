@@ -8,7 +8,7 @@ struct ProductTests {
         ProcessInfo.processInfo.environment["APUS_PRODUCT_\(name)"].flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    /// Returns the seeds that `make test` runs. Their scripts avoid the largest payloads, which take minutes
+    /// Returns the seeds that every run uses. Their scripts avoid the largest payloads, which take minutes
     /// in a debug build.
     private static func fixedSeeds(nodes: Int) -> [UInt64] {
         nodes == 1 ? [1, 2, 3, 9, 13, 16, 28] : [8, 14]

@@ -1,5 +1,6 @@
 import ApusAgents
 import Foundation
+import StubServer
 import Synchronization
 import TestSupport
 

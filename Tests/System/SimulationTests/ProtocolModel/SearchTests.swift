@@ -60,7 +60,7 @@ struct SearchTests {
         Issue.record(
             """
             \(found)
-            Again: APUS_MODEL_STATES=\(report.stateCount) swift test --filter SimulationTests.SearchTests
+            Again: APUS_MODEL_STATES=\(report.stateCount) make test-system FILTER=SimulationTests.SearchTests
             """)
     }
 
@@ -73,8 +73,8 @@ struct SearchTests {
         Issue.record(
             """
             \(found)
-            Again: APUS_MODEL_SEED=\(seed) APUS_MODEL_WALKS=1 APUS_MODEL_STATES=1 swift test \
-            --filter SimulationTests.SearchTests
+            Again: APUS_MODEL_SEED=\(seed) APUS_MODEL_WALKS=1 APUS_MODEL_STATES=1 make test-system \
+            FILTER=SimulationTests.SearchTests
             """)
     }
 

@@ -22,7 +22,7 @@ const views = []
 async function exportSamples() {
   if (process.env.APUS_INSPECTOR_SAMPLES) return readFile(process.env.APUS_INSPECTOR_SAMPLES, "utf8")
   const binary = (await readdir(programs)).find(name => name.endsWith("PackageTests.xctest"))
-  assert.ok(binary, `${programs} has no test binary; run swift build --build-tests`)
+  assert.ok(binary, `${programs} has no test binary; run make build`)
   const folder = await mkdtemp(join(tmpdir(), "apus-samples-"))
   try {
     const file = join(folder, "samples.ndjson")

@@ -2,24 +2,24 @@ import Foundation
 import Synchronization
 
 /// How a process ended.
-enum ProcessExit: Hashable, Sendable {
+package enum ProcessExit: Hashable, Sendable {
     case exited(Int32)
     case signalled(Int32)
 }
 
 /// A child process of a test, with its captured output. Tests send signals only through this type, so that
 /// they cannot reach an unrelated process.
-final class ChildProcess: Sendable {
+package final class ChildProcess: Sendable {
     struct NotStarted: Error { var reason: String }
 
-    let name: String
-    let pid: pid_t
-    let output = ProcessOutput()
+    package let name: String
+    package let pid: pid_t
+    package let output = ProcessOutput()
     private let exitStatus = Promise<ProcessExit>()
     private let isReaped = Mutex(false)
 
     /// Starts a program with standard output and error combined. `environment` overrides inherited variables.
-    init(_ path: String, _ arguments: [String], environment: [String: String] = [:]) throws {
+    package init(_ path: String, _ arguments: [String], environment: [String: String] = [:]) throws {
         name = path.split(separator: "/").last.map(String.init) ?? path
         var pipe: [Int32] = [0, 0]
         guard Foundation.pipe(&pipe) == 0 else { throw NotStarted(reason: String(cString: strerror(errno))) }
@@ -106,41 +106,49 @@ final class ChildProcess: Sendable {
         exitStatus.fulfil(signal == 0 ? .exited(status >> 8 & 0xff) : .signalled(signal))
     }
 
-    var isRunning: Bool { exitStatus.current == nil }
+    package var isRunning: Bool { exitStatus.current == nil }
 
-    func send(_ signal: Int32) { isReaped.withLock { if !$0 { kill(pid, signal) } } }
+    package func send(_ signal: Int32) { isReaped.withLock { if !$0 { kill(pid, signal) } } }
 
     /// Waits until the process has exited and all its output has been read.
     @discardableResult
-    func waitForExit(within limit: Duration = .seconds(20)) async throws -> ProcessExit {
+    package func waitForExit(within limit: Duration = .seconds(20)) async throws -> ProcessExit {
         let end = try await exitStatus.value(within: limit, "the end of \(name)")
         _ = try await output.endOfOutput.value(within: limit, "the end of the output of \(name)")
         return end
     }
 
     /// Sends SIGKILL and waits for the process to exit.
-    func terminateAtOnce() async throws {
+    package func terminateAtOnce() async throws {
         send(SIGKILL)
         try await waitForExit()
     }
 
     /// Waits for the first output line that contains the text.
-    func line(containing text: String, within limit: Duration = .seconds(20)) async throws -> String {
+    package func line(containing text: String, within limit: Duration = .seconds(20)) async throws -> String {
         let line = try await output.line(containing: text).value(
             within: limit, "\(name): a line with \"\(text)\"")
         guard let line else { throw ProcessEndedEarly(name: name, output: output.text) }
         return line
     }
+
+    /// The port in a line such as "listening on 127.0.0.1:7420, ...".
+    package func port(in line: String) throws -> Int {
+        guard let part = line.split(separator: "listening on ").last?.split(separator: ",").first,
+            let port = part.split(separator: ":").last.flatMap({ Int($0) })
+        else { throw NotStarted(reason: "no port in \"\(line)\"") }
+        return port
+    }
 }
 
-struct ProcessEndedEarly: Error, CustomStringConvertible {
-    var name: String
-    var output: String
-    var description: String { "\(name) ended; it had written: \(output)" }
+package struct ProcessEndedEarly: Error, CustomStringConvertible {
+    package var name: String
+    package var output: String
+    package var description: String { "\(name) ended; it had written: \(output)" }
 }
 
 /// The most recent output lines of a process.
-final class ProcessOutput: Sendable {
+package final class ProcessOutput: Sendable {
     static let linesMax = 500
     private struct State {
         var lines: [String] = []
@@ -153,11 +161,11 @@ final class ProcessOutput: Sendable {
     /// A promise that is fulfilled when the process closes its output.
     let endOfOutput = Promise<Bool>()
 
-    var text: String { state.withLock { $0.lines.joined(separator: "\n") } }
+    package var text: String { state.withLock { $0.lines.joined(separator: "\n") } }
 
     /// Returns a promise for the first line that contains `text`. Its value is nil if the output ends without
     /// a match.
-    func line(containing text: String) -> Promise<String?> {
+    package func line(containing text: String) -> Promise<String?> {
         let promise = Promise<String?>()
         state.withLock { state in
             if let line = state.lines.first(where: { $0.contains(text) }) {

@@ -1,14 +1,19 @@
 import Synchronization
 
 /// The error that is thrown when a wait times out.
-struct DeadlineExceeded: Error, CustomStringConvertible {
-    var expectation: String
-    var limit: Duration
-    var description: String { "\(expectation) did not happen within \(limit)" }
+package struct DeadlineExceeded: Error, CustomStringConvertible {
+    package var expectation: String
+    package var limit: Duration
+    package var description: String { "\(expectation) did not happen within \(limit)" }
+
+    package init(expectation: String, limit: Duration) {
+        self.expectation = expectation
+        self.limit = limit
+    }
 }
 
 /// A value that is set once, and that any number of tasks can await with a timeout.
-final class Promise<Value: Sendable>: Sendable {
+package final class Promise<Value: Sendable>: Sendable {
     private struct State {
         var value: Value?
         var waiters: [Int: CheckedContinuation<Value, any Error>] = [:]
@@ -17,8 +22,10 @@ final class Promise<Value: Sendable>: Sendable {
 
     private let state = Mutex(State())
 
+    package init() {}
+
     /// Sets the value. Later calls are ignored.
-    func fulfil(_ value: Value) {
+    package func fulfil(_ value: Value) {
         let waiters = state.withLock { state in
             guard state.value == nil else { return [CheckedContinuation<Value, any Error>]() }
             state.value = value
@@ -28,11 +35,11 @@ final class Promise<Value: Sendable>: Sendable {
         for waiter in waiters { waiter.resume(returning: value) }
     }
 
-    var current: Value? { state.withLock { $0.value } }
+    package var current: Value? { state.withLock { $0.value } }
 
     /// Waits for the value, and throws `DeadlineExceeded` after `limit`. `what` describes the value in the
     /// error.
-    func value(within limit: Duration, _ what: String) async throws -> Value {
+    package func value(within limit: Duration, _ what: String) async throws -> Value {
         let number = state.withLock { state in
             state.nextWaiterID += 1
             return state.nextWaiterID
