@@ -78,7 +78,8 @@ extension ActorError {
 
     /// The number of seconds to wait before retrying, or `nil` if the error does not specify a delay.
     public var retryAfterSeconds: Int? {
-        if case .after(let seconds) = typedCode.retry { seconds } else { nil }
+        guard case .after(let seconds) = typedCode.retry else { return nil }
+        return seconds
     }
 
     /// Whether the error is transient, so that a retry can succeed after a failover, a restart or a pause.

@@ -19,7 +19,13 @@ package enum BackupOperation: Hashable, Sendable {
     case read(PartitionID, piece: Int)
 
     /// Whether the response is binary instead of JSON.
-    package var returnsBytes: Bool { if case .read = self { true } else { self == .tokens } }
+    package var returnsBytes: Bool {
+        if case .read = self {
+            true
+        } else {
+            self == .tokens
+        }
+    }
 
     /// The steps that are requested with `POST`, by their path after `/backup/`.
     package static let steps: [String: BackupOperation] = [

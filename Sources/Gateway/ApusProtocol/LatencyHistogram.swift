@@ -61,7 +61,8 @@ package struct LatencyMetric: Hashable, Sendable {
         histograms.sorted { $0.key < $1.key }.map { label, histogram in
             var metric = template
             metric.labels = labelName.map { [NodeMetric.Label(name: $0, value: label)] } ?? []
-            (metric.value, metric.histogram) = (Double(histogram.sumMicros) / 1e6, histogram)
+            metric.value = Double(histogram.sumMicros) / 1e6
+            metric.histogram = histogram
             return metric
         }
     }

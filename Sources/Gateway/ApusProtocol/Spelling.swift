@@ -6,7 +6,12 @@ package enum Spelling {
         let wanted = normalized(name)
         guard 1...40 ~= wanted.count else { return nil }
         // Allow fewer edits for short names, where a single edit usually gives an unrelated word.
-        let limit = wanted.count < 4 ? 0 : wanted.count < 7 ? 1 : 2
+        let limit =
+            switch wanted.count {
+            case ..<4: 0
+            case ..<7: 1
+            default: 2
+            }
         return names.filter { $0.utf8.count <= 42 }
             .map { (name: $0, distance: distance(wanted, normalized($0))) }
             .filter { $0.distance <= limit }
@@ -24,9 +29,10 @@ package enum Spelling {
             var diagonal = row[0]
             row[0] = i + 1
             for (j, other) in b.enumerated() {
-                (diagonal, row[j + 1]) = (
-                    row[j + 1], min(diagonal + (letter == other ? 0 : 1), row[j] + 1, row[j + 1] + 1)
-                )
+                let above = row[j + 1]
+                let substitution = diagonal + (letter == other ? 0 : 1)
+                row[j + 1] = min(substitution, row[j] + 1, above + 1)
+                diagonal = above
             }
         }
         return row[b.count]

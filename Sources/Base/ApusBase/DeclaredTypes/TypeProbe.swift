@@ -12,7 +12,11 @@ package struct TypeHints {
     package init(
         descriptions: [String: String] = [:], schema: [UInt8]? = nil,
         example: @escaping ([String], any Decodable.Type) -> Any? = { _, _ in nil }
-    ) { (self.descriptions, self.schema, self.example) = (descriptions, schema, example) }
+    ) {
+        self.descriptions = descriptions
+        self.schema = schema
+        self.example = example
+    }
 }
 
 /// Infers the JSON shape of a `Codable` type by recording the calls that it makes to a `ProbingDecoder`. The
@@ -81,7 +85,8 @@ package final class TypeProbe {
         if let known = completeResults[id] as? ProbeResult<Value> { return known }
         if enclosingTypes.contains(id) {
             let number = referenceNumbers[id] ?? referenceNumbers.count + 1
-            (referenceNumbers[id], referenceCount) = (number, referenceCount + 1)
+            referenceNumbers[id] = number
+            referenceCount += 1
             return ProbeResult(
                 shape: .reference(number), value: recursiveSamples[id].flatMap { $0 as? Value })
         }
@@ -160,7 +165,9 @@ package final class TypeProbe {
     private func enumCases<Value: Decodable>(of type: Value.Type, _ hints: TypeHints?) -> ProbeResult<Value>?
     {
         guard EnumCases.counts(of: type) != nil else { return nil }
-        var (cases, first, count): ([TypeShape.Field], Value?, Int) = ([], nil, 1)
+        var cases: [TypeShape.Field] = []
+        var first: Value?
+        var count = 1
         while cases.count < count {
             let (recorder, value) = decode(type, hints, caseIndex: cases.count)
             guard recorder.hasListedKeys, recorder.fields.count == 1 else { return nil }

@@ -72,8 +72,9 @@ package indirect enum TypeShape: Hashable, Sendable {
         case (.map(let shape), .object(let members)): members.values.allSatisfy(shape.matches)
         case (.object(let fields, let isWhole), .object(let members)):
             fields.allSatisfy { field in
-                members[field.name].map { field.shape.matches($0) || field.isOptional && $0 == .null }
-                    ?? field.isOptional
+                guard let member = members[field.name] else { return field.isOptional }
+                let isAllowedNull = field.isOptional && member == .null
+                return isAllowedNull || field.shape.matches(member)
             } && (!isWhole || members.keys.allSatisfy { name in fields.contains { $0.name == name } })
         default: false
         }

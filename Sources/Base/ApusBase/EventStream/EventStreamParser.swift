@@ -59,7 +59,10 @@ package struct EventStreamParser: Sendable {
     }
 
     private mutating func finishEvent() -> ServerSentEvent? {
-        defer { (data, name) = ([], "") }
+        defer {
+            data = []
+            name = ""
+        }
         lastEventID = id
         guard !data.isEmpty else { return nil }
         return ServerSentEvent(

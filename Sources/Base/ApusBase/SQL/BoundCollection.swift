@@ -84,7 +84,11 @@ struct InListExpansion {
                 continue
             }
             let marks = Array(repeating: "?", count: elements.count).joined(separator: ", ")
-            if case .afterIn = found.position { text += "(\(marks))".utf8 } else { text += marks.utf8 }
+            if case .afterIn = found.position {
+                text += "(\(marks))".utf8
+            } else {
+                text += marks.utf8
+            }
             parameters += elements
             copied = copied + 1
             bound = bound + 1

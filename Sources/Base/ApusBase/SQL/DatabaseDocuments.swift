@@ -45,7 +45,8 @@ package enum DatabaseDocuments {
             guard columns != self.columns else { return }
             if rows?.isEmpty == false {
                 var finished = Result()
-                (finished.columns, finished.rows) = (self.columns, rows)
+                finished.columns = self.columns
+                finished.rows = rows
                 if earlier == nil { earlier = [] }
                 earlier?.append(finished)
             }

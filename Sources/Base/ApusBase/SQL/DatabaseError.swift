@@ -38,6 +38,8 @@ public struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible 
     public var offset: Int?
     /// SQLite's extended result code, such as 2067 for a unique index.
     public var code: Int32?
+    /// The offset at which an import continues, if a chunk arrived out of order.
+    package var expectedChunkOffset: Int?
 
     /// Creates an error, optionally with the statement that caused it.
     public init(

@@ -84,7 +84,11 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
 
         /// Binds a value, or NULL for nil.
         public mutating func appendInterpolation<Value: Encodable>(_ value: Value?) {
-            if let value { sql.bind(value) } else { appendInterpolation(SQLValue.null) }
+            if let value {
+                sql.bind(value)
+            } else {
+                appendInterpolation(SQLValue.null)
+            }
         }
 
         /// Binds a raw SQLite value.

@@ -86,9 +86,9 @@ package enum SQLDate {
         else { return nil }
         // Go appends the zone's abbreviation, as in `+0200 CEST`. The numeric offset is authoritative.
         let isNamed =
-            rest.first == " " && rest.count <= 6
+            rest.first == " " && (4...6).contains(rest.count)
             && rest.dropFirst().allSatisfy { $0.isASCII && $0.isUppercase }
-        guard rest.isEmpty || isNamed && rest.count >= 4 else { return nil }
+        guard rest.isEmpty || isNamed else { return nil }
         return (hours * 3600 + minutes * 60) * (isWest ? -1 : 1)
     }
 

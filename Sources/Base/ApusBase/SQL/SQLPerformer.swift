@@ -43,7 +43,9 @@ extension SQLRow {
         var result: [Row] = []
         result.reserveCapacity(rows.count)
         for row in rows {
-            do { result.append(try row.decode(type)) } catch {
+            do {
+                result.append(try row.decode(type))
+            } catch {
                 throw DatabaseError(
                     .value, "row \(result.count + 1): \(SQLValue.errorMessage(error))", statement: sql.text)
             }

@@ -6,7 +6,9 @@ extension SQLRow {
         let fromColumns = Result { try Row(from: RowDecoder(row: self, use: use)) }
         guard use.isKeyed else { return try fromColumns.get() }
         if values.count == 1, case .text(let json) = values[0], try isDocument(json, for: type, use) {
-            do { return try onlyValue(as: type) } catch {
+            do {
+                return try onlyValue(as: type)
+            } catch {
                 // The JSON does not decode as `Row`, so fall back to decoding by column name. For a
                 // dictionary, this gives one entry whose value is the JSON text.
                 guard use.hasMatch, let row = try? fromColumns.get() else { throw error }
@@ -123,7 +125,11 @@ private struct Columns<Key: CodingKey>: KeyedDecodingContainerProtocol {
 
     private func find(_ key: Key) -> SQLValue? {
         let value = row.value(forProperty: key.stringValue)
-        if value == nil { use.missingProperties.append(key.stringValue) } else { use.hasMatch = true }
+        if value == nil {
+            use.missingProperties.append(key.stringValue)
+        } else {
+            use.hasMatch = true
+        }
         return value
     }
 

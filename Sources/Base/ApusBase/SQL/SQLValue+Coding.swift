@@ -40,7 +40,13 @@ extension SQLValue {
             return (stored, nil)
         }
         let encoder = ScalarEncoder()
-        do { try value.encode(to: encoder) } catch { if !encoder.isDocument { throw error } }
+        do {
+            try value.encode(to: encoder)
+        } catch {
+            if !encoder.isDocument {
+                throw error
+            }
+        }
         guard encoder.isDocument else { return (encoder.value, encoder.document) }
         return (.text(String(decoding: try documentEncoder.encode(value), as: UTF8.self)), value)
     }
@@ -63,7 +69,9 @@ extension SQLValue {
             return value
         }
         let decoder = ScalarDecoder(self, path: path)
-        do { return try Value(from: decoder) } catch {
+        do {
+            return try Value(from: decoder)
+        } catch {
             guard decoder.isDocument else { throw error }
             guard case .text(let text) = self else { throw mismatchError(type, path) }
             return try Self.decodeDocument(type, from: text)

@@ -18,7 +18,8 @@ package struct FixedOffset: ZoneRules, Hashable {
         }
         var parts = text.dropFirst().split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
         if parts.count == 1, parts[0].count > 2 { parts = [parts[0].dropLast(2), parts[0].suffix(2)] }
-        guard parts.count == 1 || parts.count == 2 && parts[1].count == 2,
+        let hasMinutes = parts.count == 2 && parts[1].count == 2
+        guard parts.count == 1 || hasMinutes,
             let hours = Self.number(parts[0]), let minutes = parts.count == 2 ? Self.number(parts[1]) : 0,
             minutes < 60, hours * 60 + minutes <= 18 * 60
         else { return nil }

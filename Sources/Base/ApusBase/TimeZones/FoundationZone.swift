@@ -22,7 +22,11 @@ package struct FoundationZone: ZoneRules {
     /// lock.
     private static func isMalformedOffset(_ name: String) -> Bool {
         guard ["GMT+", "GMT-", "UTC+", "UTC-"].contains(where: name.hasPrefix) else { return false }
-        let shape = String(name.dropFirst(4).map { $0.isASCII && $0.isNumber ? "9" : $0 == "." ? ":" : $0 })
+        func placeholder(for character: Character) -> Character {
+            if character.isASCII, character.isNumber { return "9" }
+            return character == "." ? ":" : character
+        }
+        let shape = String(name.dropFirst(4).map(placeholder))
         return !["9", "99", "9999", "9:99", "99:99", "999999", "99:99:99"].contains(shape)
     }
 

@@ -68,9 +68,8 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
     /// Returns whether `key` matches the pattern. Like key equality, this compares bytes without Unicode
     /// normalization.
     package func matches(_ key: ActorKey) -> Bool {
-        guard key.parts.count == parts.count || matchesRemainingParts && key.parts.count > parts.count else {
-            return false
-        }
+        let hasAllowedSuffix = matchesRemainingParts && key.parts.count > parts.count
+        guard key.parts.count == parts.count || hasAllowedSuffix else { return false }
         return zip(parts, key.parts).allSatisfy { Self.matches(Array($1.utf8)[...], $0) }
     }
 

@@ -20,7 +20,13 @@ package struct RequestOrigin: Hashable, Sendable {
 
     package var trace: TraceContext? {
         get { client?.trace ?? actorTrace }
-        set { if client == nil { actorTrace = newValue } else { client?.trace = newValue } }
+        set {
+            if client == nil {
+                actorTrace = newValue
+            } else {
+                client?.trace = newValue
+            }
+        }
     }
 
     /// Encodes the origin. Returns `nil` if it has neither a client nor a trace.

@@ -23,7 +23,11 @@ package struct Instant: Hashable, Comparable, Sendable, Codable {
     }
 
     package func encode(to encoder: any Encoder) throws {
-        if let text { try text.encode(to: encoder) } else { try micros.encode(to: encoder) }
+        if let text {
+            try text.encode(to: encoder)
+        } else {
+            try micros.encode(to: encoder)
+        }
     }
 
     package static func < (a: Self, b: Self) -> Bool { a.micros < b.micros }

@@ -45,7 +45,8 @@ extension Sequence where Element: Encodable {
     /// Returns the longest prefix whose JSON encoding fits in `bytesMax`. The first element is included even
     /// if it exceeds the limit.
     package func prefix(encodedWithin bytesMax: Int) -> [Element] {
-        var (page, bytes): ([Element], Int) = ([], 0)
+        var page: [Element] = []
+        var bytes = 0
         for element in self {
             bytes += Payload(encoding: element).bytes.count + 1
             guard bytes <= bytesMax || page.isEmpty else { break }

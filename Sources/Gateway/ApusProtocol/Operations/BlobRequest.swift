@@ -199,5 +199,11 @@ extension ActorError {
 
 extension ActorReply {
     /// The payload of an `output` reply to a `BlobRequest`. It is empty for any other reply.
-    package var blobOutput: Payload { if case .output(let output) = self { output } else { Payload([]) } }
+    package var blobOutput: Payload {
+        if case .output(let output) = self {
+            output
+        } else {
+            Payload([])
+        }
+    }
 }

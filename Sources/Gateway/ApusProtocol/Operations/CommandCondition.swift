@@ -64,6 +64,27 @@ extension OperationArguments {
     package static let bodyOptions: [String] =
         commandOptions + MessageMembers.knownNames + ["dryRun", "to", "write"]
 
+    /// A part of a request from which options are not read.
+    package enum UnreadPart {
+        case query
+        case deleteBody
+    }
+
+    /// Returns the first name that is or resembles an option, but which the operation would ignore (A81).
+    package static func firstIgnoredOption(
+        among names: [String], in part: UnreadPart, of definition: OperationDefinition
+    ) -> String? {
+        let options = definition == .action ? ["timeoutMs", "delayMs", "dedupKey"] : bodyOptions
+        // The limit bounds the cost of the spelling check.
+        return names.prefix(20).first { name in
+            switch (part, name) {
+            case (.query, "timeout"): true
+            case (.query, "timeoutMs") where definition == .awaitRun: false
+            default: Spelling.nearest(to: name, among: options) != nil
+            }
+        }
+    }
+
     /// Rejects an option that `command` would ignore, so that a request for a preview never changes an actor.
     func rejectIgnoredOptions(of command: String) throws(ActorError) {
         // `CommandCondition` rejects unknown conditions.

@@ -47,6 +47,7 @@ extension ActorRequest.Operation {
     /// Whether the operation opens or resumes a connection. Such a request stays pending until the client
     /// disconnects.
     package var isConnect: Bool {
-        if case .connection(let use) = self { use.command == .connect } else { false }
+        guard case .connection(let use) = self else { return false }
+        return use.command == .connect
     }
 }

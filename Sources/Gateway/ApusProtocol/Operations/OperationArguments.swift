@@ -19,8 +19,11 @@ package final class OperationArguments {
     }
 
     package func members() throws(ActorError) -> [String: Payload] {
-        do { if cachedMembers == nil, document != .null { cachedMembers = try document.allMembers() } } catch
-        {
+        if let cachedMembers { return cachedMembers }
+        guard document != .null else { return [:] }
+        do {
+            cachedMembers = try document.allMembers()
+        } catch {
             throw .validation("the request body is \(error)", field: "body")
         }
         return cachedMembers ?? [:]

@@ -121,7 +121,10 @@ extension ActorRequest.Operation {
         }
     }
 
-    package var isSubscription: Bool { if case .subscribe = self { true } else { false } }
+    package var isSubscription: Bool {
+        guard case .subscribe = self else { return false }
+        return true
+    }
 
     /// Whether the operation is safe to retry without a `RequestIdentity` for deduplication.
     package var isIdempotent: Bool {

@@ -78,7 +78,11 @@ package final class OperationDefinition: Sendable, Hashable {
         self.label = label
         self.firstVersion = since
         self.parse = { arguments throws(ActorError) in
-            do { return try parse(arguments) } catch { throw error as? ActorError ?? .internalError }
+            do {
+                return try parse(arguments)
+            } catch {
+                throw error as? ActorError ?? .internalError
+            }
         }
     }
 
@@ -129,6 +133,9 @@ package struct OperationRoute: Sendable {
         var values = (input.members ?? [:]).mapValues { ActorKey.percentEncoded($0.string ?? $0.text) }
         let path = placeholder.map { target.replacing("{\($0)}", with: values.removeValue(forKey: $0) ?? "") }
         let query = values.map { "\($0)=\($1)" }.sorted().joined(separator: "&")
-        return ((path ?? target) + (query.isEmpty ? "" : selector == nil ? "?" : "&") + query, [])
+        let base = path ?? target
+        guard !query.isEmpty else { return (base, []) }
+        let separator = selector == nil ? "?" : "&"
+        return (base + separator + query, [])
     }
 }

@@ -69,7 +69,9 @@ extension ActorFilter {
     private static func age(
         _ name: String, _ text: String, or other: String = ""
     ) throws(ActorError) -> UInt64 {
-        do { return try Quantity.seconds(text) } catch {
+        do {
+            return try Quantity.seconds(text)
+        } catch {
             throw .validation("\(name) is \"\(text.prefix(40))\"\(other): \(error)", field: name)
         }
     }

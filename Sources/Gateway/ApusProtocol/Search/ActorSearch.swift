@@ -42,8 +42,8 @@ package struct ActorSearch: Hashable, Sendable {
             let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             // Decode plus signs as spaces, except in `after`, whose actor address may contain a literal plus
             // sign.
-            let text =
-                sides.count < 2 ? "" : sides[0] == "after" ? sides[1] : sides[1].replacing("+", with: " ")
+            let encoded = sides.count < 2 ? "" : sides[1]
+            let text = sides[0] == "after" ? encoded : encoded.replacing("+", with: " ")
             guard let name = sides[0].percentDecoded, let value = text.percentDecoded else {
                 throw .badRequest("the query is not percent-encoded UTF-8")
             }
@@ -98,7 +98,7 @@ package struct ActorSearch: Hashable, Sendable {
                 let grouping = try ActorGrouping(parsing: String(text).trimmed)
                 if groupings?.contains(grouping) == false { groupings?.append(grouping) }
             }
-            guard groupings?.count ?? 0 <= Self.groupingsMax else {
+            if let groupings, groupings.count > Self.groupingsMax {
                 throw .validation("group by at most \(Self.groupingsMax) properties", field: "group")
             }
         case "after":
@@ -139,7 +139,8 @@ package struct ActorSearch: Hashable, Sendable {
     /// Whether the search uses only parameters that releases before format version 3 support.
     package var isLegacyCompatible: Bool {
         var basic = ActorFilter(statuses: filter.statuses, fields: filter.fields)
-        (basic.kinds, basic.olderSeconds) = (filter.kinds, filter.olderSeconds)
+        basic.kinds = filter.kinds
+        basic.olderSeconds = filter.olderSeconds
         return filter == basic && filter.kinds.count <= 1 && sort == ActorSort() && groupings == nil
             && keyPatterns.isEmpty
     }
@@ -165,7 +166,11 @@ package struct ActorSearch: Hashable, Sendable {
     package init(from reader: inout ByteReader) throws(WireError) {
         let isCount = try reader.bool()
         let query = Self.translatingMissingFilters(in: try reader.string())
-        do { try self.init(query: query[...], isCount: isCount) } catch { throw .invalid(error.message) }
+        do {
+            try self.init(query: query[...], isCount: isCount)
+        } catch {
+            throw .invalid(error.message)
+        }
         for _ in 0..<(try reader.count("key patterns", limit: AccessGrant.restrictionsMax)) {
             guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }
             keyPatterns.append(pattern)

@@ -45,7 +45,12 @@ public struct ActorSort: Hashable, Sendable, CustomStringConvertible {
     }
 
     public var description: String {
-        let name = if case .attribute(let name) = field { "attr.\(name)" } else { "\(field)" }
+        let name =
+            if case .attribute(let name) = field {
+                "attr.\(name)"
+            } else {
+                "\(field)"
+            }
         return isDescending ? "-" + name : name
     }
 
@@ -108,9 +113,8 @@ package struct SearchPosition: Hashable, Comparable, Sendable, CustomStringConve
         let hasValue = text.utf8.dropFirst(head.count).first == UInt8(ascii: "~")
         let digits = hasValue ? head.compactMap { Character(Unicode.Scalar($0)).hexDigitValue } : []
         let path = String(decoding: text.utf8.dropFirst(hasValue ? head.count + 1 : 0), as: UTF8.self)
-        guard !hasValue || digits.count == head.count && digits.count.isMultiple(of: 2),
-            let address = ActorAddress(path: path)
-        else { return nil }
+        let isHexadecimal = digits.count == head.count && digits.count.isMultiple(of: 2)
+        guard !hasValue || isHexadecimal, let address = ActorAddress(path: path) else { return nil }
         let value = stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
         self.init(value: value, address: address)
     }

@@ -94,10 +94,11 @@ package struct SearchResult: Hashable, Sendable {
     package func page(for search: ActorSearch) -> ActorPage {
         var page = ActorPage()
         page.actors = hits.map { ($0.position.address, $0.description) }
-        (page.hasMore, page.nextCursor, page.olderSeconds) = (
-            nextPosition != nil, nextPosition, search.filter.olderSeconds
-        )
-        (page.isIndexed, page.unindexedCount) = (!search.isLegacyCompatible, unindexedCount)
+        page.hasMore = nextPosition != nil
+        page.nextCursor = nextPosition
+        page.olderSeconds = search.filter.olderSeconds
+        page.isIndexed = !search.isLegacyCompatible
+        page.unindexedCount = unindexedCount
         return page
     }
 

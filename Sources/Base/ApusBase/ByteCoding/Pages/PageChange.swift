@@ -33,7 +33,11 @@ package struct PageChange: Hashable, Sendable {
         guard bytes.count == PageDelta.pageBytes, XXH64.hash(bytes) == hashBefore else {
             throw .oldHashMismatch(page)
         }
-        do { try delta.apply(to: &bytes) } catch { throw .newHashMismatch(page) }
+        do {
+            try delta.apply(to: &bytes)
+        } catch {
+            throw .newHashMismatch(page)
+        }
         guard XXH64.hash(bytes) == hashAfter else { throw .newHashMismatch(page) }
         return bytes
     }

@@ -1,0 +1,37 @@
+import ApusBase
+
+/// Typed access to the metadata on which clients base decisions.
+extension ActorError {
+    /// Creates the error that the client of a database request receives.
+    package init(database error: DatabaseError) {
+        self.init(error.reason.rawValue, error.description, group: "database")
+        expectedChunkOffset = error.expectedChunkOffset
+    }
+
+    /// The names of the scopes that a request needs, if it was forbidden because its token lacks them.
+    package var requiredScopes: [String]? {
+        get { metadata["requiredScopes"]?.split(separator: ",").map(String.init) }
+        set { metadata["requiredScopes"] = newValue?.joined(separator: ",") }
+    }
+
+    /// Whether the request was forbidden because it needs the `call` scope, and no other.
+    package var requiresOnlyCallScope: Bool {
+        guard typedCode == .forbidden else { return false }
+        if let requiredScopes { return requiredScopes == ["call"] }
+        // Nodes up to release 0.5 name the scope only in the message.
+        return message.hasSuffix("scope: call")
+    }
+
+    /// The offset at which a database import continues, if a chunk arrived out of order.
+    package var expectedChunkOffset: Int? {
+        get { metadata["expectedOffset"].flatMap { Int($0) } }
+        set { metadata["expectedOffset"] = newValue.map { String($0) } }
+    }
+
+    /// Whether the node has lost the earlier chunks of a database import, as it does in a failover.
+    package var requiresImportRestart: Bool {
+        if let expectedChunkOffset { return expectedChunkOffset == 0 }
+        // Nodes up to release 0.5 name the offset only in the message.
+        return message.hasSuffix("expected offset 0")
+    }
+}
