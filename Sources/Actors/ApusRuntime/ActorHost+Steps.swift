@@ -35,6 +35,15 @@ extension ActorHost {
         }.min()
     }
 
+    /// Checks the outbox of every partition. Call it between rounds.
+    package func assertInvariants() {
+        for shard in shards {
+            for partition in shard.partitions.values {
+                partition.outbox.assertInvariants()
+            }
+        }
+    }
+
     /// Begins a graceful stop by recording the status of every run.
     package func beginStop() {
         for shard in shards { shard.executor.post { shard.gracefulStop.recordRunStatuses(of: shard) } }

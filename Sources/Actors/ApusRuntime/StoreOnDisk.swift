@@ -49,7 +49,8 @@ extension StoreOnDisk {
         try base.actors(in: partition, kind: kind, limit: limit, after: after)
     }
     package func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex {
-        if let index = try base.index(of: partition) { index } else { try ScannedIndex(self, partition) }
+        if let index = try base.index(of: partition) { return index }
+        return try ScannedIndex(self, partition)
     }
     package func items(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace

@@ -96,14 +96,16 @@ package struct ConnectionDraft: Sendable {
     /// client's session must have no open connection. Call `accept` if `onConnect` succeeds.
     package mutating func beginAccepting(_ record: ConnectionRecord) -> ConnectionRecord {
         var record = record
-        (record.ordinal, record.startEventNumber) = (table.lastOrdinal + 1, lastEvent)
+        record.ordinal = table.lastOrdinal + 1
+        record.startEventNumber = lastEvent
         joiningRecord = record
         return record
     }
 
     package mutating func accept(_ record: ConnectionRecord) throws(ActorError) {
         try store(record, replacing: nil)
-        (joiningRecord, count) = (nil, count + 1)
+        joiningRecord = nil
+        count += 1
     }
 
     /// Stores the user, tags, state and presence of a connection. Does nothing if it has ended.

@@ -37,7 +37,11 @@ package struct ConnectionEvent: Hashable, Sendable {
     package init(number: UInt64, _ content: Content) {
         self.number = number
         self.content = content
-        let checksum: UInt64 = if case .value(let value, _) = content { XXH64.hash(value.bytes) } else { 0 }
+        let checksum: UInt64 =
+            switch content {
+            case .value(let value, _): XXH64.hash(value.bytes)
+            default: 0
+            }
         position = "\(number).\(String(checksum & 0xFFF_FFFF, radix: 36))"
     }
 

@@ -21,8 +21,10 @@ package struct LimitBacklog: Sendable {
 
     /// Returns bytes that sort in the order in which groups are served.
     static func rank(of group: LimitDemand.Group, at position: UInt64) -> [UInt8] {
-        let priority: UInt64 = UInt64(bitPattern: group.priority ^ .max)
-        return [group.isCompensation ? 0 : 1] + TurnOperation.itemID(priority)
+        let compensationsFirst: UInt8 = group.isCompensation ? 0 : 1
+        // Flipping all bits but the sign maps descending signed numbers to ascending unsigned ones.
+        let highestPriorityFirst = UInt64(bitPattern: group.priority ^ .max)
+        return [compensationsFirst] + TurnOperation.itemID(highestPriorityFirst)
             + TurnOperation.itemID(position)
     }
 
@@ -35,20 +37,26 @@ package struct LimitBacklog: Sendable {
 
     // MARK: Reading
 
+    /// Returns the step to which the body of an index item refers. Throws if that step is missing.
     private func step(at link: [UInt8]?) throws -> LimitEntry? {
-        try link.map { try LimitEntry.decode(items.body(of: id(.steps, $0)) ?? []) }
+        guard let link else { return nil }
+        let body = try items.body(of: id(.steps, link))
+        return try LimitEntry.decode(body ?? [])
     }
 
     func step(_ request: LimitEntry.ID) throws -> LimitEntry? {
-        count == 0 ? nil : try step(at: items.body(of: id(.requests, request.bytes)))
+        guard count != 0 else { return nil }
+        return try step(at: items.body(of: id(.requests, request.bytes)))
     }
 
+    /// Returns whether the group's first waiting step is in the backlog.
     func contains(_ group: LimitDemand.Group) throws -> Bool {
         try count > 0 && items.body(of: id(.groups, group.bytes)) != nil
     }
 
     func oldest() throws -> LimitEntry? {
-        count == 0 ? nil : try items.items(under: id(.steps)).first.map { try LimitEntry.decode($0.body) }
+        guard count != 0 else { return nil }
+        return try items.items(under: id(.steps)).first.map { try LimitEntry.decode($0.body) }
     }
 
     /// Returns the first step here that follows `entry` in its group.
@@ -61,10 +69,12 @@ package struct LimitBacklog: Sendable {
 
     /// Returns the next step to grant among the groups that have no step in memory, if it precedes `rival`.
     mutating func first(before rival: [UInt8]?) throws -> LimitEntry? {
-        guard count > 0, let item = try items.items(under: id(.ranks), from: id(.ranks, lowestRank)).first
-        else { return nil }
-        lowestRank = Array(item.id.dropFirst(id(.ranks).count))
-        return rival?.lexicographicallyPrecedes(lowestRank) == true ? nil : try step(at: item.body)
+        guard count > 0 else { return nil }
+        let prefix = id(.ranks)
+        guard let best = try items.items(under: prefix, from: prefix + lowestRank).first else { return nil }
+        lowestRank = Array(best.id.dropFirst(prefix.count))
+        if let rival, rival.lexicographicallyPrecedes(lowestRank) { return nil }
+        return try step(at: best.body)
     }
 
     // MARK: Writing
@@ -82,7 +92,9 @@ package struct LimitBacklog: Sendable {
     mutating func update(_ entry: LimitEntry, exists: Bool = true) {
         let link: [UInt8] = TurnOperation.itemID(entry.sequence)
         items.set(id(.steps, link), exists ? entry.encoded() : nil)
-        guard let rank = entry.groupPosition.map({ Self.rank(of: entry.group, at: $0) }) else { return }
+        // Only the first step of a group has a position, and represents the group in the indexes.
+        guard let position = entry.groupPosition else { return }
+        let rank = Self.rank(of: entry.group, at: position)
         items.set(id(.groups, entry.group.bytes), exists ? link : nil)
         items.set(id(.ranks, rank), exists ? link : nil)
         if rank.lexicographicallyPrecedes(lowestRank) { lowestRank = rank }

@@ -48,14 +48,18 @@ package struct LimitDemand: Hashable, Sendable {
 
     func write(to writer: inout ByteWriter) {
         rule.write(to: &writer)
-        for cost in costs { writer.varint(cost) }
+        for cost in costs {
+            writer.varint(cost)
+        }
         writer.raw(group.bytes)
         writer.bool(isReserving)
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
         rule = try LimitRule(from: &reader)
-        for _ in rule.rates { costs.append(try LimitRule.readCount(&reader)) }
+        for _ in rule.rates {
+            costs.append(try LimitRule.readCount(&reader))
+        }
         group = try Group(from: &reader)
         isReserving = try reader.bool()
     }

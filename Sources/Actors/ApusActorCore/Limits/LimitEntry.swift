@@ -56,12 +56,24 @@ package struct LimitEntry: Hashable, Sendable {
 
     /// Returns the step's cost for each of `rates`. The cost is 1 for a rate that this step did not declare.
     func costs(for rates: [LimitRule.Rate]) -> [UInt64] {
-        guard let demand else { return rates.indices.map { $0 == 0 ? cost : 1 } }
-        return demand.rule.indices(matching: rates).map { $0.map { demand.costs[$0] } ?? 1 }
+        guard let demand else {
+            // Before format version 4, a step had a cost for only one rate.
+            return rates.indices.map { $0 == 0 ? cost : 1 }
+        }
+        return demand.rule.indices(matching: rates).map { declaredIndex in
+            guard let declaredIndex else { return 1 }
+            return demand.costs[declaredIndex]
+        }
+    }
+
+    /// The oldest encoding that can represent the entry, so that older nodes can read it during an upgrade.
+    private var encodingVersion: UInt8 {
+        guard demand != nil else { return 1 }
+        return secret == nil ? 2 : 3
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: demand == nil ? 1 : secret == nil ? 2 : 3, capacity: 64)
+        var writer = ByteWriter(version: encodingVersion, capacity: 64)
         writer.bool(isHolder)
         writer.varint(sequence)
         writer.varint(UInt64(id.source.rawValue))

@@ -11,6 +11,13 @@ package struct LimitHeader: Hashable, Sendable {
         var expiresAt: UInt64
     }
 
+    /// The counters of `LimitQueue` that loading cannot recompute while steps are in its `LimitBacklog`.
+    struct Counters: Hashable {
+        var pagedSteps: Int
+        var declarations: DeclarationCounts
+        var nextSequence: UInt64
+    }
+
     static let receiptsMax: Int = 32
 
     /// The concurrency and rate bounds most recently declared by steps.
@@ -22,9 +29,8 @@ package struct LimitHeader: Hashable, Sendable {
     /// The recent usage of each rate in `rule.rates`, in the same order.
     var windows: [RateWindow] = []
     var receipts: [Receipt] = []
-    /// The counters of `LimitQueue` that loading cannot recompute, because some steps are in its
-    /// `LimitBacklog`. Empty if none are. Requires format version 5.
-    var counters: [UInt64] = []
+    /// Nil if no steps are paged. Requires format version 5.
+    var counters: Counters?
 
     /// The bounds in effect. An overriding rate replaces the declared rate with the same period, or the first
     /// declared rate if no period matches.
@@ -51,8 +57,12 @@ package struct LimitHeader: Hashable, Sendable {
     /// pause have expired. Without either, it is the last receipt's expiry time, or 0 if there are no
     /// receipts.
     var expiryTime: UInt64 {
-        let end = zip(windows, retentionMicros).map { $0.expiryTime(after: $1) }.reduce(pausedUntil, max)
-        return end > 0 ? end : receipts.last?.expiresAt ?? 0
+        let windowEnds = zip(windows, retentionMicros).map { window, micros in
+            window.expiryTime(after: micros)
+        }
+        let end = windowEnds.reduce(pausedUntil, max)
+        if end > 0 { return end }
+        return receipts.last?.expiresAt ?? 0
     }
 
     /// Replaces the declared and overridden bounds, preserving the usage of each rate. Changing a rate clears
@@ -63,38 +73,50 @@ package struct LimitHeader: Hashable, Sendable {
         let old = self
         self.declaredRule = declared
         self.override = override
-        let sources = old.declaredRule.fallingBack(to: old.override).indices(matching: countedRates)
-        windows = zip(sources, rule.rates).map { source, rate in
-            guard let source else { return RateWindow() }
-            var window = old.windows[source]
-            if rate != old.rule.rates[source] { window.cancelDebt(at: now) }
+        let oldIndices = old.declaredRule.fallingBack(to: old.override).indices(matching: countedRates)
+        windows = zip(oldIndices, rule.rates).map { oldIndex, rate in
+            guard let oldIndex else { return RateWindow() }
+            var window = old.windows[oldIndex]
+            if rate != old.rule.rates[oldIndex] { window.cancelDebt(at: now) }
             return window
         }
     }
 
+    /// Drops the rate usage, receipts and pause that have expired.
     mutating func expire(at now: UInt64) {
-        for (index, micros) in retentionMicros.enumerated() { windows[index].expire(at: now, after: micros) }
+        for (index, micros) in retentionMicros.enumerated() {
+            windows[index].expire(at: now, after: micros)
+        }
         receipts.removeAll { $0.expiresAt <= now }
         if pausedUntil <= now { pausedUntil = 0 }
     }
 
-    /// Encodes the header. Version 2 is used only if there are several rates or any receipts, and
-    /// version 3 only if there are counters.
+    /// The oldest encoding that can represent the header, so that older nodes can read it during an upgrade.
+    private var encodingVersion: UInt8 {
+        if counters != nil { return 3 }
+        if windows.count > 1 || !receipts.isEmpty { return 2 }
+        return 1
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 32)
-        let version: UInt8 = !counters.isEmpty ? 3 : windows.count > 1 || !receipts.isEmpty ? 2 : 1
+        let version = encodingVersion
         writer.byte(version)
         declaredRule.write(to: &writer)
         override.write(to: &writer)
         writer.varint(pausedUntil)
-        for window in windows.isEmpty ? [RateWindow()] : windows { window.write(to: &writer) }
+        // The encoding has at least one window, even without a rate.
+        if windows.isEmpty { RateWindow().write(to: &writer) }
+        for window in windows {
+            window.write(to: &writer)
+        }
         if version > 1 { writer.varint(receipts.count) }
         for receipt in receipts {
             writer.fixed(receipt.keyHash)
             writer.fixed(receipt.bodyHash)
             writer.varint(receipt.expiresAt)
         }
-        for counter in counters { writer.varint(counter) }
+        counters?.write(to: &writer)
         return writer.bytes
     }
 
@@ -102,20 +124,41 @@ package struct LimitHeader: Hashable, Sendable {
         var reader = ByteReader(bytes)
         let version = try reader.expect(version: 3, of: "limit header")
         var header = LimitHeader()
-        (header.declaredRule, header.override) = (try LimitRule(from: &reader), try LimitRule(from: &reader))
+        header.declaredRule = try LimitRule(from: &reader)
+        header.override = try LimitRule(from: &reader)
         header.pausedUntil = try reader.varint()
+        // The encoding has at least one window, even without a rate.
         if header.rule.rates.isEmpty { _ = try RateWindow(from: &reader) }
-        for _ in header.rule.rates { header.windows.append(try RateWindow(from: &reader)) }
-        for _ in 0..<(version > 1 ? try reader.count("limit commands", limit: receiptsMax) : 0) {
+        for _ in header.rule.rates {
+            header.windows.append(try RateWindow(from: &reader))
+        }
+        let receiptCount = version > 1 ? try reader.count("limit commands", limit: receiptsMax) : 0
+        for _ in 0..<receiptCount {
             header.receipts.append(
                 Receipt(
                     keyHash: try reader.fixed(), bodyHash: try reader.fixed(), expiresAt: try reader.varint())
             )
         }
-        for _ in 0..<(version > 2 ? 4 : 0) {
-            header.counters.append(try reader.varint().validatedCounter("a limit's counter"))
-        }
+        if version > 2 { header.counters = try Counters(from: &reader) }
         try reader.finish()
         return header
+    }
+}
+
+extension LimitHeader.Counters {
+    fileprivate init(from reader: inout ByteReader) throws(WireError) {
+        func readCounter() throws(WireError) -> UInt64 {
+            try reader.varint().validatedCounter("a limit's counter")
+        }
+        pagedSteps = Int(try readCounter())
+        declarations = DeclarationCounts(concurrency: Int(try readCounter()), rate: Int(try readCounter()))
+        nextSequence = try readCounter()
+    }
+
+    fileprivate func write(to writer: inout ByteWriter) {
+        writer.varint(UInt64(clamping: pagedSteps))
+        writer.varint(UInt64(clamping: declarations.concurrency))
+        writer.varint(UInt64(clamping: declarations.rate))
+        writer.varint(nextSequence)
     }
 }

@@ -4,16 +4,17 @@ import ApusProtocol
 extension LimitQueue {
     /// Returns the JSON for `GET /limits/{key}`, listing at most `count` holders and `count` waiting steps.
     package func document(at now: UInt64, stepsMax count: Int) -> Payload {
-        let rates = bounds.rates.map { index, rate in
-            var document = LimitRule(rate: rate).document
-            document.rateUsed =
-                header.windows[index].usage(at: now, under: rate)
-                &+ (reservedCosts.totals.dropFirst(index).first ?? 0)
+        let rates = enforcedRates.map { enforced in
+            let used = header.windows[enforced.index].usage(at: now, under: enforced.rate)
+            var document = LimitRule(rate: enforced.rate).document
+            document.rateUsed = used &+ reservedCosts.total(at: enforced.index)
             return document
         }
+        let oldestHolders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count)
+        let nextWaiters = (try? waiting.upcoming(count)) ?? []
         let document = LimitDocument {
             $0.key = key
-            $0.concurrency = bounds.concurrency
+            $0.concurrency = enforcedConcurrency
             $0.rate = rates.first?.rate
             $0.periodSeconds = rates.first?.periodSeconds
             $0.rateUsed = rates.first?.rateUsed
@@ -23,8 +24,8 @@ extension LimitQueue {
             $0.waiting = waitingCount
             $0.override = header.override.isEmpty ? nil : header.override.document
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
-            $0.holders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count).map(Self.step)
-            $0.next = ((try? nextWaiters(count)) ?? []).map(Self.step)
+            $0.holders = oldestHolders.map(Self.step)
+            $0.next = nextWaiters.map(Self.step)
             $0.task = task(at: now, workersMax: 1_000)
         }
         return Payload(encoding: document)
@@ -32,9 +33,11 @@ extension LimitQueue {
 
     /// Describes the backlog and the connected workers. Returns nil if the limit does not belong to a task.
     package func task(at now: UInt64, workersMax: Int = .max) -> TaskDocument? {
-        guard let pool else { return nil }
-        let unstarted: [UInt64] = holders.values.filter { $0.worker == nil }.map(\.enteredAt)
-        let oldest: UInt64 = unstarted.reduce(min(now, oldestWaiterTime ?? now), min)
+        guard case .offers(let pool) = delivery else { return nil }
+        // A holder counts as waiting until a worker starts it.
+        let unstarted = holders.values.filter { $0.worker == nil }
+        let arrivalTimes = unstarted.map(\.enteredAt) + [waiting.oldestArrivalTime ?? now]
+        let oldestArrivalTime = arrivalTimes.reduce(now, min)
         let workers: [TaskDocument.Worker] = pool.workers.compactMap { name, worker in
             guard let slots = worker.slots else { return nil }
             return TaskDocument.Worker {
@@ -44,16 +47,16 @@ extension LimitQueue {
             }
         }
         return TaskDocument {
-            $0.name = String(key.dropFirst(ActorAddress.taskKeyPrefix.count))
+            $0.name = pool.taskName
             $0.waiting = waitingCount + unstarted.count
             $0.running = holderCount - unstarted.count
-            ($0.oldestWaitSeconds, $0.slots) = (
-                Double(now - oldest) / 1e6, workers.reduce(0) { $0 + $1.slots }
-            )
+            $0.oldestWaitSeconds = Double(now - oldestArrivalTime) / 1e6
+            $0.slots = workers.map(\.slots).reduce(0, +)
             $0.workers = Array(workers.sorted { $0.name < $1.name }.prefix(workersMax))
         }
     }
 
+    /// Describes a step, omitting the members that have their default value.
     private static func step(_ entry: LimitEntry) -> LimitDocument.Step {
         LimitDocument.Step {
             $0.actor = entry.address.description

@@ -20,6 +20,19 @@ package struct LimitQueue: Sendable {
         package var deadline: UInt64?
         /// The error that prevented reading the backlog. `deadline` is the time of the retry.
         package var readError: (any Error)?
+
+        /// Sets `deadline` to `time`, unless it is already earlier.
+        mutating func advanceAgain(by time: UInt64?) {
+            guard let time else { return }
+            deadline = min(deadline ?? time, time)
+        }
+    }
+
+    /// A rate that applies to the current steps.
+    struct EnforcedRate {
+        /// The index of the rate's window, cost and reservation.
+        let index: Int
+        let rate: LimitRule.Rate
     }
 
     /// The longest pause that one `Retry-After` can cause.
@@ -36,94 +49,55 @@ package struct LimitQueue: Sendable {
     private(set) var header = LimitHeader()
     private var storedHeader: LimitHeader?
     private(set) var holders: [LimitEntry.ID: LimitEntry] = [:]
-    /// The steps that wait in memory. They are kept encoded, which halves their memory use.
-    private var waiters: [LimitEntry.ID: [UInt8]] = [:]
-    private var order: WaitingOrder = WaitingOrder()
-    package var backlog: LimitBacklog
-    private(set) var reservedCosts: ReservedCosts = ReservedCosts()
-    /// The number of holders and waiters that declare a concurrency bound, and the number that declare a
-    /// rate. A bound that no current step declares is not enforced.
-    private var declarationCounts: (concurrency: Int, rate: Int) = (0, 0)
-    private var nextSequence: UInt64 = 0
+    package var waiting: WaitingSteps
+    private(set) var reservedCosts: ReservedCosts = .init()
+    private var declarationCounts: DeclarationCounts = .init()
     private var nextAuditTime: UInt64?
     /// The entries that the next `advance` must write to storage or delete.
     private var dirtyIDs: [LimitEntry.ID] = []
-    /// The workers if this limit is the queue of a remote task; otherwise nil.
-    package var pool: WorkerPool?
+    private(set) var delivery: SlotDelivery
 
     package init(key: String, items: PagedItems = PagedItems(.limitBacklog) { _, _ in [] }) {
         self.key = key
-        backlog = LimitBacklog(items: items, key: key)
-        if key.hasPrefix(ActorAddress.taskKeyPrefix) { pool = WorkerPool() }
+        waiting = WaitingSteps(backlog: LimitBacklog(items: items, key: key))
+        delivery = SlotDelivery(limitKey: key)
     }
 
     package var holderCount: Int { holders.count }
-    package var waitingCount: Int { waiters.count + backlog.count }
-    package var residentCount: Int { waiters.count }
+    package var waitingCount: Int { waiting.count }
+    package var residentCount: Int { waiting.encodedResidents.count }
     /// Whether the key has no state, in memory or in storage.
-    package var isIdle: Bool { storedHeader == nil && !needsStorage && backlog.items.changeCount == 0 }
+    package var isIdle: Bool { storedHeader == nil && !needsStorage && !hasUnappliedBacklog }
+
+    private var hasSteps: Bool { !holders.isEmpty || waitingCount > 0 }
+    private var hasUnappliedBacklog: Bool { waiting.backlog.items.changeCount > 0 }
 
     private var isInUse: Bool {
-        !holders.isEmpty || waitingCount > 0 || !header.windows.allSatisfy(\.isEmpty)
-            || pool?.workers.isEmpty == false
+        hasSteps || !header.windows.allSatisfy(\.isEmpty) || delivery.isInUse
     }
     /// Whether the key is in use, paused or overridden.
     package var isActive: Bool { isInUse || header.pausedUntil > 0 || !header.override.isEmpty }
     private var needsStorage: Bool { isActive || !header.receipts.isEmpty }
 
-    /// The bounds to enforce for the current holders and waiters. Each rate is paired with its index in
-    /// `header.windows`.
-    var bounds: (concurrency: UInt64?, rates: [(offset: Int, element: LimitRule.Rate)]) {
-        let rule = header.rule
-        let isEmpty = holders.isEmpty && waitingCount == 0
-        return (
-            isEmpty || declarationCounts.concurrency > 0 ? rule.concurrency : header.override.concurrency,
-            rule.rates.enumerated().filter {
-                isEmpty || declarationCounts.rate > 0 || $0.element == header.override.rate
-            }
-        )
+    /// The maximum number of holders. If none of the current steps declares one, only an override applies.
+    var enforcedConcurrency: UInt64? {
+        let usesDeclaration = !hasSteps || declarationCounts.concurrency > 0
+        return usesDeclaration ? header.rule.concurrency : header.override.concurrency
     }
 
-    private mutating func adjustDeclarationCounts(_ entry: LimitEntry, _ change: Int) {
-        if entry.demand == nil || entry.demand?.rule.concurrency != nil {
-            declarationCounts.concurrency += change
+    /// The rates to enforce. If none of the current steps declares one, only an override applies.
+    var enforcedRates: [EnforcedRate] {
+        let usesDeclaration = !hasSteps || declarationCounts.rate > 0
+        return header.rule.rates.enumerated().compactMap { index, rate in
+            guard usesDeclaration || rate == header.override.rate else { return nil }
+            return EnforcedRate(index: index, rate: rate)
         }
-        if entry.demand?.costs.isEmpty != true { declarationCounts.rate += change }
     }
-
-    /// Returns up to `count` waiting steps, in the order in which they will be granted.
-    func nextWaiters(_ count: Int) throws -> [LimitEntry] {
-        var queue = self
-        var entries = [LimitEntry]()
-        while entries.count < count, let entry = try queue.firstWaiter() {
-            try queue.dequeue(entry, isGranted: true)
-            entries.append(entry)
-        }
-        return entries
-    }
-
-    private mutating func firstWaiter() throws -> LimitEntry? {
-        let entry: LimitEntry? = order.first.flatMap(resident)
-        guard backlog.count > 0 else { return entry }
-        let rank = entry.map { LimitBacklog.rank(of: $0.group, at: order.position(of: $0.group) ?? 0) }
-        return try backlog.first(before: rank) ?? entry
-    }
-
-    /// When the step that has waited longest was queued.
-    var oldestWaiterTime: UInt64? {
-        (order.firstOfEachGroup.map(resident) + [try? backlog.oldest()]).compactMap { $0?.enteredAt }.min()
-    }
-
-    private func resident(_ id: LimitEntry.ID) -> LimitEntry? {
-        waiters[id].flatMap { try? LimitEntry.decode($0) }
-    }
-
-    private func waiter(_ id: LimitEntry.ID) throws -> LimitEntry? { try resident(id) ?? backlog.step(id) }
 
     /// Returns the reply to `LimitMessage.check`, or nil if the step is still waiting.
     package func reply(toCheckOf id: LimitEntry.ID, by actor: ActorID) throws -> [UInt8]? {
         // Also compare the actor ID, because a source partition can reuse message numbers after data loss.
-        guard let entry = try holders[id] ?? waiter(id), entry.actor == actor else {
+        guard let entry = try holders[id] ?? waiting.step(id), entry.actor == actor else {
             return LimitMessage.unknownStepReply
         }
         return entry.isHolder ? [] : nil
@@ -141,68 +115,36 @@ package struct LimitQueue: Sendable {
         // loss.
         try release(entry.id, pauseMicros: 0, at: entry.enteredAt)
         var entry: LimitEntry = entry
-        if entry.demand == nil, isFull || backlog.count > 0 {
+        if entry.demand == nil, isFull || waiting.backlog.count > 0 {
             // An entry without a demand cannot store its `groupPosition`.
             entry.demand = LimitDemand(concurrency: rule.concurrency)
             if let rate = rule.rate { entry.demand?.add(rate, cost: entry.cost) }
         }
-        enqueue(entry, isFull: isFull, hasPagedGroup: try backlog.contains(entry.group))
+        let hasPagedGroup = try waiting.backlog.contains(entry.group)
+        waiting.append(entry, isMemoryFull: isFull, hasPagedGroup: hasPagedGroup, dirtyIDs: &dirtyIDs)
         header.set(declared: declared, override: header.override, at: entry.enteredAt)
-        adjustDeclarationCounts(entry, 1)
-    }
-
-    private mutating func enqueue(_ entry: LimitEntry, isFull: Bool = false, hasPagedGroup: Bool) {
-        var entry = entry
-        entry.sequence = nextSequence
-        entry.groupPosition = nil
-        nextSequence += 1
-        guard backlog.count > 0 || isFull && !waiters.isEmpty else {
-            order.append(entry)
-            return store(waiter: entry, isNew: true)
-        }
-        if !hasPagedGroup, order.position(of: entry.group) == nil { entry.groupPosition = entry.sequence }
-        backlog.set(entry, exists: true)
-    }
-
-    private mutating func dequeue(_ entry: LimitEntry, isGranted: Bool = false) throws {
-        let pagedSuccessor: LimitEntry? = try backlog.successor(of: entry)
-        let end: UInt64? = isGranted ? nextSequence : nil
-        let position: UInt64? = end ?? order.position(of: entry.group) ?? entry.groupPosition
-        var successor: LimitEntry?
-        if waiters.removeValue(forKey: entry.id) == nil {
-            backlog.set(entry, exists: false)
-        } else if let id = order.remove(entry, movingGroupTo: end, hasBacklog: backlog.count > 0) {
-            successor = resident(id)
-        }
-        if order.position(of: entry.group) == nil { successor = pagedSuccessor }
-        guard var successor, let position else { return }
-        nextSequence += 1
-        successor.groupPosition = position
-        store(waiter: successor)
-    }
-
-    /// Stores a changed step, in memory or on disk.
-    private mutating func store(waiter entry: LimitEntry, isNew: Bool = false) {
-        guard isNew || waiters[entry.id] != nil else { return backlog.update(entry) }
-        waiters[entry.id] = entry.encoded()
-        dirtyIDs.append(entry.id)
+        declarationCounts.add(entry)
     }
 
     /// Replaces a waiting step's demand. The step keeps its queue position unless its `LimitDemand.Group`
     /// changes.
     package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) throws {
-        guard var entry = try waiter(id), entry.demand != demand else { return }
+        guard var entry = try waiting.step(id), entry.demand != demand else { return }
         let changesGroup = entry.group != demand.group
-        let hasPagedGroup = try backlog.contains(demand.group)
+        let hasPagedGroup = try waiting.backlog.contains(demand.group)
         if changesGroup {
-            try dequeue(entry)
+            try waiting.remove(entry, isGranted: false, dirtyIDs: &dirtyIDs)
             dirtyIDs.append(id)
         }
-        adjustDeclarationCounts(entry, -1)
+        declarationCounts.remove(entry)
         entry.demand = demand
         entry.cost = demand.costs.first ?? 1
-        adjustDeclarationCounts(entry, 1)
-        if changesGroup { enqueue(entry, hasPagedGroup: hasPagedGroup) } else { store(waiter: entry) }
+        declarationCounts.add(entry)
+        if changesGroup {
+            waiting.append(entry, isMemoryFull: false, hasPagedGroup: hasPagedGroup, dirtyIDs: &dirtyIDs)
+        } else {
+            waiting.update(entry, dirtyIDs: &dirtyIDs)
+        }
         header.set(
             declared: demand.rule.fallingBack(to: header.declaredRule), override: header.override, at: now)
     }
@@ -214,8 +156,19 @@ package struct LimitQueue: Sendable {
         reservedCosts.remove(entry)
         holders[id]?.demand?.isReserving = false
         dirtyIDs.append(id)
-        let costs = entry.costs(for: header.countedRates)
-        for (index, rate) in bounds.rates { header.windows[index].add(costs[index], at: now, under: rate) }
+        recordUsage(entry.costs(for: header.countedRates), under: enforcedRates, at: now)
+    }
+
+    private mutating func recordUsage(_ costs: [UInt64], under rates: [EnforcedRate], at now: UInt64) {
+        for enforced in rates {
+            header.windows[enforced.index].add(costs[enforced.index], at: now, under: enforced.rate)
+        }
+    }
+
+    /// Sets the capacity of a task's worker, or disconnects the worker if `slots` is nil. Workers must start
+    /// each offered job within `offerMicros`.
+    package mutating func connectWorker(_ name: String, slots: Int?, offerMicros: UInt64) {
+        delivery.updateWorkers { $0.connect(name, slots: slots, offerMicros: offerMicros) }
     }
 
     /// Assigns a remote step to the worker that has started it.
@@ -225,7 +178,7 @@ package struct LimitQueue: Sendable {
         entry.enteredAt = now
         holders[id] = entry
         dirtyIDs.append(id)
-        pool?.add(entry)
+        delivery.updateWorkers { $0.add(entry) }
     }
 
     /// Releases a remote step, and cancels its job unless it has finished. A lost worker is also
@@ -233,7 +186,9 @@ package struct LimitQueue: Sendable {
     package mutating func endJob(_ id: LimitEntry.ID, as end: JobEnd, at now: UInt64) throws {
         let worker: String? = holders[id]?.worker
         try release(id, pauseMicros: 0, as: end, at: now)
-        if end == .workerLost, let worker { pool?.drop(worker) }
+        if end == .workerLost, let worker {
+            delivery.updateWorkers { $0.drop(worker) }
+        }
     }
 
     /// Removes a holder or waiter, and pauses the key for `pauseMicros` if it is nonzero. Does nothing if the
@@ -241,13 +196,20 @@ package struct LimitQueue: Sendable {
     package mutating func release(
         _ id: LimitEntry.ID, pauseMicros: UInt64, as end: JobEnd = .cancelled, at now: UInt64
     ) throws {
-        guard let entry = try holders.removeValue(forKey: id) ?? waiter(id) else { return }
-        if entry.isHolder { reservedCosts.remove(entry) } else { try dequeue(entry) }
-        pool?.remove(entry, as: end)
-        adjustDeclarationCounts(entry, -1)
+        guard let entry = try holders[id] ?? waiting.step(id) else { return }
+        if entry.isHolder {
+            holders[id] = nil
+            reservedCosts.remove(entry)
+        } else {
+            try waiting.remove(entry, isGranted: false, dirtyIDs: &dirtyIDs)
+        }
+        delivery.updateWorkers { $0.remove(entry, as: end) }
+        declarationCounts.remove(entry)
         dirtyIDs.append(id)
-        header.pausedUntil = max(
-            header.pausedUntil, pauseMicros == 0 ? 0 : now + min(pauseMicros, Self.pauseMicrosMax))
+        if pauseMicros > 0 {
+            let pauseEnd = now + min(pauseMicros, Self.pauseMicrosMax)
+            header.pausedUntil = max(header.pausedUntil, pauseEnd)
+        }
     }
 
     /// Overrides the bounds that `rule` specifies, and leaves the other overrides unchanged.
@@ -260,7 +222,9 @@ package struct LimitQueue: Sendable {
     package mutating func reset(at now: UInt64) {
         header.set(declared: header.declaredRule, override: LimitRule(), at: now)
         header.pausedUntil = 0
-        for index in header.windows.indices { header.windows[index].cancelDebt(at: now) }
+        for index in header.windows.indices {
+            header.windows[index].cancelDebt(at: now)
+        }
     }
 
     /// Returns whether an operator command was already applied, given the hashes of its idempotency key and
@@ -271,6 +235,7 @@ package struct LimitQueue: Sendable {
         return true
     }
 
+    /// Records an operator command for `hasApplied`, and drops the oldest receipt if there are too many.
     package mutating func addReceipt(key: UInt64, body: UInt64, at now: UInt64) {
         if header.receipts.count == LimitHeader.receiptsMax { header.receipts.removeFirst() }
         header.receipts.append(.init(keyHash: key, bodyHash: body, expiresAt: now + Self.receiptMicros))
@@ -284,74 +249,103 @@ package struct LimitQueue: Sendable {
         var progress = Progress()
         header.expire(at: now)
         reservedCosts.update(for: header.countedRates, holders: holders.values)
-        pool?.advance(holders, at: now)
-        do { try grant(&progress, at: now, canNotify) } catch { progress.readError = error }
+        delivery.updateWorkers { [holders] in $0.advance(holders, at: now) }
+        do {
+            try grant(&progress, at: now, canNotify)
+        } catch {
+            progress.readError = error
+        }
         progress.grants += audit(at: now).filter { canNotify($0.id.source) }
-        if waitingCount == 0, holders.isEmpty {
+        if !hasSteps {
             // No steps remain. Schedule another `advance` for when the header expires, so that the key can
             // then be deleted.
             let end = header.expiryTime
             progress.deadline = end > 0 ? end : nil
         }
-        // Return soon to retry a read, or to let the caller discard the backlog's applied changes.
-        let isPending: Bool = progress.readError != nil || backlog.items.changeCount > 0
-        for case let time? in [nextAuditTime, pool?.deadline, isPending ? now + Self.backlogMicros : nil] {
-            progress.deadline = min(progress.deadline ?? time, time)
+        if progress.readError != nil || hasUnappliedBacklog {
+            // Return soon to retry the read, or to let the caller discard the backlog's applied changes.
+            progress.advanceAgain(by: now + Self.backlogMicros)
         }
-        progress.workerEvents = pool?.events ?? []
-        pool?.events = []
+        progress.advanceAgain(by: nextAuditTime)
+        delivery.report(to: &progress)
         progress.operations = takeOperations()
         return progress
     }
 
+    /// Grants slots in order until the next step must wait. Sets `progress.deadline` if only time blocks it.
     private mutating func grant(
         _ progress: inout Progress, at now: UInt64, _ canNotify: (PartitionID) -> Bool
     ) throws {
-        let (concurrency, rates) = bounds
-        let holdersMax: Int = holders.count + Self.grantsMax
-        while UInt64(holders.count) < concurrency ?? .max, pool?.hasFreeSlot != false,
-            var entry = try firstWaiter()
-        {
-            let id: LimitEntry.ID = entry.id
+        let concurrency = enforcedConcurrency ?? .max
+        let rates = enforcedRates
+        let holdersMaxInBatch = holders.count + Self.grantsMax
+        while UInt64(holders.count) < concurrency, delivery.hasCapacity {
+            guard let entry = try waiting.first() else { return }
             let costs = entry.costs(for: header.countedRates)
-            let times = rates.compactMap {
-                header.windows[$0].earliestGrantTime(
-                    for: costs[$0], reserved: reservedCosts.totals[$0], under: $1)
-            }
-            let start: UInt64? = times.count == rates.count ? times.max() ?? 0 : nil
-            progress.deadline = start.map { max($0, header.pausedUntil, now) }
-            guard progress.deadline == now, holders.count < holdersMax else { break }
-            guard canNotify(id.source) else {
+            progress.deadline = earliestGrantTime(for: costs, under: rates, at: now)
+            let isDue = progress.deadline == now
+            guard isDue, holders.count < holdersMaxInBatch else { return }
+            guard canNotify(entry.id.source) else {
                 progress.deadline = now + Self.congestionMicros
-                break
+                return
             }
-            try dequeue(entry, isGranted: true)
-            entry.isHolder = true
+            try makeHolder(entry, at: now, &progress)
+            if !entry.isReserving { recordUsage(costs, under: rates, at: now) }
             progress.deadline = nil
-            // A remote step still counts as waiting until a worker starts it.
-            if pool == nil { entry.enteredAt = now }
-            holders[id] = entry
-            if dirtyIDs.last != id { dirtyIDs.append(id) }
-            reservedCosts.add(entry)
-            for (index, rate) in rates where !entry.isReserving {
-                header.windows[index].add(costs[index], at: now, under: rate)
-            }
-            if pool == nil { progress.grants.append(entry) } else { pool?.offer(entry, at: now) }
         }
+    }
+
+    /// Returns the first time, from `now` on, at which the pause and all rates allow `costs`. Returns nil if
+    /// waiting does not help, because a rate is zero or reserved.
+    private func earliestGrantTime(
+        for costs: [UInt64], under rates: [EnforcedRate], at now: UInt64
+    ) -> UInt64? {
+        assert(reservedCosts.totals.count == costs.count, "reservations follow the current rates")
+        var earliest = max(now, header.pausedUntil)
+        for enforced in rates {
+            let index = enforced.index
+            let time = header.windows[index].earliestGrantTime(
+                for: costs[index], reserved: reservedCosts.totals[index], under: enforced.rate)
+            guard let time else { return nil }
+            earliest = max(earliest, time)
+        }
+        return earliest
+    }
+
+    /// Gives a waiting step a slot.
+    private mutating func makeHolder(_ waiter: LimitEntry, at now: UInt64, _ progress: inout Progress) throws
+    {
+        assert(header.pausedUntil <= now, "a paused limit grants no slots")
+        try waiting.remove(waiter, isGranted: true, dirtyIDs: &dirtyIDs)
+        var holder = waiter
+        holder.isHolder = true
+        delivery.deliver(&holder, at: now, &progress)
+        holders[holder.id] = holder
+        reservedCosts.add(holder)
+        // Write a step only once if it gets its slot on arrival.
+        if dirtyIDs.last != holder.id { dirtyIDs.append(holder.id) }
     }
 
     /// If an audit is due, returns steps that have held a slot for at least a minute, so that their grants
     /// are resent. A partition releases any grant that it does not recognize. This frees slots that leaked
     /// when the forced promotion of a replica lost data.
     private mutating func audit(at now: UInt64) -> [LimitEntry] {
-        nextAuditTime = holders.isEmpty ? nil : nextAuditTime ?? now + Self.auditMicros
-        guard let due = nextAuditTime, due <= now else { return [] }
-        let old = holders.values.filter { $0.enteredAt + Self.auditMicros <= now }.sorted {
-            $0.sequence < $1.sequence
+        guard !holders.isEmpty else {
+            nextAuditTime = nil
+            return []
         }
-        nextAuditTime =
-            now + min(old.first.map { now - $0.enteredAt } ?? Self.auditMicros, Self.auditMicrosMax)
-        return Array(old.prefix(Self.grantsMax))
+        guard let dueTime = nextAuditTime else {
+            nextAuditTime = now + Self.auditMicros
+            return []
+        }
+        guard dueTime <= now else { return [] }
+        let longHolders = holders.values
+            .filter { $0.enteredAt + Self.auditMicros <= now }
+            .sorted { $0.sequence < $1.sequence }
+        // The interval grows with the first holder's age, so that long steps cause few messages.
+        let interval = longHolders.first.map { now - $0.enteredAt } ?? Self.auditMicros
+        nextAuditTime = now + min(interval, Self.auditMicrosMax)
+        return Array(longHolders.prefix(Self.grantsMax))
     }
 
     // MARK: Storage
@@ -364,19 +358,29 @@ package struct LimitQueue: Sendable {
         return writer.bytes + (id?.bytes ?? [])
     }
 
+    /// Returns the operations that store all changes since the last call.
     private mutating func takeOperations() -> [TurnOperation] {
-        func operation(_ id: [UInt8], _ value: [UInt8]?) -> TurnOperation {
-            .ofPartition(value.map { .put(.limit, id: id, $0) } ?? .delete(.limit, id: id))
+        var operations: [TurnOperation] = dirtyIDs.map { id in
+            let body = holders[id]?.encoded() ?? waiting.encodedResidents[id]
+            return .partitionItem(in: .limit, id: itemID(id), body: body)
         }
-        var operations = dirtyIDs.map { operation(itemID($0), holders[$0]?.encoded() ?? waiters[$0]) }
         dirtyIDs.removeAll(keepingCapacity: true)
-        operations += exchange(&backlog.items.operations, with: [])
-        let counts: [Int] = [backlog.count, declarationCounts.concurrency, declarationCounts.rate]
-        header.counters = backlog.count == 0 ? [] : counts.map(UInt64.init(clamping:)) + [nextSequence]
-        let wanted = needsStorage ? header : nil
-        if wanted != storedHeader { operations.append(operation(itemID(nil), wanted?.encoded())) }
-        storedHeader = wanted
+        operations += exchange(&waiting.backlog.items.operations, with: [])
+
+        header.counters = countersToStore
+        let newHeader = needsStorage ? header : nil
+        if newHeader != storedHeader {
+            operations.append(.partitionItem(in: .limit, id: itemID(nil), body: newHeader?.encoded()))
+        }
+        storedHeader = newHeader
         return operations
+    }
+
+    private var countersToStore: LimitHeader.Counters? {
+        guard waiting.backlog.count != 0 else { return nil }
+        return LimitHeader.Counters(
+            pagedSteps: waiting.backlog.count, declarations: declarationCounts,
+            nextSequence: waiting.nextSequence)
     }
 
     /// Rebuilds the limits of a partition from its stored items.
@@ -385,7 +389,7 @@ package struct LimitQueue: Sendable {
         backlog: PagedItems = PagedItems(.limitBacklog) { _, _ in [] }
     ) throws(WireError) -> [ActorAddress: LimitQueue] {
         var queues: [ActorAddress: LimitQueue] = [:]
-        var arrivals: [ActorAddress: [(sequence: UInt64, id: LimitEntry.ID)]] = [:]
+        var arrivals: [ActorAddress: [WaitingSteps.Arrival]] = [:]
         for (id, value) in items {
             var reader = ByteReader(id)
             let key = try reader.string()
@@ -395,32 +399,59 @@ package struct LimitQueue: Sendable {
                 queue.header = try LimitHeader.decode(value)
                 queue.storedHeader = queue.header
             } else {
-                let entry = try LimitEntry.decode(value)
-                queue.nextSequence = max(
-                    queue.nextSequence, entry.sequence + 1, (entry.groupPosition ?? 0) + 1)
-                queue.adjustDeclarationCounts(entry, 1)
-                if entry.isHolder {
-                    queue.holders[entry.id] = entry
-                    queue.pool?.add(entry)
-                } else {
-                    guard queue.waiters.updateValue(value, forKey: entry.id) == nil else {
-                        throw .invalid("a limit has the same step twice")
-                    }
-                    arrivals[address, default: []].append((entry.sequence, entry.id))
-                }
+                try queue.restoreEntry(value, arrivals: &arrivals[address, default: []])
             }
             queues[address] = queue
         }
-        for (address, waiting) in arrivals {
-            for (_, id) in waiting.sorted(by: { $0.sequence < $1.sequence }) {
-                if let entry = queues[address]?.resident(id) { queues[address]?.order.append(entry) }
-            }
-        }
-        for case (let address, let counters) in queues.mapValues(\.header.counters) where !counters.isEmpty {
-            queues[address]?.backlog.count = Int(counters[0])
-            queues[address]?.declarationCounts = (Int(counters[1]), Int(counters[2]))
-            queues[address]?.nextSequence = counters[3]
+        for address in Array(queues.keys) {
+            queues[address]?.finishRestoring(arrivals: arrivals[address] ?? [])
         }
         return queues
+    }
+
+    /// Loads a holder or a waiter. Adds a waiter to `arrivals`, because items are not stored in queue order.
+    private mutating func restoreEntry(
+        _ bytes: [UInt8], arrivals: inout [WaitingSteps.Arrival]
+    ) throws(WireError) {
+        let entry = try LimitEntry.decode(bytes)
+        let highestNumber = max(entry.sequence, entry.groupPosition ?? 0)
+        waiting.nextSequence = max(waiting.nextSequence, highestNumber + 1)
+        declarationCounts.add(entry)
+        if entry.isHolder {
+            holders[entry.id] = entry
+            delivery.updateWorkers { $0.add(entry) }
+        } else {
+            arrivals.append(try waiting.restore(entry, encoded: bytes))
+        }
+    }
+
+    private mutating func finishRestoring(arrivals: [WaitingSteps.Arrival]) {
+        waiting.restoreOrder(of: arrivals)
+        // Stored counters replace the computed ones, because they include the paged steps.
+        guard let counters = header.counters else { return }
+        waiting.backlog.count = counters.pagedSteps
+        waiting.nextSequence = counters.nextSequence
+        declarationCounts = counters.declarations
+    }
+
+    // MARK: Invariants
+
+    /// Checks the queue after `advance`. It visits every holder, so only tests call it.
+    package func assertInvariants() {
+        waiting.assertInvariants()
+        assert(header.windows.count == header.countedRates.count, "each rate has one window")
+        assert(!hasSteps || storedHeader == header, "the header of a limit with steps is stored")
+        for (id, holder) in holders {
+            assert(holder.id == id && holder.isHolder, "a holder is stored as a holder under its own ID")
+            assert(waiting.encodedResidents[id] == nil, "a holder does not also wait")
+        }
+        let possibleCounts = 0...(holderCount + waitingCount)
+        assert(possibleCounts.contains(declarationCounts.concurrency), "only current steps declare a bound")
+        assert(possibleCounts.contains(declarationCounts.rate), "only current steps declare a rate")
+
+        var expectedCosts = ReservedCosts()
+        expectedCosts.update(for: header.countedRates, holders: holders.values)
+        assert(reservedCosts.totals == expectedCosts.totals, "each reservation belongs to a holder")
+        if case .offers(let pool) = delivery { pool.assertInvariants(holders: holders) }
     }
 }

@@ -18,11 +18,16 @@ package struct LimitRequest: Hashable, Sendable {
     /// All steps use the same key order to prevent deadlocks, so this order must never change. More specific
     /// keys come first, so that a step does not hold a slot of `mail` while it waits for `mail/acme`.
     package static func inAcquisitionOrder(_ requests: [LimitRequest]) -> [LimitRequest] {
-        func rank(_ key: String) -> (Int, Int, ExactString) {
-            (-key.utf8.count { $0 == UInt8(ascii: "/") }, -key.utf8.count, key.exact)
+        func rank(_ key: String) -> (depth: Int, length: Int, key: ExactString) {
+            let depth = key.utf8.count { $0 == UInt8(ascii: "/") }
+            // Negate the numbers, so that deeper and longer keys sort first.
+            return (depth: -depth, length: -key.utf8.count, key: key.exact)
         }
         var sorted = requests.sorted { rank($0.key) < rank($1.key) }
-        for index in sorted.indices { sorted[index].demand.isReserving = index < sorted.count - 1 }
+        for index in sorted.indices {
+            let isLast = index == sorted.count - 1
+            sorted[index].demand.isReserving = !isLast
+        }
         return sorted
     }
 }

@@ -11,7 +11,8 @@ package struct PagedItems: Sendable {
     private let space: ItemSpace
     private let read: Reader
     /// The changes since and before `earlierEnd`. An empty body is a deletion.
-    private var recent: [[UInt8]: [UInt8]] = [:], earlier: [[UInt8]: [UInt8]] = [:]
+    private var recent: [[UInt8]: [UInt8]] = [:]
+    private var earlier: [[UInt8]: [UInt8]] = [:]
     private var earlierEnd: LogPosition = .zero
     /// The sorted identifiers of the changed items that exist.
     private var changedIDs: Deque<[UInt8]> = []
@@ -32,18 +33,20 @@ package struct PagedItems: Sendable {
         if body == nil, isListed { changedIDs.remove(at: index) }
         if body != nil, !isListed { changedIDs.insert(id, at: index) }
         recent[id] = body ?? []
-        operations.append(.ofPartition(body.map { .put(space, id: id, $0) } ?? .delete(space, id: id)))
+        operations.append(.partitionItem(in: space, id: id, body: body))
     }
 
     /// Forgets the changes that the state store has applied. `end` is the last position of the log.
     package mutating func discardChanges(appliedThrough applied: LogPosition, end: LogPosition) {
         guard applied >= earlierEnd, operations.isEmpty else { return }
+        // The store has applied `earlier`. Keep `recent` in its place until the store reaches `end`.
         earlier = applied >= end ? [:] : recent
         recent = [:]
         earlierEnd = end
         changedIDs = changedIDs.filter { earlier[$0] != nil }
     }
 
+    /// Returns an item's current body, or nil if the item does not exist.
     func body(of id: [UInt8]) throws -> [UInt8]? {
         if let body = change(of: id) { return body.isEmpty ? nil : body }
         return try read(id, 1).first { $0.id == id }?.body
@@ -51,20 +54,45 @@ package struct PagedItems: Sendable {
 
     /// Returns the first `limit` items whose identifiers have `prefix` and do not precede `start`.
     func items(under prefix: [UInt8], from start: [UInt8]? = nil, limit: Int = 1) throws -> [Item] {
-        var (found, next, size): ([Item], [UInt8], Int) = ([], start ?? prefix, min(limit, 2))
-        let changed = changedIDs[index(of: next)...].prefix(limit).prefix { $0.starts(with: prefix) }
-        while found.count < limit {
-            let page: [Item] = try read(next, size).filter { $0.id.starts(with: prefix) }
-            found += page.filter { change(of: $0.id) == nil }
-            guard page.count == size, let last = page.last else { break }
-            next = last.id + [0]
-            size = min(4 * size, 256)
+        let start = start ?? prefix
+        var found = try unchangedItems(under: prefix, from: start, atLeast: limit)
+        for id in changedIDs[index(of: start)...].prefix(limit) {
+            guard id.starts(with: prefix) else { break }
+            found.append((id: id, body: change(of: id) ?? []))
         }
-        found += changed.map { ($0, change(of: $0) ?? []) }
-        return Array(found.sorted { $0.id.lexicographicallyPrecedes($1.id) }.prefix(limit))
+        found.sort { $0.id.lexicographicallyPrecedes($1.id) }
+        return Array(found.prefix(limit))
+    }
+
+    /// Reads the state store until it has found `count` items that have no change in memory, or none remain.
+    private func unchangedItems(
+        under prefix: [UInt8], from start: [UInt8], atLeast count: Int
+    ) throws -> [Item] {
+        var found: [Item] = []
+        var pageStart = start
+        // Most reads need one item, so begin with a small page. Larger pages then skip long runs of changes.
+        var pageSize = min(count, 2)
+        while found.count < count {
+            let page = try read(pageStart, pageSize).filter { $0.id.starts(with: prefix) }
+            found += page.filter { change(of: $0.id) == nil }
+            guard page.count == pageSize, let last = page.last else { break }
+            // Appending a zero byte gives the next possible identifier.
+            pageStart = last.id + [0]
+            pageSize = min(4 * pageSize, 256)
+        }
+        return found
     }
 
     private func change(of id: [UInt8]) -> [UInt8]? { recent[id] ?? earlier[id] }
 
+    /// Returns the index at which `changedIDs` contains `id`, or would contain it.
     private func index(of id: [UInt8]) -> Int { changedIDs.prefixCount { $0.lexicographicallyPrecedes(id) } }
+}
+
+extension TurnOperation {
+    /// Returns the operation that stores an item of the partition, or deletes it if `body` is nil.
+    package static func partitionItem(in space: ItemSpace, id: [UInt8], body: [UInt8]?) -> TurnOperation {
+        guard let body else { return .ofPartition(.delete(space, id: id)) }
+        return .ofPartition(.put(space, id: id, body))
+    }
 }

@@ -25,8 +25,10 @@ struct RateWindow: Hashable, Sendable {
 
     var isEmpty: Bool { buckets.isEmpty }
 
+    /// Returns the total cost of the grants in the last period.
     func usage(at now: UInt64, under rate: LimitRule.Rate) -> UInt64 {
-        buckets.reduce(0) { $1.lastGrantTime + rate.periodMicros > now ? $0 + $1.cost : $0 }
+        let current = buckets.lazy.filter { $0.lastGrantTime + rate.periodMicros > now }
+        return current.reduce(0) { $0 + $1.cost }
     }
 
     /// Returns the time at which the last bucket expires if buckets are kept for `micros`, or 0 if the window
@@ -53,35 +55,50 @@ struct RateWindow: Hashable, Sendable {
     /// A cost that exceeds the rate is granted once the window is empty, so that it cannot block the queue
     /// permanently.
     func earliestGrantTime(for cost: UInt64, reserved: UInt64, under rate: LimitRule.Rate) -> UInt64? {
-        guard rate.count > 0, reserved <= rate.count - min(cost, rate.count) else { return nil }
-        var left = buckets.reduce(reserved) { $0 + $1.cost }
-        var time = 0 as UInt64
-        for bucket in buckets where left + cost > rate.count {
-            left -= bucket.cost
+        let reservedMax = rate.count - min(cost, rate.count)
+        guard rate.count > 0, reserved <= reservedMax else { return nil }
+        var usage = buckets.reduce(reserved) { $0 + $1.cost }
+        var time: UInt64 = 0
+        // Wait for the oldest buckets to expire, until the cost fits.
+        for bucket in buckets {
+            if usage + cost <= rate.count { break }
+            usage -= bucket.cost
             time = max(time, bucket.lastGrantTime + rate.periodMicros)
         }
         return time
     }
 
+    /// Records the cost of a grant.
     mutating func add(_ cost: UInt64, at now: UInt64, under rate: LimitRule.Rate) {
         guard cost > 0 else { return }
         // If the cost exceeds the allowance of one period, keep it in the window proportionally longer to
         // preserve the average rate.
-        let owed = min(max(0, Double(cost) / Double(max(1, rate.count)) - 1), Self.extraPeriodsMax)
-        let time = now + UInt64(owed * Double(rate.periodMicros))
-        let isClose =
-            buckets.last.map { time <= $0.firstGrantTime + rate.periodMicros / Self.resolution } == true
-        buckets.append(Bucket(firstGrantTime: now, lastGrantTime: time, cost: cost))
-        if isClose { return merge(buckets.count - 1) }
-        guard buckets.count > Self.bucketsMax else { return }
-        // There are too many buckets. Merge the two adjacent buckets that are closest in time relative to
-        // their age, which delays future grants the least.
+        let periodsUsed = Double(cost) / Double(max(1, rate.count))
+        let extraPeriods = min(max(0, periodsUsed - 1), Self.extraPeriodsMax)
+        let effectiveTime = now + UInt64(extraPeriods * Double(rate.periodMicros))
+        let previous = buckets.last
+        buckets.append(Bucket(firstGrantTime: now, lastGrantTime: effectiveTime, cost: cost))
+
+        let bucketMicros = rate.periodMicros / Self.resolution
+        if let previous, effectiveTime <= previous.firstGrantTime + bucketMicros {
+            merge(buckets.count - 1)
+        } else if buckets.count > Self.bucketsMax {
+            mergeClosestBuckets(at: now, under: rate)
+        }
+        assert(buckets.count <= Self.bucketsMax, "a window stays small enough for its decoder")
+    }
+
+    /// Merges the two adjacent buckets that are closest in time relative to their age, which delays future
+    /// grants the least.
+    private mutating func mergeClosestBuckets(at now: UInt64, under rate: LimitRule.Rate) {
         func loss(_ index: Int) -> Double {
             let last = buckets[index].lastGrantTime
-            return (Double(last) - Double(buckets[index - 1].firstGrantTime))
-                / Double(max(now - min(now, last), rate.periodMicros))
+            let mergedSpan = Double(last) - Double(buckets[index - 1].firstGrantTime)
+            let age = now - min(now, last)
+            return mergedSpan / Double(max(age, rate.periodMicros))
         }
-        merge((1..<Self.bucketsMax).min { loss($0) < loss($1) } ?? 1)
+        let closest = (1..<Self.bucketsMax).min { loss($0) < loss($1) }
+        merge(closest ?? 1)
     }
 
     /// Merges a bucket into its predecessor.

@@ -12,6 +12,20 @@ struct WaitingOrder: Sendable {
         /// they reach the front or the queue is compacted.
         var steps: Deque<(sequence: UInt64, id: LimitEntry.ID)> = []
         var removedSequences: Set<UInt64> = []
+
+        /// Removes a step in amortized constant time. Afterwards, the first of `steps` is still waiting.
+        mutating func remove(_ sequence: UInt64) {
+            removedSequences.insert(sequence)
+            while let first = steps.first, removedSequences.contains(first.sequence) {
+                removedSequences.remove(first.sequence)
+                steps.removeFirst()
+            }
+            let isMostlyRemoved = 2 * removedSequences.count > steps.count
+            if isMostlyRemoved {
+                let removed = exchange(&removedSequences, with: [])
+                steps.removeAll { removed.contains($0.sequence) }
+            }
+        }
     }
 
     private struct GroupRank: Comparable {
@@ -20,7 +34,10 @@ struct WaitingOrder: Sendable {
 
         static func < (left: GroupRank, right: GroupRank) -> Bool {
             if left.group.isCompensation != right.group.isCompensation { return left.group.isCompensation }
-            return (right.group.priority, left.position) < (left.group.priority, right.position)
+            if left.group.priority != right.group.priority {
+                return left.group.priority > right.group.priority
+            }
+            return left.position < right.position
         }
     }
 
@@ -31,10 +48,14 @@ struct WaitingOrder: Sendable {
 
     var first: LimitEntry.ID? { ranks.min.flatMap { groups[$0.group]?.steps.first?.id } }
 
+    /// The number of steps. Computing it visits every group.
+    var count: Int { groups.values.reduce(0) { $0 + $1.steps.count - $1.removedSequences.count } }
+
     var firstOfEachGroup: [LimitEntry.ID] { groups.values.compactMap { $0.steps.first?.id } }
 
     func position(of group: LimitDemand.Group) -> UInt64? { groups[group]?.position }
 
+    /// Adds a step to the end of its group. The first step of a group determines the group's position.
     mutating func append(_ entry: LimitEntry) {
         let position = entry.groupPosition ?? entry.sequence
         if groups[entry.group] == nil { ranks.insert(GroupRank(group: entry.group, position: position)) }
@@ -50,14 +71,7 @@ struct WaitingOrder: Sendable {
         guard var members = groups.removeValue(forKey: entry.group) else { return nil }
         defer { dropStaleRanks() }
         let wasFirst = members.steps.first?.sequence == entry.sequence
-        members.removedSequences.insert(entry.sequence)
-        while let step = members.steps.first, members.removedSequences.remove(step.sequence) != nil {
-            members.steps.removeFirst()
-        }
-        if 2 * members.removedSequences.count > members.steps.count {
-            let removed = exchange(&members.removedSequences, with: [])
-            members.steps.removeAll { removed.contains($0.sequence) }
-        }
+        members.remove(entry.sequence)
         guard let next = members.steps.first else { return nil }
         // Skip repositioning if this is the only group, because any group that arrives later is placed after
         // it anyway.
@@ -70,10 +84,13 @@ struct WaitingOrder: Sendable {
         return wasFirst && hasRivals ? next.id : nil
     }
 
+    /// Makes the heap's minimum current, and rebuilds the heap if most of its entries are stale.
     private mutating func dropStaleRanks() {
         if ranks.count > 2 * groups.count + 64 {
             ranks = Heap(groups.map { GroupRank(group: $0.key, position: $0.value.position) })
         }
-        while let place = ranks.min, groups[place.group]?.position != place.position { _ = ranks.popMin() }
+        while let place = ranks.min, groups[place.group]?.position != place.position {
+            _ = ranks.popMin()
+        }
     }
 }

@@ -20,7 +20,16 @@ package struct WorkerPool: Sendable {
         var running: Set<LimitEntry.ID> = []
         /// Whether the worker is in `freeWorkers`.
         fileprivate var isListed: Bool = false
+
+        var usedSlots: Int { offered.count + running.count }
+
+        var hasFreeSlot: Bool {
+            guard let slots else { return false }
+            return usedSlots < slots
+        }
     }
+
+    let taskName: String
 
     /// How long a worker may take to start an offered job.
     private var offerMicros: UInt64 = 0
@@ -33,20 +42,26 @@ package struct WorkerPool: Sendable {
     private var returned: Deque<LimitEntry.ID> = []
     var events: [(worker: String, event: Event)] = []
 
+    init(taskName: String) { self.taskName = taskName }
+
     var hasFreeSlot: Bool { !freeWorkers.isEmpty }
     var deadline: UInt64? { offerOrder.first?.deadline }
 
     /// Sets a worker's capacity, or disconnects the worker if `slots` is nil. Both return its offers.
-    package mutating func connect(_ name: String, slots: Int?, offerMicros: UInt64) {
+    mutating func connect(_ name: String, slots: Int?, offerMicros: UInt64) {
         self.offerMicros = offerMicros
         update(name) { $0.slots = slots }
+        // Sort the set, so that the order of the next offers is deterministic.
         let ids: [LimitEntry.ID] = (workers[name]?.offered ?? []).sorted {
             ($0.number, $0.source) < ($1.number, $1.source)
         }
-        for id in ids { withdrawOffer(id) }
+        for id in ids {
+            withdrawOffer(id)
+        }
         returned.append(contentsOf: ids)
     }
 
+    /// Disconnects an unresponsive worker, and ends its stream.
     mutating func drop(_ name: String) {
         connect(name, slots: nil, offerMicros: offerMicros)
         events.append((name, .disconnect))
@@ -54,7 +69,10 @@ package struct WorkerPool: Sendable {
 
     /// Adds a holder that was loaded from storage or that a worker has started.
     mutating func add(_ holder: LimitEntry) {
-        guard let worker = holder.worker else { return returned.append(holder.id) }
+        guard let worker = holder.worker else {
+            returned.append(holder.id)
+            return
+        }
         // The first `start` wins, even if its offer had expired and went to another worker.
         let other: String? = withdrawOffer(holder.id)
         if let other, other != worker { events.append((other, .cancel(holder, .cancelled))) }
@@ -63,14 +81,20 @@ package struct WorkerPool: Sendable {
 
     /// Frees a holder's slot, and cancels its job or offer unless the worker has finished it.
     mutating func remove(_ holder: LimitEntry, as end: JobEnd) {
-        guard let worker = holder.worker ?? withdrawOffer(holder.id) else { return }
+        let worker = holder.worker ?? withdrawOffer(holder.id)
+        guard let worker else { return }
         update(worker) { $0.running.remove(holder.id) }
         if end != .finished { events.append((worker, .cancel(holder, end))) }
     }
 
     /// Offers a holder to the next worker with a free slot.
     mutating func offer(_ holder: LimitEntry, at now: UInt64) {
-        guard let name = freeWorkers.popFirst() else { return returned.append(holder.id) }
+        guard let name = freeWorkers.popFirst() else {
+            returned.append(holder.id)
+            return
+        }
+        assert(workers[name]?.hasFreeSlot == true, "a worker is offered no more than its free slots (W94)")
+        // `update` lists the worker again, at the end, if it has another free slot.
         workers[name]?.isListed = false
         update(name) { $0.offered.insert(holder.id) }
         offers[holder.id] = (name, now + offerMicros)
@@ -88,10 +112,13 @@ package struct WorkerPool: Sendable {
             offerOrder.removeFirst()
         }
         while hasFreeSlot, let id = returned.popFirst() {
-            if let holder = holders[id], holder.worker == nil, offers[id] == nil { offer(holder, at: now) }
+            guard let holder = holders[id] else { continue }
+            let needsWorker = holder.worker == nil && offers[id] == nil
+            if needsWorker { offer(holder, at: now) }
         }
     }
 
+    /// Removes a holder's offer, if any, and returns the worker that had it.
     @discardableResult
     private mutating func withdrawOffer(_ id: LimitEntry.ID) -> String? {
         guard let name = offers.removeValue(forKey: id)?.worker else { return nil }
@@ -99,14 +126,31 @@ package struct WorkerPool: Sendable {
         return name
     }
 
+    /// Changes a worker, and keeps `freeWorkers` consistent. Forgets a disconnected worker without jobs.
     private mutating func update(_ name: String, _ change: (inout Worker) -> Void) {
         var worker: Worker = workers.removeValue(forKey: name) ?? Worker()
         change(&worker)
-        let used: Int = worker.offered.count + worker.running.count
-        let isFree: Bool = used < worker.slots ?? 0
+        let isFree = worker.hasFreeSlot
         if isFree, !worker.isListed { freeWorkers.append(name) }
         if !isFree, worker.isListed { freeWorkers.removeAll { $0 == name } }
         worker.isListed = isFree
-        if worker.slots != nil || used > 0 { workers[name] = worker }
+        if worker.slots != nil || worker.usedSlots > 0 { workers[name] = worker }
+    }
+
+    func assertInvariants(holders: [LimitEntry.ID: LimitEntry]) {
+        let expectedFree = workers.filter(\.value.hasFreeSlot).keys
+        assert(freeWorkers.sorted() == expectedFree.sorted(), "each free worker is listed once")
+        var assignedCount = 0
+        for (name, worker) in workers {
+            assignedCount += worker.usedSlots
+            for id in worker.offered {
+                assert(offers[id]?.worker == name, "a step is offered to one worker at a time")
+                assert(holders[id] != nil && holders[id]?.worker == nil, "only unstarted holders are offered")
+            }
+            for id in worker.running {
+                assert(holders[id]?.worker == name, "a running job holds a slot")
+            }
+        }
+        assert(assignedCount == holders.count || !hasFreeSlot, "no slot is free while a holder waits (W94)")
     }
 }

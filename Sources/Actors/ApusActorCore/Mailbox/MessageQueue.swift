@@ -27,10 +27,13 @@ struct MessageQueue: Sendable {
             return delayed.insert(message, at: index)
         }
         let index = Self.firstIndex(in: ready, &examinedCount, where: message.isBefore)
-        isChronological =
-            ready.isEmpty
-            || isChronological && (index == 0 || ready[index - 1].availableAt <= message.availableAt)
-                && (index == ready.count || message.availableAt <= ready[index].availableAt)
+        if ready.isEmpty {
+            isChronological = true
+        } else if isChronological {
+            let followsPrevious = index == 0 || ready[index - 1].availableAt <= message.availableAt
+            let precedesNext = index == ready.count || message.availableAt <= ready[index].availableAt
+            isChronological = followsPrevious && precedesNext
+        }
         ready.insert(message, at: index)
     }
 
@@ -107,7 +110,11 @@ struct MessageQueue: Sendable {
         var probe = messages.count - 1
         while low < high {
             examinedCount += 1
-            if matches(messages[probe]) { high = probe } else { low = probe + 1 }
+            if matches(messages[probe]) {
+                high = probe
+            } else {
+                low = probe + 1
+            }
             probe = (low + high) / 2
         }
         return low

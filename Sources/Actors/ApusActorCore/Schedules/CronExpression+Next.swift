@@ -49,7 +49,10 @@ extension CronExpression {
             let from = max(earlier, time - span)
             var found: Int?
             var next = next(after: from, in: zone)
-            while let one = next, one <= time { (found, next) = (one, self.next(after: one, in: zone)) }
+            while let one = next, one <= time {
+                found = one
+                next = self.next(after: one, in: zone)
+            }
             if found != nil || from == earlier { return found }
             span *= 24
         }

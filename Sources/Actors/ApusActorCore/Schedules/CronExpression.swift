@@ -30,7 +30,11 @@ package struct CronExpression: Hashable, Sendable {
         let words = try Self.fields(of: plain.replacing(", ", with: ","), in: text)
         var fields: [CronField.Values] = []
         for (field, word) in zip([CronField.minute, .hour, .monthDay, .month, .weekday], words) {
-            do { fields.append(try field.parse(word)) } catch { throw Fault(error.reason, in: text) }
+            do {
+                fields.append(try field.parse(word))
+            } catch {
+                throw Fault(error.reason, in: text)
+            }
         }
         minutes = fields[0].bits
         hours = fields[1].bits
@@ -96,7 +100,8 @@ package struct CronExpression: Hashable, Sendable {
         }
         let inMonth = monthDays.contains(date.day) || monthDays.relativeDays.contains(where: matches)
         let inWeek = weekdays.contains(weekday) || weekdays.relativeDays.contains(where: matches)
-        return requiresBothDayFields ? inMonth && inWeek : inMonth || inWeek
+        if requiresBothDayFields { return inMonth && inWeek }
+        return inMonth || inWeek
     }
 }
 

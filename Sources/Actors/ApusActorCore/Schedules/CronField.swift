@@ -106,9 +106,8 @@ enum CronField {
         if sides.count == 2 {
             guard let number = Int(sides[1]), 1...distinctValueCount ~= number else {
                 // Reject oversized steps. Other implementations silently run `*/90` every 60 minutes.
-                let advice =
-                    Int(sides[1]) ?? 0 > distinctValueCount
-                    ? "; use schedule(every:) for a longer interval" : ""
+                let isOversized = Int(sides[1]).map { $0 > distinctValueCount } ?? false
+                let advice = isOversized ? "; use schedule(every:) for a longer interval" : ""
                 throw fieldError(
                     "step \"\(sides[1].prefix(20))\" must be from 1 to \(distinctValueCount)\(advice)")
             }

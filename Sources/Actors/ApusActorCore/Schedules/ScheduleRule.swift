@@ -29,7 +29,9 @@ package enum ScheduleRule: Hashable, Sendable {
                 description:
                     "unknown time zone \"\(timeZone.prefix(60))\"; use an IANA name such as Europe/Berlin")
         }
-        do { return .cron(try CronExpression(text), timeZone: timeZone) } catch {
+        do {
+            return .cron(try CronExpression(text), timeZone: timeZone)
+        } catch {
             throw Fault(description: error.description)
         }
     }
@@ -74,7 +76,10 @@ package enum ScheduleRule: Hashable, Sendable {
         }
     }
 
-    package var timeZone: String? { if case .cron(_, let name) = self { name } else { nil } }
+    package var timeZone: String? {
+        guard case .cron(_, let name) = self else { return nil }
+        return name
+    }
 }
 
 extension Timestamp {

@@ -74,5 +74,8 @@ public struct StreamContents<Value: Sendable>: Sendable {
     }
 
     /// The outcome of the stream, or `nil` if it is still open.
-    public var end: StreamEnd? { if case .end(let end)? = events.last?.kind { end } else { nil } }
+    public var end: StreamEnd? {
+        guard case .end(let end)? = events.last?.kind else { return nil }
+        return end
+    }
 }

@@ -14,7 +14,9 @@ package struct StreamCursor: Sendable {
     /// - Throws: `stream.expired` if the stream does not contain the position.
     package init?(at position: StreamPosition, in log: StreamLog, _ fetch: StreamLog.Fetch) throws {
         guard let offset = try log.resolve(position, fetch) else { return nil }
-        (self.offset, index, streamNumber) = (offset, offset.index, log.header.number)
+        self.offset = offset
+        index = offset.index
+        streamNumber = log.header.number
     }
 
     /// Delivers committed events while the reader has flow-control credit.

@@ -28,9 +28,15 @@ public struct StreamEvent<Value: Sendable>: Sendable {
     }
 
     /// The value of the event, or `nil` for the other kinds of events.
-    public var value: Value? { if case .value(let value, _) = kind { value } else { nil } }
+    public var value: Value? {
+        guard case .value(let value, _) = kind else { return nil }
+        return value
+    }
 
-    package var isEnd: Bool { if case .end = kind { true } else { false } }
+    package var isEnd: Bool {
+        guard case .end = kind else { return false }
+        return true
+    }
 
     /// Returns the same event with a converted value.
     ///

@@ -122,8 +122,10 @@ package struct StreamHeader: Hashable, Sendable {
             throw .unknown(what: "stream state", value: UInt64(code))
         }
         var header = StreamHeader(settings, number: number, start: try .read(from: &reader))
-        (header.oldest, header.last) = (try .read(from: &reader), try .read(from: &reader))
-        (header.state, header.endedAt) = (state, try reader.varint())
+        header.oldest = try .read(from: &reader)
+        header.last = try .read(from: &reader)
+        header.state = state
+        header.endedAt = try reader.varint()
         for _ in 0..<(try reader.count("the segments of a stream", limit: reader.remaining)) {
             let last = try StreamOffset.read(from: &reader)
             header.segments.append(

@@ -149,7 +149,11 @@ package struct StreamRegistry: Sendable {
                 try ActorError.checkSize(
                     value.count, "the value for stream \"\(name)\"", limit: Self.valueBytesMax)
             }
-            let isOpen = if case .finish = change { false } else { true }
+            let isOpen =
+                switch change {
+                case .finish: false
+                default: true
+                }
             states[name] = isOpen ? .open : .finished
             if state == .open && isOpen { continue }
             let count = openCount ?? streams.values.count { $0.header.state == .open }

@@ -98,22 +98,29 @@ struct RecordAdmission {
             _ value: [UInt8], v1: UInt8, v2: UInt8, v3: UInt8, v4: UInt8? = nil
         ) -> (version: FormatVersion, feature: Feature)? {
             guard let encoding = value.first, encoding > v1 else { return nil }
-            if encoding > v4 ?? v3 { return (.v5, .runs) }
-            return (encoding > v3 ? .v4 : encoding > v2 ? .v3 : .v2, .runs)
+            if encoding <= v2 { return (.v2, .runs) }
+            if encoding <= v3 { return (.v3, .runs) }
+            if let v4, encoding <= v4 { return (.v4, .runs) }
+            return (.v5, .runs)
         }
         switch operation {
         case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
         case .put(.history, _, let value): return format(value, v1: 5, v2: 8, v3: 11, v4: 12)
         case .put(.message, _, let value): return format(value, v1: 2, v2: 2, v3: 5)
         case .put(.schedule, _, let value):
-            return (value.first == 1 ? .v2 : value.first == 2 ? .v3 : .v5, .storage)
+            switch value.first {
+            case 1: return (.v2, .storage)
+            case 2: return (.v3, .storage)
+            default: return (.v5, .storage)
+            }
         // A chunk has no encoding version.
         case .put(.blobChunk, _, _): return (.v4, .storage)
         case .put(.claim, _, let value) where value.first == 2,
             .put(.limit, _, let value) where value.first == 2:
             return (.v4, .storage)
         case .put(let space, _, let value) where space.firstFormatVersion >= .v3:
-            return (value.first ?? 1 > 1 ? .v5 : space.firstFormatVersion, .storage)
+            if let encoding = value.first, encoding > 1 { return (.v5, .storage) }
+            return (space.firstFormatVersion, .storage)
         case .changeDatabase, .put(.page, _, _), .put(.stateEdit, _, _): return (.v2, .storage)
         case .put(.outbox, _, let value) where value.first == 1:
             guard case .call(let action, _)? = try? ActorMessage.decode(value).content else { return nil }
@@ -154,7 +161,10 @@ extension TurnOperation {
         }
     }
 
-    fileprivate var isCreation: Bool { if case .create = self { true } else { false } }
+    fileprivate var isCreation: Bool {
+        guard case .create = self else { return false }
+        return true
+    }
 
     /// A description of the operation, for error messages.
     fileprivate var subject: String {
@@ -192,6 +202,7 @@ extension ActorError {
 
     /// Whether a record was rejected for its size or its format. A run stalls on such an error.
     var isRecordRejection: Bool {
-        awaitedVersion != nil || code == "too_large" && metadata["what"] == "record"
+        let isTooLarge = code == "too_large" && metadata["what"] == "record"
+        return isTooLarge || awaitedVersion != nil
     }
 }

@@ -80,7 +80,11 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         guard let wakeTime, wakeTime <= time else { return }
-        host.record(pendingRecords { $0.expiresAt ?? .max <= time.rawValue }.flatMap { delete($0, host) }) {}
+        let expired = pendingRecords { record in
+            guard let expiresAt = record.expiresAt else { return false }
+            return expiresAt <= time.rawValue
+        }
+        host.record(expired.flatMap { delete($0, host) }) {}
     }
 
     func stop(with error: ActorError, _ host: any PartHost) {

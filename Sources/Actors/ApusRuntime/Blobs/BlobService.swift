@@ -171,7 +171,9 @@ struct BlobService {
     private func catchingErrors(
         at address: ActorAddress, _ body: () throws -> Payload
     ) -> Result<Payload, ActorError> {
-        do { return .success(try body()) } catch {
+        do {
+            return .success(try body())
+        } catch {
             if let error = error as? ActorError { return .failure(error) }
             shard.logger.error("cannot read the blobs of \(address): \(error)")
             return .failure(.hostFailure(error))

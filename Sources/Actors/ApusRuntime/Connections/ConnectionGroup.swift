@@ -259,7 +259,7 @@ final class ConnectionGroup: @unchecked Sendable {
 
     func timerFired() {
         timerDeadline = nil
-        if nextExpiry <= now, gracePeriods.nextDeadline ?? .distantFuture <= now { requestExpiry() }
+        if nextExpiry <= now, let graceEnd = gracePeriods.nextDeadline, graceEnd <= now { requestExpiry() }
         scheduleTimer()
     }
 

@@ -191,7 +191,9 @@ final class ConnectionHub {
             unloadedActors = Set(try markers.map { ActorID(rawValue: try TurnOperation.itemNumber($0.id)) })
         }
         for id in Array((unloadedActors ?? []).prefix(64)) {
-            do { try load(id) } catch  where (error as? StoreError)?.isTransient != true {
+            do {
+                try load(id)
+            } catch  where (error as? StoreError)?.isTransient != true {
                 shard.logger.error("cannot read the connections of actor \(id.rawValue): \(error)")
             }
             unloadedActors?.remove(id)
@@ -209,7 +211,11 @@ final class ConnectionHub {
     // MARK: Timer
 
     func schedule(_ address: ActorAddress, at time: Timestamp?) {
-        if let time { timers.schedule(address, at: time.rawValue) } else { timers.cancel(address) }
+        if let time {
+            timers.schedule(address, at: time.rawValue)
+        } else {
+            timers.cancel(address)
+        }
         armTimer()
     }
 
@@ -227,11 +233,11 @@ final class ConnectionHub {
         timerDeadline = nil
         guard !shard.isStopping else { return }
         if unloadedActors?.isEmpty != true, loadTime <= now.rawValue {
-            do { try loadMarkedActors() } catch {
+            do {
+                try loadMarkedActors()
+            } catch {
                 loadTime = (now + .seconds(1)).rawValue
-                shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
-                    shard.logger.error("cannot read the connections of partition \(partition.id): \(error)")
-                }
+                partition.logReadFailure(error, tryingTo: "read the connections of")
             }
         }
         while let address = timers.popDue(now.rawValue) { groups[address]?.timerFired() }

@@ -6,7 +6,9 @@ import Foundation
 /// not distinguish `2` from `2.0`.
 enum DatabaseJSON {
     static func decode<Document: Decodable>(_ payload: Payload) throws(ActorError) -> Document {
-        do { return try JSONDecoder().decode(Document.self, from: Data(payload.bytes)) } catch {
+        do {
+            return try JSONDecoder().decode(Document.self, from: Data(payload.bytes))
+        } catch {
             throw .validation("invalid request body: \(SQLValue.errorMessage(error))", field: "body")
         }
     }

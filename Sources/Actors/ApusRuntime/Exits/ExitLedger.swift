@@ -19,6 +19,63 @@ package final class ExitLedger: @unchecked Sendable {
     /// `trial` has a time, a count, and that many marks.
     enum Record: Int {
         case foreignThread = 0, lowMemory = 2, exitCall = 8, memoryGrowth = 72, trial = 136
+
+        fileprivate var timeIndex: Int { rawValue }
+        fileprivate var markIndex: Int { rawValue + 1 }
+        /// The index of the first word of the text, or of the marks of `trial`.
+        fileprivate var bodyIndex: Int { rawValue + 2 }
+    }
+
+    /// The contents of a marker that names an actor.
+    private struct MarkerValue {
+        static let activityMask: UInt64 = 3
+
+        let mark: ExitMark
+        let activity: ExitEvidence.Activity
+
+        /// Returns nil if the marker is free, or if its thread has not run an actor's code yet.
+        init?(_ word: UInt64) {
+            mark = word & ~Self.activityMask
+            guard mark != 0, let activity = ExitEvidence.Activity(rawValue: word & Self.activityMask) else {
+                return nil
+            }
+            self.activity = activity
+        }
+    }
+
+    /// The words of the file that an earlier process left behind.
+    private struct PreviousFile {
+        let bytes: [UInt8]
+
+        func word(_ index: Int) -> UInt64 {
+            bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: index * wordBytes, as: UInt64.self) }
+        }
+
+        func contains(_ record: Record) -> Bool { word(record.timeIndex) != 0 }
+
+        func text(of record: Record) -> String {
+            let field = bytes[(record.bodyIndex * wordBytes)...].prefix(textBytesMax)
+            return String(decoding: field.prefix { $0 != 0 }, as: UTF8.self)
+        }
+
+        /// The strongest activity of each actor that has a marker.
+        var activities: [ExitMark: ExitEvidence.Activity] {
+            let markers = (Array(threadMarkers) + suspensionMarkers).map(word)
+            var activities: [ExitMark: ExitEvidence.Activity] = [:]
+            // Sort, so that a stronger activity replaces a weaker one.
+            for marker in markers.filter({ $0 != 0 }).sorted().compactMap(MarkerValue.init) {
+                activities[marker.mark] = marker.activity
+            }
+            return activities
+        }
+
+        /// Returns the suspects that were being retried at `time`. An old trial is no evidence.
+        func trial(at time: UInt64) -> Set<ExitMark> {
+            let trialEnd = word(Record.trial.timeIndex) &+ SuspectQueue.isolationMicros
+            guard time < trialEnd else { return [] }
+            let count = min(Int(clamping: word(Record.trial.markIndex)), trialMarksMax)
+            return Set((0..<count).map { word(Record.trial.bodyIndex + $0) })
+        }
     }
 
     private struct Saved: Codable {
@@ -34,6 +91,13 @@ package final class ExitLedger: @unchecked Sendable {
     private static let threadMarkers: StrideTo<Int> = stride(from: 256, to: 2_304, by: 8)
     private static let suspensionMarkers: Range<Int> = 2_304..<wordCount
     private static let wordCount: Int = 3_072
+    private static let wordBytes: Int = 8
+    private static let savedOffset: Int = wordCount * wordBytes
+    /// The number of adjacent markers that `markSuspended` tries.
+    private static let probesMax: Int = 8
+    private static let freeMarker: UInt64 = 0
+    /// The marker of a thread that has not run an actor's code yet.
+    private static let reservedMarker: UInt64 = 1
     /// The ledger that accounts for hooks, and for threads that belong to no actor.
     static let processOwner: Mutex<ExitLedger?> = Mutex(nil)
 
@@ -50,12 +114,13 @@ package final class ExitLedger: @unchecked Sendable {
     package init?(directory: String, ownsProcess: Bool, logger: Logger) {
         path = directory + "/running"
         var saved = Saved(bootID: ProcessMemory().readFile("/proc/sys/kernel/random/boot_id"))
-        if let last = Self.decode((try? StoreFile.read(path)) ?? [], bootID: saved.bootID) {
+        let previousFile = (try? StoreFile.read(path)) ?? []
+        if let last = Self.decode(previousFile, bootID: saved.bootID) {
             saved.suspects = last.history
             if let cause = last.cause { logger.critical("the previous process ended: \(cause)") }
         }
-        let contents =
-            [UInt8](repeating: 0, count: Self.wordCount * 8) + ((try? JSONEncoder().encode(saved)) ?? Data())
+        let json = (try? JSONEncoder().encode(saved)) ?? Data()
+        let contents = [UInt8](repeating: 0, count: Self.savedOffset) + json
         let isWritten = (try? StoreFile.replace(path, with: contents, syncName: false)) != nil
         guard isWritten, let address = apus_ledger_map(path, contents.count) else {
             logger.warning("cannot create \(path); the node cannot identify an actor that ends its process")
@@ -82,84 +147,104 @@ package final class ExitLedger: @unchecked Sendable {
 
     /// Adds the exit that a file describes to the file's history. Returns nil if the file is unusable.
     package static func decode(_ file: [UInt8], bootID: String?) -> (history: ExitSuspects, cause: String?)? {
-        guard var last = try? JSONDecoder().decode(Saved.self, from: Data(file.dropFirst(wordCount * 8))),
-            last.version == Saved().version, last.bootID == bootID
-        else { return nil }
-        let exit = file.withUnsafeBytes(evidence)
+        let json = Data(file.dropFirst(savedOffset))
+        guard var last = try? JSONDecoder().decode(Saved.self, from: json) else { return nil }
+        guard last.version == Saved().version, last.bootID == bootID else { return nil }
+        // The JSON follows the words, so the file contains them all.
+        let exit = evidence(in: PreviousFile(bytes: file))
         last.suspects.add(exit, now: now)
         return (last.suspects, exit.summary)
     }
 
-    private static func evidence(in file: UnsafeRawBufferPointer) -> ExitEvidence {
-        func word(_ index: Int) -> UInt64 { file.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self) }
-        func time(_ record: Record) -> UInt64 { word(record.rawValue) }
-        func mark(_ record: Record) -> ExitMark { word(record.rawValue + 1) }
-        var exit = ExitEvidence(cause: .unknown, time: now, actors: [:])
-        // Sort, so that an actor with several markers keeps its strongest activity.
-        for marker in (Array(threadMarkers) + suspensionMarkers).map(word).filter({ $0 > 3 }).sorted() {
-            exit.actors[marker & ~3] = ExitEvidence.Activity(rawValue: marker & 3)
+    /// Determines the cause of an exit from the most specific record in the file.
+    private static func evidence(in file: PreviousFile) -> ExitEvidence {
+        let actors = file.activities
+
+        func attribute(to record: Record, _ cause: ExitEvidence.Cause) -> ExitEvidence {
+            let time = file.word(record.timeIndex)
+            return ExitEvidence(cause: cause, time: time, actors: actors, trial: file.trial(at: time))
         }
-        let isStillGrowing = exit.actors[mark(.memoryGrowth)] == .blocking
-        let causes: [Record] =
-            [.exitCall, .foreignThread] + (isStillGrowing ? [.memoryGrowth] : []) + [.lowMemory]
-        guard let record = causes.first(where: { time($0) != 0 }) else { return exit }
-        exit.time = time(record)
-        switch record {
-        case .foreignThread: exit.cause = .foreignThread
-        case .lowMemory: exit.cause = .lowMemory
-        default:
-            let text = file[((record.rawValue + 2) * 8)...].prefix(textBytesMax).prefix { $0 != 0 }
+
+        func attribute(toActorIn record: Record) -> ExitEvidence {
+            let text = file.text(of: record)
             // `_exit()` must be safe in a signal handler, so it writes no text.
-            let reason = text.isEmpty ? "user code called _exit()" : String(decoding: text, as: UTF8.self)
-            exit.cause = .actor(mark(record), reason: reason)
+            let reason = text.isEmpty ? "user code called _exit()" : text
+            return attribute(to: record, .actor(file.word(record.markIndex), reason: reason))
         }
-        if exit.time < time(.trial) &+ SuspectQueue.isolationMicros {
-            let count = min(Int(clamping: mark(.trial)), trialMarksMax)
-            exit.trial = Set((0..<count).map { word(Record.trial.rawValue + 2 + $0) })
-        }
-        return exit
+
+        if file.contains(.exitCall) { return attribute(toActorIn: .exitCall) }
+        if file.contains(.foreignThread) { return attribute(to: .foreignThread, .foreignThread) }
+        // Growth explains the exit only if the call that caused it had not returned.
+        let isStillGrowing = actors[file.word(Record.memoryGrowth.markIndex)] == .blocking
+        if file.contains(.memoryGrowth), isStillGrowing { return attribute(toActorIn: .memoryGrowth) }
+        if file.contains(.lowMemory) { return attribute(to: .lowMemory, .lowMemory) }
+        return ExitEvidence(cause: .unknown, time: now, actors: actors)
     }
 
     // MARK: Leaving evidence
 
     /// Gives the calling thread a marker, unless none is free. `apus_thread_retire` frees it.
     func attach(_ thread: UnsafeMutablePointer<apus_actor_thread>) {
-        thread.pointee.marker = Self.threadMarkers.first { apus_marker_replace(words + $0, 0, 1) }
-            .map { words + $0 }
+        for index in Self.threadMarkers {
+            let marker = words + index
+            let isClaimed = apus_marker_replace(marker, Self.freeMarker, Self.reservedMarker)
+            if isClaimed {
+                thread.pointee.marker = marker
+                return
+            }
+        }
+        thread.pointee.marker = nil
     }
 
     /// Marks an actor's step or action as suspended until the caller sets the marker to zero.
     /// - Returns: nil if so much code is suspended that it is no useful evidence.
     func markSuspended(_ mark: ExitMark) -> Marker? {
         let range = Self.suspensionMarkers
-        let first = words + range.lowerBound + Int((mark >> 32) % UInt64(range.count - 8))
-        return (first..<first + 8).first {
-            apus_marker_replace($0, 0, mark | ExitEvidence.Activity.suspended.rawValue)
+        // Probe as in a hash table, so that the cost is constant however many markers are in use.
+        let offset = Int((mark >> 32) % UInt64(range.count - Self.probesMax))
+        let first = words + range.lowerBound + offset
+        let value = mark | ExitEvidence.Activity.suspended.rawValue
+        for marker in first..<(first + Self.probesMax) {
+            let isClaimed = apus_marker_replace(marker, Self.freeMarker, value)
+            if isClaimed { return marker }
         }
+        return nil
     }
 
     /// Records a possible cause of the next exit.
     func note(_ record: Record, _ mark: ExitMark = 0, reason: String? = nil) {
         if let reason {
             let text = Array(reason.prefix(bytes: Self.textBytesMax - 1).utf8) + [0]
-            let start = (record.rawValue + 2) * 8
+            let start = record.bodyIndex * Self.wordBytes
             state.withLock { _ in file[start..<start + text.count].copyBytes(from: text) }
         }
-        words[record.rawValue + 1] = mark
-        words[record.rawValue] = Self.now
+        words[record.markIndex] = mark
+        // Write the time last, because it makes the record valid.
+        words[record.timeIndex] = Self.now
     }
 
-    func withdraw(_ record: Record) { if words[record.rawValue] != 0 { words[record.rawValue] = 0 } }
+    /// Retracts a possible cause.
+    func withdraw(_ record: Record) {
+        // Avoid a needless write, which would make the kernel write the page to disk.
+        guard words[record.timeIndex] != 0 else { return }
+        words[record.timeIndex] = 0
+    }
 
     /// `exit()` runs this handler on the calling thread, which identifies the actor.
     private static let installExitHandler: Int32 = atexit {
         let owner = ExitLedger.processOwner.withLock { $0 }
-        guard let thread = apus_thread_current()?.pointee else { return owner?.note(.foreignThread) ?? () }
-        guard thread.visit != 0, let mark = thread.marker.map({ $0.pointee & ~3 }) else { return }
+        guard let thread = apus_thread_current()?.pointee else {
+            owner?.note(.foreignThread)
+            return
+        }
+        let isInUserCode = thread.visit != 0
+        guard isInUserCode, let marker = thread.marker else { return }
+        let mark = marker.pointee & ~MarkerValue.activityMask
         let executor = thread.shard.map { Unmanaged<ShardExecutor>.fromOpaque($0).takeUnretainedValue() }
-        let place =
-            executor?.describeCall(thread.visit) ?? thread.name.map(String.init(cString:)) ?? "user code"
-        (executor?.exits ?? owner)?.note(.exitCall, mark, reason: "\(place) called exit()")
+        let threadName = thread.name.map(String.init(cString:))
+        let place = executor?.describeCall(thread.visit) ?? threadName ?? "user code"
+        let ledger = executor?.exits ?? owner
+        ledger?.note(.exitCall, mark, reason: "\(place) called exit()")
     }
 
     // MARK: Acting on the evidence
@@ -168,21 +253,38 @@ package final class ExitLedger: @unchecked Sendable {
     func admit(_ mark: ExitMark) -> Bool {
         guard history.suspects[mark] != nil else { return true }
         return state.withLock { state in
-            let earlier = state.queue.trial
-            let isAdmitted = state.queue.admit(mark, now: RunningClock.shared.micros) { trial in
-                Self.threadMarkers.contains { words[$0] & 2 != 0 && trial.contains(words[$0] & ~3) }
-            }
-            guard state.queue.trial != earlier else { return isAdmitted }
-            let marks = Array(state.queue.trial.prefix(Self.trialMarksMax))
-            (words + Record.trial.rawValue + 2).update(from: marks, count: marks.count)
-            note(.trial, UInt64(marks.count))
+            let earlierTrial = state.queue.trial
+            let isAdmitted = state.queue.admit(
+                mark, now: RunningClock.shared.micros, isOnThread: isAnyOnThread)
+            if state.queue.trial != earlierTrial { noteTrial(state.queue.trial) }
             return isAdmitted
         }
     }
 
+    private func isAnyOnThread(_ marks: Set<ExitMark>) -> Bool {
+        Self.threadMarkers.contains { index in
+            guard let marker = MarkerValue(words[index]) else { return false }
+            return marker.activity.isOnThread && marks.contains(marker.mark)
+        }
+    }
+
+    /// Records the suspects that are being retried, as far as they fit.
+    private func noteTrial(_ trial: Set<ExitMark>) {
+        let marks = Array(trial.prefix(Self.trialMarksMax))
+        (words + Record.trial.bodyIndex).update(from: marks, count: marks.count)
+        note(.trial, UInt64(marks.count))
+    }
+
     /// Returns the actor's strikes that are not yet stored in its record.
     func strikes(of mark: ExitMark) -> [ExitSuspects.Strike] {
-        history.strikes[mark] == nil ? [] : state.withLock { $0.saved.suspects.strikes[mark] ?? [] }
+        // A process never adds strikes, so most actors need no lock.
+        guard history.strikes[mark] != nil else { return [] }
+        return state.withLock { $0.saved.suspects.strikes[mark] ?? [] }
+    }
+
+    /// Whether the strikes that are not yet stored suffice for a quarantine.
+    func hasReachedStrikeLimit(_ mark: ExitMark) -> Bool {
+        strikes(of: mark).count >= ExitSuspects.strikesMax
     }
 
     /// Removes an actor's strikes, after they are committed to its record.
@@ -191,8 +293,9 @@ package final class ExitLedger: @unchecked Sendable {
             state.saved.suspects.strikes[mark] = nil
             guard let text = try? JSONEncoder().encode(state.saved) else { return }
             // The text has become shorter, so pad it with spaces.
-            let space = file[(Self.wordCount * 8)...]
-            space.copyBytes(from: (text + Data(repeating: 0x20, count: space.count)).prefix(space.count))
+            let region = file[Self.savedOffset...]
+            let padding = Data(repeating: UInt8(ascii: " "), count: region.count)
+            region.copyBytes(from: (text + padding).prefix(region.count))
         }
     }
 }

@@ -8,11 +8,17 @@ extension ExitMark {
     init(name: String, key: some Sequence<String>) {
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
         func add(_ text: String) {
-            for byte in text.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+            for byte in text.utf8 {
+                hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3
+            }
+            // End each part with a byte that UTF-8 never contains, so that ["ab"] and ["a", "b"] differ.
             hash = (hash ^ 0xFF) &* 0x100_0000_01b3
         }
         add(name)
-        for part in key { add(part) }
+        for part in key {
+            add(part)
+        }
+        // Leave two bits for the activity, and set the third, so that no mark is zero.
         self = hash << 3 | 4
     }
 }
@@ -55,6 +61,19 @@ struct ExitEvidence {
     /// The suspects that the process was retrying.
     var trial: Set<ExitMark> = []
 
+    /// The actors whose activity has the highest rank.
+    var mostActive: Set<ExitMark> {
+        let highestRank = actors.values.map(\.rank).max()
+        return Set(actors.filter { $0.value.rank == highestRank }.keys)
+    }
+
+    /// The actor whose code was on a thread, if no other actor had code in progress.
+    var soleRunningActor: ExitMark? {
+        let inProgress = actors.filter { $0.value != .returned }
+        guard inProgress.count == 1, let (mark, activity) = inProgress.first else { return nil }
+        return activity.isOnThread ? mark : nil
+    }
+
     /// The cause for the log; nil if it is unknown.
     var summary: String? {
         let suspects = "the \(actors.count) actors that were active are suspects"
@@ -82,6 +101,9 @@ package struct ExitSuspects: Codable, Equatable {
     static let strikesMax: Int = 2
     /// The number of consecutive exits during one actor's short calls or retries that quarantine it.
     static let unexplainedExitsMax: Int = 10
+    /// The highest count for exits during a blocking call. Outside signals can hit a long call repeatedly, so
+    /// such a series sets `expectsAnotherExit`, but never leads to a strike.
+    private static let blockingExitsMax: Int = 2
     private static let retentionMicros: UInt64 = 3_600_000_000
 
     /// The strikes that are not yet stored in their actors' records.
@@ -92,6 +114,7 @@ package struct ExitSuspects: Codable, Equatable {
     private(set) var firstSuspects: Set<ExitMark> = []
     /// The strike of a suspect that was retried beside equally active actors. The next exit may confirm it.
     private var unconfirmed: [ExitMark: Strike] = [:]
+    /// The number of consecutive exits during each actor's calls or retries.
     private var unexplainedExits: [ExitMark: Int] = [:]
     /// The actor that caused the last exit, if it is known.
     private(set) var culprit: ExitMark?
@@ -103,20 +126,28 @@ package struct ExitSuspects: Codable, Equatable {
 
     /// Accounts for one exit, and forgets evidence that is older than an hour.
     mutating func add(_ exit: ExitEvidence, now: UInt64) {
-        let recent = now - min(now, Self.retentionMicros)...now + Self.retentionMicros
+        // The range extends into the future, because the clock may have been set back.
+        let recent = (now - min(now, Self.retentionMicros))...(now + Self.retentionMicros)
+        // Start afresh: only the evidence that is copied below survives this exit.
         let earlier = exchange(&self, with: ExitSuspects())
-        strikes = earlier.strikes.mapValues { $0.filter { recent ~= $0.time } }.filter { !$0.value.isEmpty }
+        for (mark, earlierStrikes) in earlier.strikes {
+            let recentStrikes = earlierStrikes.filter { recent.contains($0.time) }
+            if !recentStrikes.isEmpty { strikes[mark] = recentStrikes }
+        }
         switch exit.cause {
         case .actor(let mark, let reason): add(Strike(time: exit.time, reason: reason), to: mark)
         case .foreignThread, .lowMemory:
-            suspects = earlier.suspects.filter { recent ~= $0.value }
-            addSuspects(of: exit, unconfirmed: earlier.unconfirmed.filter { recent ~= $0.value.time })
+            suspects = earlier.suspects.filter { recent.contains($0.value) }
+            addSuspects(of: exit, unconfirmed: earlier.unconfirmed.filter { recent.contains($0.value.time) })
             // On a busy node, other actors are equally active during every retry, but not the same ones.
-            for mark in unconfirmed.keys { countExit(of: mark, at: exit.time, after: earlier) }
+            for mark in unconfirmed.keys {
+                countExit(of: mark, at: exit.time, after: earlier)
+            }
         case .unknown:
             // Code can kill its own process. But an outside signal does not keep hitting the same short call.
             for (mark, activity) in exit.actors where activity.isOnThread {
-                countExit(of: mark, at: exit.time, after: earlier, limit: activity == .running ? .max : 2)
+                let limit = activity == .blocking ? Self.blockingExitsMax : .max
+                countExit(of: mark, at: exit.time, after: earlier, limit: limit)
             }
         }
     }
@@ -125,37 +156,44 @@ package struct ExitSuspects: Codable, Equatable {
     private mutating func countExit(
         of mark: ExitMark, at time: UInt64, after earlier: Self, limit: Int = .max
     ) {
-        let count = min(min(earlier.unexplainedExits[mark, default: 0], Self.unexplainedExitsMax) + 1, limit)
+        let earlierCount = min(earlier.unexplainedExits[mark, default: 0], Self.unexplainedExitsMax)
+        let count = min(earlierCount + 1, limit)
         unexplainedExits[mark] = count
         guard count > Self.unexplainedExitsMax - Self.strikesMax else { return }
         add(Strike(time: time, reason: "its code ran during \(count) exits"), to: mark)
     }
 
+    /// Makes every active actor a suspect after indirect evidence, and adds a strike if the exit singles out
+    /// one actor. `earlier` contains the strikes that the previous exit left unconfirmed.
     private mutating func addSuspects(of exit: ExitEvidence, unconfirmed earlier: [ExitMark: Strike]) {
-        let rank = exit.actors.values.map(\.rank).max()
-        let closest = Set(exit.actors.filter { $0.value.rank == rank }.keys)
+        let mostActive = exit.mostActive
         let event =
             exit.cause == .lowMemory
             ? "memory ran out" : "a detached task or another thread trapped or called exit()"
         let strike = Strike(time: exit.time, reason: "\(event) while its code was running")
-        if exit.trial.count == 1, let mark = exit.trial.first {
-            if closest == exit.trial {
-                if let confirmed = earlier[mark] { add(confirmed, to: mark) }
+        if exit.trial.isEmpty {
+            if exit.cause == .foreignThread, let mark = exit.soleRunningActor, suspects[mark] == nil {
+                // The first strike needs no retry, because no other actor had code in progress.
                 add(strike, to: mark)
-            } else {
-                unconfirmed[mark] = strike
             }
-        } else if exit.cause == .foreignThread, exit.trial.isEmpty, let mark = closest.first,
-            suspects[mark] == nil, exit.actors[mark]?.isOnThread == true,
-            exit.actors.values.count(where: { $0 != .returned }) == 1
-        {
-            // The first strike needs no retry, because no other actor had code in progress.
-            add(strike, to: mark)
+        } else if exit.trial.count == 1, let retried = exit.trial.first {
+            if mostActive == [retried] {
+                if let confirmed = earlier[retried] { add(confirmed, to: retried) }
+                add(strike, to: retried)
+            } else {
+                // Another actor was at least as active, so it may be the cause instead.
+                unconfirmed[retried] = strike
+            }
         }
-        firstSuspects = exit.trial.isEmpty && closest.count == 1 ? closest : exit.trial
-        for mark in exit.actors.keys { suspects[mark] = exit.time }
+        // Narrow the search: begin with the group that was being retried, or else with a clear favorite.
+        let hasFavorite = exit.trial.isEmpty && mostActive.count == 1
+        firstSuspects = hasFavorite ? mostActive : exit.trial
+        for mark in exit.actors.keys {
+            suspects[mark] = exit.time
+        }
     }
 
+    /// Attributes the exit to an actor, and keeps the actor's latest `strikesMax` strikes.
     private mutating func add(_ strike: Strike, to mark: ExitMark) {
         strikes[mark] = strikes[mark, default: []].suffix(Self.strikesMax - 1) + [strike]
         culprit = mark
@@ -187,27 +225,43 @@ struct SuspectQueue {
     }
 
     /// Returns whether an actor may run. A suspect that is admitted becomes part of the `trial`.
+    /// `isOnThread` returns whether any of the given actors is running code now.
     mutating func admit(_ mark: ExitMark, now: UInt64, isOnThread: (Set<ExitMark>) -> Bool) -> Bool {
         guard waiting.contains(mark) else { return true }
         let start = start ?? now
         self.start = start
-        let opening = trialEnd ?? start + Self.quietMicros
-        let isOverdue = now >= start + Self.isolationMicros
-        let first = history.firstSuspects
-        let isFirst = first.contains(mark)
-        let wasFirst = trial.isSubset(of: first)
-        if now >= opening, !isOnThread(trial) {
+        let nextTrialTime = trialEnd ?? (start + Self.quietMicros)
+        let isIsolating = now < start + Self.isolationMicros
+        let canBeginTrial = now >= nextTrialTime && !isOnThread(trial)
+        if canBeginTrial {
             // Reserve the turn for the first suspects, but only briefly, because they may be idle.
-            let yields = !isFirst && wasFirst && !waiting.isDisjoint(with: first)
-            if yields, !isOverdue, now < opening + Self.trialMicros { return false }
+            let isReserved = isIsolating && now < nextTrialTime + Self.trialMicros
+            if isReserved, yieldsToFirstSuspects(mark) { return false }
             trial = []
-        } else if !isOverdue {
-            let hasRoom = trial.count * Self.groupsMax < (isFirst ? first.count : history.suspects.count)
-            guard !trial.isEmpty, isFirst == wasFirst, hasRoom else { return false }
+        } else if isIsolating, !canJoinTrial(mark) {
+            return false
         }
         waiting.remove(mark)
         trial.insert(mark)
         trialEnd = now + Self.trialMicros
         return true
+    }
+
+    /// Whether the trial contains only first suspects, or no trial has begun.
+    private var isRetryingFirstSuspects: Bool { trial.isSubset(of: history.firstSuspects) }
+
+    /// Whether an ordinary suspect would overtake first suspects that have not run yet.
+    private func yieldsToFirstSuspects(_ mark: ExitMark) -> Bool {
+        guard !history.firstSuspects.contains(mark), isRetryingFirstSuspects else { return false }
+        return !waiting.isDisjoint(with: history.firstSuspects)
+    }
+
+    /// Whether a suspect may run beside the current trial. First suspects and ordinary suspects are never
+    /// mixed, and each class is divided into at most `groupsMax` groups.
+    private func canJoinTrial(_ mark: ExitMark) -> Bool {
+        let isFirstSuspect = history.firstSuspects.contains(mark)
+        guard !trial.isEmpty, isFirstSuspect == isRetryingFirstSuspects else { return false }
+        let classSize = isFirstSuspect ? history.firstSuspects.count : history.suspects.count
+        return trial.count * Self.groupsMax < classSize
     }
 }

@@ -19,7 +19,10 @@ struct MemoryGrowth {
         let faults = apus_memory_use_of(thread).page_faults
         let start = start ?? (process, faults)
         self.start = start
-        return peakBytes >= start.process.resident_bytes + Self.thresholdBytes && faults > start.threadFaults
-            && 2 * (faults - start.threadFaults) > process.page_faults &- start.process.page_faults
+        let hasGrownEnough = peakBytes >= start.process.resident_bytes + Self.thresholdBytes
+        guard hasGrownEnough, faults > start.threadFaults else { return false }
+        let threadFaults = faults - start.threadFaults
+        let processFaults = process.page_faults &- start.process.page_faults
+        return 2 * threadFaults > processFaults
     }
 }

@@ -11,7 +11,10 @@ extension ActorHost {
             let document: Payload? = await withUnsafeContinuation { continuation in
                 shard.executor.post {
                     let page = Self.limits(of: shard, kind: kind, after: after, limit: limit).document
-                    shard.whenAllCommitted { continuation.resume(returning: $0 ? page : nil) }
+                    // Show only committed state (R17).
+                    shard.whenAllCommitted { isCommitted in
+                        continuation.resume(returning: isCommitted ? page : nil)
+                    }
                 }
             }
             guard let document else { throw .moved }
@@ -20,9 +23,12 @@ extension ActorHost {
         return ActorPage(merging: pages, limit: limit).document
     }
 
+    /// Returns one shard's first `limit` active queues of `kind` whose addresses follow `after`.
     private static func limits(of shard: Shard, kind: String, after: ActorAddress?, limit: Int) -> ActorPage {
-        let addresses = shard.partitions.values.flatMap { $0.limiter.queues.filter(\.value.isActive).keys }
-            .filter { address in address.kind.name == kind && after.map { address > $0 } ?? true }.sorted()
+        var addresses = shard.partitions.values.flatMap { $0.limiter.queues.filter(\.value.isActive).keys }
+        addresses.removeAll { $0.kind.name != kind }
+        if let after { addresses.removeAll { $0 <= after } }
+        addresses.sort()
         var page = ActorPage()
         page.hasMore = addresses.count > limit
         for address in addresses.prefix(limit) {
@@ -32,32 +38,28 @@ extension ActorHost {
         return page
     }
 
+    /// Returns the gauges for running and waiting steps, tasks and memory pressure, summed over all shards.
     package func flowControlMetrics() async -> [NodeMetric] {
         var running = 0
-        var forNode = 0
-        var forLimit = 0
+        var nodeWaiters = 0
+        var limitWaiters = 0
         var isShort = false
         var tasks: [TaskDocument] = []
         for shard in shards {
             tasks += await shard.executor.run { shard.partitions.values.flatMap(\.limiter.tasks) }
-            let own = await shard.executor.run {
-                let capacity = shard.liveActors.capacity
-                return (
-                    capacity.runningCount, capacity.nodeWaiterCount, capacity.limitWaiterCount,
-                    capacity.isShortOfMemory
-                )
-            }
-            running = running + own.0
-            forNode = forNode + own.1
-            forLimit = forLimit + own.2
-            isShort = isShort || own.3
+            let load = await shard.executor.run { shard.liveActors.capacity.load }
+            running += load.runningCount
+            nodeWaiters += load.nodeWaiterCount
+            limitWaiters += load.limitWaiterCount
+            isShort = isShort || load.isShortOfMemory
         }
-        let waiting = [("limit", forLimit), ("node", forNode)].map { cause, count in
+        let waiting = [("limit", limitWaiters), ("node", nodeWaiters)].map { cause, count in
             NodeMetric(
                 "apus_steps_waiting", .gauge, "Steps that wait for a limit or for the node's capacity.",
                 Double(count), labels: ["for": cause])
         }
-        return waiting + tasks.sorted { $0.name < $1.name }.flatMap(\.metrics) + [
+        let taskMetrics = tasks.sorted { $0.name < $1.name }.flatMap(\.metrics)
+        return waiting + taskMetrics + [
             NodeMetric("apus_steps_running", .gauge, "Step attempts in progress.", Double(running)),
             NodeMetric(
                 "apus_memory_pressure", .gauge, "1 while the node is close to its memory limit.",

@@ -20,6 +20,7 @@ struct ClaimAudit {
     private var keysWithLostClaims: Set<ExactString> = []
     /// The position of the current audit among the paged claims, or nil if it has passed them all.
     private var cursor: [UInt8]?
+    /// Whether the current audit checks every paged claim, instead of the first of each queue.
     private var checksAllPaged: Bool = false
 
     /// The time until the next call of `nextBatch`.
@@ -30,32 +31,46 @@ struct ClaimAudit {
 
     mutating func recordLostClaim(at key: String) { keysWithLostClaims.insert(key.exact) }
 
+    /// Returns the next claims to check: first those in memory, then paged ones. Begins a new audit of
+    /// `claims` if the last one is complete.
     mutating func nextBatch(of claims: some Sequence<StepClaim>, _ pager: ClaimPager) -> [StepClaim] {
-        if pending.isEmpty, cursor == nil { select(from: claims) }
+        if pending.isEmpty, cursor == nil { begin(with: claims) }
         var batch = Array(pending.prefix(Self.batchMax)).filter { $0.phase == .waitingForLimit }
         pending.removeFirst(min(pending.count, Self.batchMax))
-        while batch.count < Self.batchMax, let claim = pager.next(&cursor, skippingQueue: !checksAllPaged) {
+        while batch.count < Self.batchMax {
+            guard let claim = pager.next(&cursor, skippingQueue: !checksAllPaged) else { break }
             batch.append(claim)
         }
         return batch
     }
 
-    private mutating func select(from claims: some Sequence<StepClaim>) {
+    private mutating func begin(with claims: some Sequence<StepClaim>) {
+        let hasLostClaims = !keysWithLostClaims.isEmpty
+        pending = Deque(selectUnpaged(from: claims))
+        cursor = [ClaimBacklog.limitQueues]
+        checksAllPaged = hasLostClaims
+        keysWithLostClaims = []
+        if hasLostClaims {
+            intervalMicros = Self.intervalMicros.lowerBound
+        } else {
+            intervalMicros = min(2 * intervalMicros, Self.intervalMicros.upperBound)
+        }
+    }
+
+    /// Returns all waiting claims of the keys that lost a claim, and the oldest in each group of other keys.
+    private func selectUnpaged(from claims: some Sequence<StepClaim>) -> [StepClaim] {
         var oldest: [ExactString: [LimitDemand.Group: StepClaim]] = [:]
         var selected: [StepClaim] = []
         for claim in claims where claim.phase == .waitingForLimit && !claim.isPaged {
-            guard let key = claim.record.limitKey else { continue }
-            if keysWithLostClaims.contains(key.exact) {
+            guard let key = claim.record.limitKey?.exact else { continue }
+            if keysWithLostClaims.contains(key) {
                 selected.append(claim)
-            } else if claim.sequence < oldest[key.exact]?[claim.group]?.sequence ?? .max {
-                oldest[key.exact, default: [:]][claim.group] = claim
+                continue
             }
+            if let known = oldest[key]?[claim.group], known.sequence <= claim.sequence { continue }
+            oldest[key, default: [:]][claim.group] = claim
         }
-        pending = Deque((selected + oldest.values.flatMap(\.values)).sorted { $0.sequence < $1.sequence })
-        intervalMicros =
-            keysWithLostClaims.isEmpty
-            ? min(2 * intervalMicros, Self.intervalMicros.upperBound) : Self.intervalMicros.lowerBound
-        (cursor, checksAllPaged) = ([ClaimBacklog.limitQueues], !keysWithLostClaims.isEmpty)
-        keysWithLostClaims = []
+        selected += oldest.values.flatMap(\.values)
+        return selected.sorted { $0.sequence < $1.sequence }
     }
 }

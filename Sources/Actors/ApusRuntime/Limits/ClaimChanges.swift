@@ -10,16 +10,22 @@ import DequeModule
 /// slot is therefore released in the record that ends its step, or in a later record if that one is rejected.
 struct ClaimChanges {
     enum Change {
+        /// Requests a slot from the claim's first limit.
         case acquire(LimitMessage)
         /// Requests a slot from the claim's next limit. `heldCount` is the number of slots held before the
         /// latest grant, and is used to ignore duplicate grants.
         case acquireNext(heldCount: Int)
+        /// Replaces the demands that are not granted yet. The array lists all of the step's limits.
         case redeclare([LimitRequest])
+        /// Stores the claim without sending a message.
         case store
+        /// Reports the start of the attempt to the limits that have reserved its costs.
         case start
+        /// Asks the limit whether it still has the claim's request.
         case check
         case startJob
         case endJob(JobEnd)
+        /// Deletes the claim, and releases its request and all its slots.
         case remove(pause: Pause?)
     }
 
@@ -39,14 +45,18 @@ struct ClaimChanges {
         count += weight
     }
 
+    /// Moves the oldest changes to a record, until their weight reaches `perRecordMax`.
     mutating func write(to body: inout TurnBody, _ outbox: Outbox) {
-        let end = count - Self.perRecordMax
-        while count > end, let (claim, change, weight) = changes.popFirst() {
+        var writtenWeight = 0
+        while writtenWeight < Self.perRecordMax, !changes.isEmpty {
+            let (claim, change, weight) = changes.removeFirst()
+            writtenWeight += weight
             count -= weight
             Self.write(change, of: claim, to: &body, outbox)
         }
     }
 
+    /// Adds a change's messages to a record, and stores or deletes the claim if it has changed.
     private static func write(
         _ change: Change, of claim: StepClaim, to body: inout TurnBody, _ outbox: Outbox
     ) {
@@ -59,39 +69,53 @@ struct ClaimChanges {
         switch change {
         case .acquire(let message): claim.record.number = send(message, to: key)
         case .acquireNext(let heldCount):
-            guard held.count == heldCount, let demand = claim.record.advanceToNextLimit() else { return }
+            guard held.count == heldCount else { return }
+            guard let demand = claim.record.advanceToNextLimit() else { return }
             claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limitKey)
         case .redeclare(let requests):
             send(.redeclare(number: number, requests[held.count].demand), to: key)
+            // Only paged claims store their group, and only the remaining limits store their demands.
             guard claim.isPaged || !claim.record.remainingLimits.isEmpty else { return }
             claim.record.remainingLimits = Array(requests.dropFirst(held.count + 1))
         case .store: break
-        case .start: for slot in held { send(.start(number: slot.number), to: slot.key) }
+        case .start:
+            for slot in held {
+                send(.start(number: slot.number), to: slot.key)
+            }
         case .startJob: send(.startJob(number: number, worker: claim.record.job?.worker ?? ""), to: key)
         case .endJob(let end):
             send(.endJob(number: number, end), to: key)
-            return store(claim, exists: false, in: &body)
+            store(claim, exists: false, in: &body)
+            return
         case .check:
             send(.check(number: number), to: key)
             return
         case .remove(let pause):
             func release(_ key: String?, _ number: UInt64) {
-                let micros = pause?.key == key ? pause?.duration.wholeMicroseconds : nil
-                send(.release(number: number, pauseMicros: UInt64(clamping: micros ?? 0)), to: key)
+                var pauseMicros: UInt64 = 0
+                if let pause, pause.key == key {
+                    pauseMicros = UInt64(clamping: pause.duration.wholeMicroseconds)
+                }
+                send(.release(number: number, pauseMicros: pauseMicros), to: key)
             }
             release(key, number)
-            for slot in held { release(slot.key, slot.number) }
-            return store(claim, exists: false, in: &body)
+            for slot in held {
+                release(slot.key, slot.number)
+            }
+            store(claim, exists: false, in: &body)
+            return
         }
         store(claim, exists: true, in: &body)
     }
 
+    /// Stores a claim in the backlog or as an ordinary item, or deletes it unless it `exists`.
     private static func store(_ claim: StepClaim, exists: Bool, in body: inout TurnBody) {
-        if claim.isPaged || claim.place != nil { claim.partition.claims.pager.store(claim, exists: exists) }
+        // A claim that is no longer paged keeps its place until the pager deletes it here.
+        let affectsBacklog = claim.isPaged || claim.place != nil
+        if affectsBacklog { claim.partition.claims.pager.store(claim, exists: exists) }
         guard !claim.isPaged else { return }
         let id: [UInt8] = TurnOperation.itemID(claim.sequence)
-        body.append(
-            .ofPartition(exists ? .put(.claim, id: id, claim.record.encoded()) : .delete(.claim, id: id)))
+        body.append(.partitionItem(in: .claim, id: id, body: exists ? claim.record.encoded() : nil))
     }
 
     /// Sends a message to the claim's limit. Returns the message number, or 0 if the claim has no limit.
@@ -102,8 +126,9 @@ struct ClaimChanges {
         guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return 0 }
         // Use the same message flow as the claim's original request, so that its messages stay in order.
         let usesLimitFlow =
-            if case .demand = message { true } else {
-                claim.record.number > LimitMessage.flowOffset || limit.taskName != nil
+            switch message {
+            case .demand: true
+            default: claim.record.number > LimitMessage.flowOffset || limit.taskName != nil
             }
         let action = usesLimitFlow ? LimitMessage.flowAction : LimitMessage.action
         let posted = outbox.post(

@@ -31,14 +31,20 @@ final class ClaimPager {
         claims.capacity.nextSequence = max(claims.capacity.nextSequence, backlog.nextSequence)
         countUnloaded(.waitingForLimit, Int(backlog.limitCount))
         countUnloaded(.waitingForNode, Int(backlog.nodeCount))
-        var start: [UInt8] = [ClaimBacklog.nodeQueues]
-        while backlog.nodeCount > 0, let claim = try claim(under: [ClaimBacklog.nodeQueues], from: start) {
-            start = claim.entry.place.dropLast(8) + [0xFF]
+        // Loading a claim also adds a waiter for its queue to `StepCapacity`.
+        let allNodeQueues = [ClaimBacklog.nodeQueues]
+        var start = allNodeQueues
+        while backlog.nodeCount > 0 {
+            guard let claim = try loadFirstClaim(under: allNodeQueues, from: start) else { break }
+            start = ClaimBacklog.position(afterQueueOf: claim.entry.place)
         }
     }
 
+    /// Removes the unloaded claims from the shard's counts when the epoch ends.
     func end() {
-        for (phase, count) in unloadedCounts { countUnloaded(phase, -count) }
+        for (phase, count) in unloadedCounts {
+            countUnloaded(phase, -count)
+        }
         delayedWaiters = []
     }
 
@@ -55,11 +61,15 @@ final class ClaimPager {
         guard claim.record.limitKey == nil else { return }
         claims.capacity.move(claim, to: .waitingForNode)
         let kind = claim.record.address.kind.name
-        let queue = Array(claim.entry.place.dropLast(8))
-        guard queuedKinds.insert(kind).inserted else { return }
-        claims.capacity.enqueue(.init(sequence: claim.sequence, partition: partition, queue: queue), in: kind)
+        // One waiter represents all paged claims of a kind.
+        guard !queuedKinds.contains(kind) else { return }
+        queuedKinds.insert(kind)
+        let waiter = StepCapacity.Waiter(
+            sequence: claim.sequence, partition: partition, queue: claim.entry.queue)
+        claims.capacity.enqueue(waiter, in: kind)
     }
 
+    /// Writes a claim to the backlog, or deletes it there if it has ended or is no longer paged.
     func store(_ claim: StepClaim, exists: Bool) {
         backlog.set(claim.entry, exists: exists && claim.isPaged, place: &claim.place)
         scheduleTimer()
@@ -83,25 +93,42 @@ final class ClaimPager {
 
     // MARK: Queues
 
-    private func claim(under prefix: [UInt8], from start: [UInt8]) throws -> StepClaim? {
+    /// Loads the claim with the first place that has `prefix` and does not precede `start`.
+    private func loadFirstClaim(under prefix: [UInt8], from start: [UInt8]) throws -> StepClaim? {
         // The backlog lacks the pending changes, which cannot be written during a handover or a stop.
         claims.recordChanges()
         guard !claims.hasPendingChanges else { throw ActorError.moved }
         guard let place = try backlog.place(under: prefix, from: start) else { return nil }
-        if let claim = try load(place.actor).first(where: { $0.place == place.id }) { return claim }
-        throw WireError.invalid("a waiting step has no claim")
+        let actorClaims = try load(place.actor)
+        guard let claim = actorClaims.first(where: { $0.place == place.id }) else {
+            throw WireError.invalid("a waiting step has no claim")
+        }
+        return claim
+    }
+
+    /// Logs an error of `loadFirstClaim`, unless the read was only postponed because of pending changes.
+    private func report(_ error: any Error) {
+        guard !claims.hasPendingChanges else { return }
+        partition.logReadFailure(error)
     }
 
     /// Returns the next claim that waits for a limit, and advances `cursor` past the claim or its whole
     /// queue. Sets `cursor` to nil at the end. After a read error, returns nil and keeps `cursor`.
     func next(_ cursor: inout [UInt8]?, skippingQueue: Bool = false) -> StepClaim? {
         guard let start = cursor else { return nil }
-        do {
-            let claim = backlog.limitCount == 0 ? nil : try claim(under: [start[0]], from: start)
-            cursor = claim?.place.map { skippingQueue ? $0.dropLast(8) + [0xFF] : $0 + [0] }
-            return claim
-        } catch { if !claims.hasPendingChanges { partition.logReadFailure(error) } }
-        return nil
+        var claim: StepClaim?
+        if backlog.limitCount > 0 {
+            do {
+                claim = try loadFirstClaim(under: [ClaimBacklog.limitQueues], from: start)
+            } catch {
+                report(error)
+                return nil
+            }
+        }
+        cursor = claim?.place.map { place in
+            skippingQueue ? ClaimBacklog.position(afterQueueOf: place) : ClaimBacklog.position(after: place)
+        }
+        return claim
     }
 
     /// Returns the claim of a waiter that has reached the front of its queue, and queues a waiter for the
@@ -110,16 +137,18 @@ final class ClaimPager {
         guard !partition.hasEnded else { return nil }
         do {
             let start: [UInt8] = waiter.queue + TurnOperation.itemID(waiter.sequence)
-            guard let claim = try claim(under: waiter.queue, from: start) else {
+            guard let claim = try loadFirstClaim(under: waiter.queue, from: start) else {
                 queuedKinds.remove(kind)
                 return nil
             }
-            var next: StepCapacity.Waiter = waiter
+            // `waiter.sequence` is only a lower bound. A later claim must queue again under its own number,
+            // because other partitions may have older claims.
+            var next = waiter
             next.sequence = max(claim.sequence, waiter.sequence + 1)
             claims.capacity.enqueue(next, in: kind)
             return claim.sequence == waiter.sequence ? claim : nil
         } catch {
-            if !claims.hasPendingChanges { partition.logReadFailure(error) }
+            report(error)
             delayedWaiters.append((waiter, kind))
             scheduleTimer()
             return nil
@@ -129,36 +158,52 @@ final class ClaimPager {
     // MARK: Unloading
 
     private func scheduleTimer() {
-        guard !exchange(&isTimerScheduled, with: true) else { return }
+        guard !isTimerScheduled else { return }
+        isTimerScheduled = true
         let time: UInt64 = partition.shard.reading.wall.rawValue + Self.intervalMicros
         partition.timers.schedule(ComponentTimer.claimPager.id, at: time)
     }
 
+    /// Retries failed reads, and frees the memory of idle claims and applied changes.
     func timerFired() {
         isTimerScheduled = false
         for (waiter, kind) in exchange(&delayedWaiters, with: []) {
             claims.capacity.enqueue(waiter, in: kind)
         }
         if !loadedActors.isEmpty { claims.recordChanges() }
-        if !claims.hasPendingChanges { loadedActors = Set(loadedActors.lazy.filter { !self.unload($0) }) }
+        if !claims.hasPendingChanges { unloadIdleActors() }
         partition.discardAppliedChanges(of: &backlog.items)
         if !loadedActors.isEmpty || backlog.items.changeCount > 0 { scheduleTimer() }
     }
 
-    /// Drops an actor's paged claims unless they are in use. Returns whether none remain in memory.
-    private func unload(_ actor: ActorID) -> Bool {
-        let paged: [StepClaim] = claims[actor].filter(\.isPaged)
-        guard paged.isEmpty || partition.actors[actor] == nil && !paged.contains(where: \.needsStep) else {
-            return false
+    private func unloadIdleActors() {
+        // Build a new set, because removing elements would keep the capacity of a burst.
+        var remaining: Set<ActorID> = []
+        for actor in loadedActors {
+            if usesPagedClaims(actor) {
+                remaining.insert(actor)
+            } else {
+                unload(actor)
+            }
         }
-        for claim in paged {
+        loadedActors = remaining
+    }
+
+    /// Whether an actor has paged claims, and is in memory or must be woken for one of them.
+    private func usesPagedClaims(_ actor: ActorID) -> Bool {
+        let isInMemory = partition.actors[actor] != nil
+        return claims[actor].contains { $0.isPaged && (isInMemory || $0.needsStep) }
+    }
+
+    /// Drops an actor's paged claims from memory.
+    private func unload(_ actor: ActorID) {
+        for claim in claims[actor] where claim.isPaged {
             countUnloaded(claim.phase, 1)
             // The next load creates a new object. Make all remaining references ignore this one.
             claims.capacity.move(claim, to: .removed)
             claim.isInherited = false
         }
         claims.claimsByActor[actor] = claims[actor].filter { !$0.isPaged }.nonEmpty
-        return true
     }
 }
 

@@ -20,12 +20,13 @@ final class DeferredStarts {
 
     func contains(_ child: ActorAddress) -> Bool { calls[child] != nil }
 
+    /// Defers a call, unless it is already deferred.
     func add(_ message: ActorMessage, at place: InboxPosition) {
         if calls[message.target] == nil { order.append(message.target) }
-        let isKnown = calls[message.target]?.contains {
+        let isKnown = calls[message.target, default: []].contains {
             $0.place.source == place.source && $0.place.number == place.number
         }
-        if isKnown != true { calls[message.target, default: []].append((message, place)) }
+        if !isKnown { calls[message.target, default: []].append((message, place)) }
     }
 
     /// Counts a child in `startingCount` until its first record is committed.
@@ -50,7 +51,11 @@ final class DeferredStarts {
         shard.post { [self] in
             startingCount -= 1
             guard let (message, place) = calls[child]?.removeFirst() else { return }
-            if calls[child]?.isEmpty == true { calls[child] = nil } else { release(child, on: shard) }
+            if calls[child]?.isEmpty == true {
+                calls[child] = nil
+            } else {
+                release(child, on: shard)
+            }
             // Skip the call if the partition is not serving. It is reloaded when serving resumes.
             if place.partition.isServing, !shard.isStopping { place.partition.calls.execute(message, place) }
         }

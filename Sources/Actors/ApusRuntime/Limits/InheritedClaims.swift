@@ -26,6 +26,7 @@ final class InheritedClaims {
         batch = []
     }
 
+    /// Schedules `wakeNext` if any claims remain.
     func schedule(in partition: OwnedPartition) {
         guard !pending.isEmpty || cursor != nil else { return }
         partition.timers.schedule(
@@ -33,12 +34,20 @@ final class InheritedClaims {
         )
     }
 
+    /// The size of the next batch. It doubles if a run of the last batch dropped its claim.
+    private var nextBatchSize: Int {
+        let hasCodeChanged = batch.contains { $0.isInherited && $0.phase == .removed }
+        guard hasCodeChanged else { return Self.batchSizes.lowerBound }
+        return min(2 * batch.count, Self.batchSizes.upperBound)
+    }
+
+    /// Wakes the runs of the next batch of claims that are still inherited and waiting.
     func wakeNext(in partition: OwnedPartition) {
-        let hasChanged = batch.contains { $0.isInherited && $0.phase == .removed }
-        let size = hasChanged ? min(2 * batch.count, Self.batchSizes.upperBound) : Self.batchSizes.lowerBound
+        let size = nextBatchSize
         batch = []
         for _ in 0..<Self.examinedMax where batch.count < size {
-            guard let claim = pending.popFirst() ?? partition.claims.pager.next(&cursor) else { break }
+            let claim = pending.popFirst() ?? partition.claims.pager.next(&cursor)
+            guard let claim else { break }
             guard claim.isInherited, claim.phase == .waitingForLimit else { continue }
             batch.append(claim)
             // Wake each actor in a separate job, because its code may trap.

@@ -7,6 +7,9 @@ import Logging
 /// Manages the limits whose keys hash to one partition. It stores their queues and sends grants through the
 /// outbox. The queue of a remote task sends offers to its workers instead.
 final class Limiter {
+    /// The maximum number of queues that one timer event advances, so that other work can run in between.
+    private static let queuesPerTimerMax: Int = 64
+
     private unowned let partition: OwnedPartition
     private let shard: Shard
     private(set) var queues: [ActorAddress: LimitQueue] = [:]
@@ -23,12 +26,15 @@ final class Limiter {
 
     private var now: UInt64 { partition.now(shard.reading).rawValue }
 
+    /// Restores the queues, and makes each due for `advance` as soon as the partition serves.
     func load() throws {
         let items = try shard.store.items(of: .partition, in: partition.id, space: .limit)
         queues = try LimitQueue.restore(
             items.lazy.map { ($0.id, $0.body) }, backlog: partition.pagedItems(in: .limitBacklog))
         residentCount = queues.values.reduce(0) { $0 + $1.residentCount }
-        for address in queues.keys.sorted() { timers.schedule(address, at: 0) }
+        for address in queues.keys.sorted() {
+            timers.schedule(address, at: 0)
+        }
     }
 
     /// Re-arms the timer when the partition resumes serving. Timers do not fire while it is not serving.
@@ -42,40 +48,55 @@ final class Limiter {
     func receive(_ message: ActorMessage, at place: InboxPosition) {
         guard case .call(_, let input) = message.content, let content = try? LimitMessage.decode(input) else {
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
-            return partition.record([partition.inbox.markApplied(place)])
+            partition.record([partition.inbox.markApplied(place)])
+            return
         }
-        func id(_ number: UInt64) -> LimitEntry.ID { LimitEntry.ID(source: place.source, number: number) }
         update(message.target) { queue, now in
-            func acquire(
-                _ step: String, _ rule: LimitRule, cost: UInt64, _ demand: LimitDemand?, secret: String? = nil
-            ) throws {
-                var entry = LimitEntry(
-                    id(place.number + (place.flow == .limit ? LimitMessage.flowOffset : 0)),
-                    actor: message.actorID, address: message.sender, step: step, cost: cost, since: now)
-                entry.demand = demand
-                entry.secret = secret
-                try queue.acquire(entry, declaring: rule, isFull: shard.pagesWaiters(beyond: residentCount))
-            }
-            switch content {
-            case .acquire(let step, let rule, let cost): try acquire(step, rule, cost: cost, nil)
-            case .demand(let step, let demand):
-                try acquire(step, demand.rule, cost: demand.costs.first ?? 1, demand)
-            case .queueJob(let step, let demand, let secret):
-                try acquire(step, demand.rule, cost: 1, demand, secret: secret)
-            case .startJob(let number, let worker): queue.startJob(id(number), on: worker, at: now)
-            case .endJob(let number, let end): try queue.endJob(id(number), as: end, at: now)
-            case .redeclare(let number, let demand): try queue.redeclare(id(number), demand, at: now)
-            case .release(let number, let pause): try queue.release(id(number), pauseMicros: pause, at: now)
-            case .start(let number): queue.start(id(number), at: now)
-            case .check(let number):
-                guard let reply = try queue.reply(toCheckOf: id(number), by: message.actorID) else { break }
-                let response = ActorMessage(
-                    sender: message.target, target: message.sender, actorID: message.actorID,
-                    content: .answer(to: number, reply: reply))
-                return [partition.inbox.markApplied(place), partition.outbox.post(response).operation]
-            }
-            return [partition.inbox.markApplied(place)]
+            let response = try apply(content, of: message, from: place, to: &queue, at: now)
+            var operations = [partition.inbox.markApplied(place)]
+            if let response { operations.append(partition.outbox.post(response).operation) }
+            return operations
         }
+    }
+
+    /// Applies the decoded `content` of a message to its queue. Returns the response to a `check`, if any.
+    private func apply(
+        _ content: LimitMessage, of message: ActorMessage, from place: InboxPosition,
+        to queue: inout LimitQueue, at now: UInt64
+    ) throws -> ActorMessage? {
+        func id(_ number: UInt64) -> LimitEntry.ID { LimitEntry.ID(source: place.source, number: number) }
+
+        func acquire(
+            _ step: String, _ rule: LimitRule, cost: UInt64, demand: LimitDemand?, secret: String? = nil
+        ) throws {
+            // The number of this message identifies the step in all later messages.
+            let flowOffset = place.flow == .limit ? LimitMessage.flowOffset : 0
+            var entry = LimitEntry(
+                id(place.number + flowOffset), actor: message.actorID, address: message.sender, step: step,
+                cost: cost, since: now)
+            entry.demand = demand
+            entry.secret = secret
+            try queue.acquire(entry, declaring: rule, isFull: shard.pagesWaiters(beyond: residentCount))
+        }
+
+        switch content {
+        case .acquire(let step, let rule, let cost): try acquire(step, rule, cost: cost, demand: nil)
+        case .demand(let step, let demand):
+            try acquire(step, demand.rule, cost: demand.costs.first ?? 1, demand: demand)
+        case .queueJob(let step, let demand, let secret):
+            try acquire(step, demand.rule, cost: 1, demand: demand, secret: secret)
+        case .startJob(let number, let worker): queue.startJob(id(number), on: worker, at: now)
+        case .endJob(let number, let end): try queue.endJob(id(number), as: end, at: now)
+        case .redeclare(let number, let demand): try queue.redeclare(id(number), demand, at: now)
+        case .release(let number, let pause): try queue.release(id(number), pauseMicros: pause, at: now)
+        case .start(let number): queue.start(id(number), at: now)
+        case .check(let number):
+            guard let reply = try queue.reply(toCheckOf: id(number), by: message.actorID) else { return nil }
+            return ActorMessage(
+                sender: message.target, target: message.sender, actorID: message.actorID,
+                content: .answer(to: number, reply: reply))
+        }
+        return nil
     }
 
     /// Handles a `/limits` request and replies with the limit's state. If the request is an action, its input
@@ -85,7 +106,10 @@ final class Limiter {
         if address.taskName != nil, request.definition != .describe, shard.store.formatVersion < .v5 {
             throw .tasksNeedUpgrade
         }
-        if case .job(let job) = request.request.operation { return try connectWorker(job, request) }
+        if case .job(let job) = request.request.operation {
+            try connectWorker(job, request)
+            return
+        }
         // Reject actor requests that target a limit's address. They have a request context, whereas `/limits`
         // requests do not.
         guard request.request.context == nil, ActorAddress(limit: address.limitKey) == address else {
@@ -93,24 +117,38 @@ final class Limiter {
         }
         guard !partition.isMessagingDamaged else { throw .internalError }
         if case .action(_, let input) = request.request.operation {
-            guard shard.store.formatVersion >= .v3 else { throw .upgradePending("a limit", needs: .v3) }
-            let rule = input == .null ? nil : try LimitRule(document: input)
-            let body = XXH64.hash(input.bytes)
-            var key = UInt64?.none
-            var isRepeated = false
-            if case .key(let text)? = request.request.identity, shard.store.formatVersion >= .v4 {
-                key = XXH64.hash(Array(text.utf8))
-            }
-            if let key { isRepeated = try queues[address]?.hasApplied(key: key, body: body) == true }
-            update(address) { queue, now in
-                guard !isRepeated else { return [] }
-                if let rule { queue.override(with: rule, at: now) } else { queue.reset(at: now) }
-                if let key { queue.addReceipt(key: key, body: body, at: now) }
-                return []
-            }
+            try setOverride(input, for: request.request)
         }
         let queue = queues[address] ?? LimitQueue(key: address.limitKey)
         shard.replyToRead(request, with: .success(.document(queue.document(at: now, stepsMax: 100))))
+    }
+
+    /// Overrides a limit's rule, or resets the limit if `input` is null. A repeated request changes nothing.
+    private func setOverride(_ input: Payload, for request: ActorRequest) throws(ActorError) {
+        guard shard.store.formatVersion >= .v3 else { throw .upgradePending("a limit", needs: .v3) }
+        let rule = input == .null ? nil : try LimitRule(document: input)
+        let bodyHash = XXH64.hash(input.bytes)
+        let keyHash = idempotencyKeyHash(of: request)
+        var isRepeated = false
+        if let keyHash, let queue = queues[request.target] {
+            isRepeated = try queue.hasApplied(key: keyHash, body: bodyHash)
+        }
+        update(request.target) { queue, now in
+            guard !isRepeated else { return [] }
+            if let rule {
+                queue.override(with: rule, at: now)
+            } else {
+                queue.reset(at: now)
+            }
+            if let keyHash { queue.addReceipt(key: keyHash, body: bodyHash, at: now) }
+            return []
+        }
+    }
+
+    /// Returns nil if the request has no idempotency key, or if the format version cannot store receipts.
+    private func idempotencyKeyHash(of request: ActorRequest) -> UInt64? {
+        guard case .key(let text)? = request.identity, shard.store.formatVersion >= .v4 else { return nil }
+        return XXH64.hash(Array(text.utf8))
     }
 
     func document(of address: ActorAddress) -> Payload? { queues[address]?.document(at: now, stepsMax: 3) }
@@ -120,24 +158,31 @@ final class Limiter {
     /// Opens a worker's stream, which replaces any earlier stream of that worker.
     private func connectWorker(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
         let address: ActorAddress = request.request.target
-        guard case .work(let worker, let slots) = job,
-            address.taskName.flatMap(ActorAddress.init(task:)) == address
-        else { throw .wrongJobTarget }
+        let isValidTask = address.taskName.flatMap(ActorAddress.init(task:)) == address
+        guard case .work(let worker, let slots) = job, isValidTask else { throw .wrongJobTarget }
         guard let output = request.request.stream else { throw .streamRequired }
         guard !partition.isMessagingDamaged else { throw .internalError }
-        guard workerStreams[address]?.count ?? 0 < shard.settings.waitersMax else { throw .overloaded }
+        let workerCount = workerStreams[address]?.count ?? 0
+        guard workerCount < shard.settings.waitersMax else { throw .overloaded }
         let stream = WorkerStream(request)
         let partition = partition
-        workerStreams[address, default: [:]].updateValue(stream, forKey: worker)?.send(
-            .disconnect, to: worker)
+        let replaced = workerStreams[address, default: [:]].updateValue(stream, forKey: worker)
+        replaced?.send(.disconnect, to: worker)
         _ = output.attach { [weak stream, weak partition, executor = shard.executor] signal in
             guard let stream, let partition else { return }
-            executor.post { signal == .closed ? partition.limiter.close(stream, of: worker) : stream.flush() }
+            executor.post {
+                if signal == .closed {
+                    partition.limiter.close(stream, of: worker)
+                } else {
+                    stream.flush()
+                }
+            }
         }
         request.yield(.opened)
         setSlots(slots, of: worker, at: address)
     }
 
+    /// Disconnects a worker whose stream has closed, unless the worker has opened a newer stream.
     private func close(_ stream: WorkerStream, of worker: String) {
         let address: ActorAddress = stream.request.request.target
         stream.request.abandon()
@@ -153,22 +198,25 @@ final class Limiter {
         if workerStreams[address]?.isEmpty == true { workerStreams[address] = nil }
     }
 
+    /// Sets a worker's capacity, or disconnects the worker if `slots` is nil.
     private func setSlots(_ slots: Int?, of worker: String, at address: ActorAddress) {
-        let offerMicros: UInt64 = UInt64(clamping: shard.settings.leasePeriod.wholeMicroseconds / 3)
+        // A worker must start an offered job within one heartbeat interval: a third of the lease period.
+        let offerMicros = UInt64(clamping: shard.settings.leasePeriod.wholeMicroseconds / 3)
         guard partition.isServing else {
             // Write no records during a handover. The timer applies the change if the handover is cancelled.
-            queues[address]?.pool?.connect(worker, slots: slots, offerMicros: offerMicros)
-            return timers.schedule(address, at: 0)
+            queues[address]?.connectWorker(worker, slots: slots, offerMicros: offerMicros)
+            timers.schedule(address, at: 0)
+            return
         }
         update(address) { queue, _ in
-            queue.pool?.connect(worker, slots: slots, offerMicros: offerMicros)
+            queue.connectWorker(worker, slots: slots, offerMicros: offerMicros)
             return []
         }
     }
 
     func timerFired() {
         timerDeadline = nil
-        for _ in 0..<64 {
+        for _ in 0..<Self.queuesPerTimerMax {
             guard let address = timers.popDue(now) else { break }
             update(address) { _, _ in [] }
         }
@@ -183,27 +231,28 @@ final class Limiter {
         var queue: LimitQueue =
             queues.removeValue(forKey: address)
             ?? LimitQueue(key: address.limitKey, items: partition.pagedItems(in: .limitBacklog))
-        partition.discardAppliedChanges(of: &queue.backlog.items)
+        partition.discardAppliedChanges(of: &queue.waiting.backlog.items)
         let now = now
         let oldCount = queue.residentCount
-        var extra: [TurnOperation] = []
-        do { extra = try change(&queue, now) } catch { partition.logReadFailure(error) }
+        var operations: [TurnOperation] = []
+        var readError: (any Error)?
+        do {
+            operations = try change(&queue, now)
+        } catch {
+            readError = error
+        }
         let progress = queue.advance(at: now, canNotify: partition.outbox.hasRoomForResponse)
-        progress.readError.map(partition.logReadFailure)
+        if let error = readError ?? progress.readError { partition.logReadFailure(error) }
         residentCount += queue.residentCount - oldCount
         if !queue.isIdle { queues[address] = queue }
-        let grants = progress.grants.map { entry in
-            let content = ActorMessage.Content.answer(to: entry.id.number, reply: [])
-            let grant = ActorMessage(
-                sender: address, target: entry.address, actorID: entry.actor, content: content)
-            return partition.outbox.post(grant).operation
+
+        operations += progress.operations
+        for holder in progress.grants {
+            operations.append(postGrant(to: holder, from: address))
         }
-        let operations = extra + progress.operations + grants
         if !operations.isEmpty { partition.record(operations) }
         for (worker, event) in progress.workerEvents {
-            guard let stream = workerStreams[address]?[worker] else { continue }
-            if event == .disconnect { removeStream(of: worker, at: address) }
-            shard.whenCommitted(partition, .call { stream.send(event, to: worker) })
+            sendAfterCommit(event, to: worker, of: address)
         }
         if let deadline = progress.deadline {
             timers.schedule(address, at: deadline)
@@ -213,13 +262,31 @@ final class Limiter {
         armTimer()
     }
 
+    /// Adds a grant to the outbox, and returns the operation that stores it.
+    private func postGrant(to holder: LimitEntry, from limit: ActorAddress) -> TurnOperation {
+        let grant = ActorMessage(
+            sender: limit, target: holder.address, actorID: holder.actor,
+            content: .answer(to: holder.id.number, reply: []))
+        return partition.outbox.post(grant).operation
+    }
+
+    /// Sends an event once the partition's records are committed. Drops it if the worker is not connected.
+    private func sendAfterCommit(_ event: WorkerPool.Event, to worker: String, of task: ActorAddress) {
+        guard let stream = workerStreams[task]?[worker] else { return }
+        if event == .disconnect { removeStream(of: worker, at: task) }
+        shard.whenCommitted(partition, .call { stream.send(event, to: worker) })
+    }
+
+    /// Sets the partition's timer to the earliest deadline of any queue, unless it already fires by then.
     private func armTimer() {
-        guard let next = timers.nextDeadline(), next < timerDeadline ?? .max else { return }
+        guard let next = timers.nextDeadline() else { return }
+        let armedDeadline = timerDeadline ?? .max
+        guard next < armedDeadline else { return }
         timerDeadline = next
         // Convert the deadline to this node's clock, which can be behind partition time after a failover.
         let now = now
-        let wall = shard.reading.wall.rawValue
-        partition.timers.schedule(ComponentTimer.limiter.id, at: wall + (next - min(next, now)))
+        let delay = next - min(next, now)
+        partition.timers.schedule(ComponentTimer.limiter.id, at: shard.reading.wall.rawValue + delay)
         if next <= now { shard.checkTimersSoon() }
     }
 }

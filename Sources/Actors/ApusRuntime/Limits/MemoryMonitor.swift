@@ -12,6 +12,29 @@ enum MemoryMonitor {
     /// The maximum number of eviction jobs per shard and interval. Each job hibernates up to two actors.
     private static let evictionJobsMax = 1_024
 
+    /// Records in the `ExitLedger` whether memory use is growing close to the limit.
+    private struct GrowthTracker {
+        private var peakBytes: Int = 0
+        private var intervalsSincePeak: Int = 0
+
+        /// Accounts for one reading. High but steady use is no evidence, or an ordinary SIGKILL would create
+        /// suspects.
+        mutating func update(residentBytes: Int, limitBytes: Int, in ledger: ExitLedger?) {
+            intervalsSincePeak += 1
+            // This is below the pressure threshold, because the process may be killed between readings.
+            let isNearLimit = residentBytes > limitBytes / 4 * 3
+            let hasGrown = residentBytes > peakBytes + limitBytes / 100
+            if isNearLimit, hasGrown {
+                peakBytes = residentBytes
+                intervalsSincePeak = 0
+                ledger?.note(.lowMemory)
+            } else if intervalsSincePeak > growthIntervals {
+                peakBytes = min(peakBytes, residentBytes)
+                ledger?.withdraw(.lowMemory)
+            }
+        }
+    }
+
     /// Starts the monitoring task; returns nil if there is no memory limit.
     static func start(_ shards: [Shard], _ settings: HostSettings, _ logger: Logger) -> Task<Void, any Error>?
     {
@@ -20,27 +43,20 @@ enum MemoryMonitor {
             var wasShort = false
             var limit = initialLimit
             var round = 0
-            var peak = (bytes: 0, round: 0)
+            var growth = GrowthTracker()
             while let resident = settings.memory.residentBytes {
                 if settings.followsMemoryLimit, round % intervalsPerLimitRead == 0 {
                     limit = settings.memory.limitBytes
                 }
                 round += 1
-                // Use a lower threshold here, because the process may be killed before the next reading. High
-                // but steady use is no evidence, or an ordinary SIGKILL would create suspects.
-                if resident > max(limit / 4 * 3, peak.bytes + limit / 100) {
-                    peak = (resident, round)
-                    settings.exits?.note(.lowMemory)
-                } else if round > peak.round + growthIntervals {
-                    peak.bytes = min(peak.bytes, resident)
-                    settings.exits?.withdraw(.lowMemory)
-                }
+                growth.update(residentBytes: resident, limitBytes: limit, in: settings.exits)
                 // Memory pressure starts at 90% and ends at 85%, to prevent flapping.
-                let isShort = resident > limit / 100 * (wasShort ? 85 : 90)
+                let thresholdPercent = wasShort ? 85 : 90
+                let isShort = resident > limit / 100 * thresholdPercent
                 if isShort != wasShort {
                     let usage = "the node uses \(resident >> 20) of \(limit >> 20) MiB of memory"
-                    logger.warning(
-                        "\(usage), and \(isShort ? "rejects new actors" : "accepts new actors again")")
+                    let effect = isShort ? "rejects new actors" : "accepts new actors again"
+                    logger.warning("\(usage), and \(effect)")
                 }
                 if isShort || wasShort {
                     for shard in shards {
@@ -59,7 +75,10 @@ enum MemoryMonitor {
         guard isShort else { return }
         // Use separate jobs, because hibernation runs user code, which may trap.
         for _ in 0..<min(evictionJobsMax, shard.liveActors.count) {
-            shard.post { if !shard.isStopping { shard.liveActors.evict(downTo: 0, besides: nil) } }
+            shard.post {
+                guard !shard.isStopping else { return }
+                shard.liveActors.evict(downTo: 0, besides: nil)
+            }
         }
     }
 }

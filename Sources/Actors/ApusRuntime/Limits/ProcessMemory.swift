@@ -2,6 +2,20 @@ import Foundation
 
 /// Reads the memory usage and the memory limit of this process.
 package struct ProcessMemory: Sendable {
+    /// The file layouts of cgroup versions 2 and 1.
+    private enum Hierarchy {
+        case unified, legacy
+
+        /// Returns the files that limit a cgroup's memory. The root cgroup's path is empty.
+        func limitFiles(of cgroup: String) -> [String] {
+            switch self {
+            // Above `memory.high` (systemd's `MemoryHigh`), the kernel throttles the process.
+            case .unified: ["/sys/fs/cgroup\(cgroup)/memory.max", "/sys/fs/cgroup\(cgroup)/memory.high"]
+            case .legacy: ["/sys/fs/cgroup/memory\(cgroup)/memory.limit_in_bytes"]
+            }
+        }
+    }
+
     /// Returns the text of a file; nil if it is absent.
     package var readFile: @Sendable (_ path: String) -> String? = { path in
         // Read through a handle, because files in /proc and /sys do not report their true size.
@@ -14,27 +28,40 @@ package struct ProcessMemory: Sendable {
 
     /// The lowest limit of the machine, the process's cgroup and that cgroup's ancestors, in bytes.
     package var limitBytes: Int {
-        var paths = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
-        for line in readFile("/proc/self/cgroup")?.split(separator: "\n") ?? [] {
-            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-            guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains("memory")
-            else { continue }
-            var directory = fields[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/memory"
-            for name in fields[2].split(separator: "/") {
-                directory += "/\(name)"
-                paths.append(directory + (fields[1].isEmpty ? "/memory.max" : "/memory.limit_in_bytes"))
-            }
-        }
-        // Also respect `memory.high` (systemd's `MemoryHigh`), above which the kernel throttles the process.
-        paths += paths.filter { $0.hasSuffix(".max") }.map { String($0.dropLast(3)) + "high" }
-        let limits = paths.compactMap { readFile($0).flatMap { Int($0.filter { !$0.isWhitespace }) } }
+        var paths = Hierarchy.unified.limitFiles(of: "") + Hierarchy.legacy.limitFiles(of: "")
+        let memberships = readFile("/proc/self/cgroup") ?? ""
+        paths += memberships.split(separator: "\n").flatMap(Self.limitFiles)
+        // A file without a limit contains "max", which is not a number.
+        let limits = paths.compactMap(readFile).compactMap { text in Int(text.filter { !$0.isWhitespace }) }
         return limits.reduce(Int(clamping: ProcessInfo.processInfo.physicalMemory), min)
+    }
+
+    /// Returns the limit files of a cgroup and its ancestors, except the root.
+    /// - Parameter membership: A line of `/proc/self/cgroup`, in the form `ID:CONTROLLERS:PATH`.
+    private static func limitFiles(membership: Substring) -> [String] {
+        let fields = membership.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+        guard fields.count == 3 else { return [] }
+        let controllers = fields[1].split(separator: ",")
+        let hierarchy: Hierarchy = controllers.isEmpty ? .unified : .legacy
+        guard hierarchy == .unified || controllers.contains("memory") else { return [] }
+
+        var cgroup = ""
+        var files: [String] = []
+        for name in fields[2].split(separator: "/") {
+            cgroup += "/\(name)"
+            files += hierarchy.limitFiles(of: cgroup)
+        }
+        return files
     }
 
     /// The resident set size, excluding reclaimable file-backed pages. Nil on systems other than Linux.
     package var residentBytes: Int? {
-        let pages = readFile("/proc/self/statm")?.split(separator: " ").prefix(3).compactMap { Int($0) } ?? []
-        return pages.count == 3 ? (pages[1] - pages[2]) * Int(getpagesize()) : nil
+        guard let statistics = readFile("/proc/self/statm") else { return nil }
+        let fields = statistics.split(separator: " ")
+        guard fields.count >= 3, let residentPages = Int(fields[1]), let filePages = Int(fields[2]) else {
+            return nil
+        }
+        return (residentPages - filePages) * Int(getpagesize())
     }
 }
 
@@ -45,9 +72,12 @@ extension HostSettings {
         memoryBytesMax = memoryBytes
         // Budget a quarter of the memory each for running steps, waiting steps and in-memory actors.
         let share = memoryBytes / 4
-        runningStepsMax = min(runningStepsMax, max(1, share / (32 << 10)))
-        unpagedStepsMax = min(unpagedStepsMax, max(1, share / 512))
-        liveActorsMax = min(liveActorsMax, max(1, share / (8 << 10) / shards))
+        let bytesPerRunningStep = 32 << 10
+        let bytesPerWaitingStep = 512
+        let bytesPerActor = 8 << 10
+        runningStepsMax = min(runningStepsMax, max(1, share / bytesPerRunningStep))
+        unpagedStepsMax = min(unpagedStepsMax, max(1, share / bytesPerWaitingStep))
+        liveActorsMax = min(liveActorsMax, max(1, share / bytesPerActor / shards))
         backlogBytesMax = min(backlogBytesMax, memoryBytes / 8)
     }
 }

@@ -22,6 +22,16 @@ final class StepCapacity {
         static func == (left: Waiter, right: Waiter) -> Bool { left.sequence == right.sequence }
     }
 
+    /// The counts that the node's metrics report.
+    struct Load {
+        let runningCount: Int
+        let nodeWaiterCount: Int
+        let limitWaiterCount: Int
+        let isShortOfMemory: Bool
+    }
+
+    /// The name of the queue for steps that hold a limit slot. No actor kind has this name.
+    private static let slotHolderQueue: String = ""
     /// The maximum number of waiting steps that are offered capacity in one event loop round. It prevents
     /// waking their actors from starving client requests.
     private static let offersPerRoundMax = 64
@@ -47,6 +57,7 @@ final class StepCapacity {
     /// The waiting claims, by actor kind. A queue may still contain claims that were removed.
     private var queues: [String: Heap<Waiter>] = [:]
     private var roundRobinOrder = Deque<String>()
+    /// The number of entries in `queues`, including those of removed claims.
     private var entryCount = 0
     /// The sequence number of the next claim. All partitions of the shard share it, to order their claims.
     var nextSequence: UInt64 = 0
@@ -64,20 +75,29 @@ final class StepCapacity {
 
     private var waitingMax: Int { store.formatVersion >= .v5 ? pagedWaitingMax : unpagedWaitingMax }
 
+    private var waiterCount: Int { limitWaiterCount + nodeWaiterCount }
+    private var hasFreeCapacity: Bool { runningCount + offeredCount < runningLimit }
+
+    var load: Load {
+        Load(
+            runningCount: runningCount, nodeWaiterCount: nodeWaiterCount, limitWaiterCount: limitWaiterCount,
+            isShortOfMemory: isShortOfMemory)
+    }
+
     /// Whether capacity is available and no other step is queued for it.
-    var hasRoom: Bool { nodeWaiterCount == 0 && runningCount + offeredCount < runningLimit }
+    var hasRoom: Bool { nodeWaiterCount == 0 && hasFreeCapacity }
     /// Whether capacity is free and none is reserved for a waiting step. If so, a step can start without
     /// looking up its `StepClaim`.
     var isUncontended: Bool { offeredCount == 0 && hasRoom }
 
     /// Whether so many steps wait that a new one will not start soon.
-    var hasLongQueue: Bool { limitWaiterCount + nodeWaiterCount > 2_000 }
+    var hasLongQueue: Bool { waiterCount > 2_000 }
 
-    var isBacklogFull: Bool { limitWaiterCount + nodeWaiterCount >= waitingMax }
+    var isBacklogFull: Bool { waiterCount >= waitingMax }
 
     /// The number of child runs that can start before the step backlog is full.
     var roomForChildren: Int {
-        isShortOfMemory ? 0 : waitingMax - limitWaiterCount - nodeWaiterCount - deferredStarts.startingCount
+        isShortOfMemory ? 0 : waitingMax - waiterCount - deferredStarts.startingCount
     }
 
     func attemptStarted() { runningCount += 1 }
@@ -92,7 +112,7 @@ final class StepCapacity {
         if isShortOfMemory {
             throw ActorError(.nodeOverloaded, "the node is close to its memory limit; try again later")
         }
-        guard limitWaiterCount + nodeWaiterCount + deferredStarts.count < waitingMax else {
+        guard waiterCount + deferredStarts.count < waitingMax else {
             throw ActorError(.nodeOverloaded, "too many steps are waiting to start; try again later")
         }
     }
@@ -123,11 +143,20 @@ final class StepCapacity {
     /// Offers capacity to a claim immediately, or queues the claim if there is none.
     /// - Parameter sequence: The claim's position in the queue; by default, the end.
     func enqueue(_ claim: StepClaim, sequence: UInt64? = nil) {
-        guard !hasRoom else { return claim.partition.claims.offer(claim) }
+        if hasRoom {
+            claim.partition.claims.offer(claim)
+            return
+        }
         move(claim, to: .waitingForNode)
         let waiter = Waiter(sequence: sequence ?? nextSequence, partition: claim.partition, claim: claim)
         nextSequence += 1
-        enqueue(waiter, in: claim.record.limitKey == nil ? claim.record.address.kind.name : "")
+        let holdsSlot = claim.record.limitKey != nil
+        enqueue(waiter, in: holdsSlot ? Self.slotHolderQueue : claim.record.address.kind.name)
+        compactQueuesIfNeeded()
+    }
+
+    /// Drops the entries of removed claims once they outnumber the waiting ones, which bounds the queues.
+    private func compactQueuesIfNeeded() {
         guard entryCount > 2 * nodeWaiterCount + 1_024 else { return }
         queues = queues.mapValues { Heap($0.unordered.filter { $0.claim?.phase != .removed }) }
         entryCount = queues.values.reduce(0) { $0 + $1.count }
@@ -147,14 +176,16 @@ final class StepCapacity {
         if deferredStarts.count > 0 {
             deferredStarts.release(upTo: min(roomForChildren, limit), on: shard)
         }
-        while let partition = dirtyPartitions.popLast() { partition.claims.recordChanges() }
+        while let partition = dirtyPartitions.popLast() {
+            partition.claims.recordChanges()
+        }
     }
 
+    /// Offers capacity to at most `limit` claims, taking one from each queue in turn.
     private func offerFreeCapacity(upTo limit: Int) {
         var offers = 0
-        while offers < limit, runningCount + offeredCount < runningLimit,
-            let name = roundRobinOrder.popFirst()
-        {
+        while offers < limit, hasFreeCapacity, !roundRobinOrder.isEmpty {
+            let name = roundRobinOrder.removeFirst()
             guard let waiter = queues[name]?.popMin() else {
                 queues[name] = nil
                 continue
@@ -162,6 +193,7 @@ final class StepCapacity {
             entryCount -= 1
             let claim: StepClaim? = waiter.claim ?? waiter.partition.claims.pager.take(waiter, kind: name)
             guard let claim, claim.phase == .waitingForNode else {
+                // A stale entry does not use up its queue's turn.
                 roundRobinOrder.prepend(name)
                 continue
             }

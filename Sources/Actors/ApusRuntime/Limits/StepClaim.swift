@@ -41,7 +41,13 @@ final class StepClaim {
 
     var isLeased: Bool { record.stage == .leased }
     /// Whether the run must be woken and replayed up to the claim's step.
-    var needsStep: Bool { phase == .offered || phase != .removed && jobState?.needsStep == true }
+    var needsStep: Bool {
+        switch phase {
+        case .offered: true
+        case .removed: false
+        case .waitingForLimit, .waitingForNode, .running: jobState?.needsStep == true
+        }
+    }
 
     init(_ record: ClaimRecord, sequence: UInt64, in partition: OwnedPartition) {
         self.record = record

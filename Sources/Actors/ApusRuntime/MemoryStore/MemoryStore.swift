@@ -14,7 +14,9 @@ package final class MemoryStore: HostStore {
         /// The actor with its state deltas applied, as `PartitionStore` would return it.
         var materializedActor: StoredActor {
             var whole = stored
-            do { try whole.apply(StoredItem.sorted(items[.stateEdit] ?? [:])) } catch {
+            do {
+                try whole.apply(StoredItem.sorted(items[.stateEdit] ?? [:]))
+            } catch {
                 invariantViolated("the state of \(stored.address): \(error)")
             }
             return whole

@@ -148,7 +148,7 @@ final class Inbox {
 
     /// Reverts `markApplied` after the message's record was rejected.
     func revertApplied(_ place: InboxPosition) {
-        _ = core.markApplied(place.number - 1, from: place.source, place.flow)
+        core.markUnapplied(place.number, from: place.source, place.flow)
     }
 
     // MARK: Requests

@@ -110,6 +110,8 @@ final class Outbox {
     /// Removes the messages of a record that was rejected.
     func withdraw() { core.withdraw(at: partition.position.next) }
 
+    func assertInvariants() { core.assertInvariants() }
+
     /// Adds the deletion of acknowledged messages to a record.
     func trim(in body: inout TurnBody) {
         guard core.untrimmedCount > 0 else { return }

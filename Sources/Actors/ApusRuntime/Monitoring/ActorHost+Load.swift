@@ -20,7 +20,8 @@ extension Shard {
         return LoadDocument(
             actors: active.sorted { $0.1.load > $1.1.load }.prefix(limit).map { actor, entry in
                 var entry = entry
-                (entry.kind, entry.key) = (actor.address.kind.name, actor.address.key.parts)
+                entry.kind = actor.address.kind.name
+                entry.key = actor.address.key.parts
                 return entry
             },
             partitions: partitions.values.compactMap {

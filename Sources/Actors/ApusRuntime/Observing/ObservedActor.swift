@@ -78,7 +78,7 @@ final class ObservedActor {
 
     /// Returns and clears the changes since the last notification.
     func takeChanges() -> [HistoryEntry] {
-        defer { (changedEntries, hasDeletions) = ([:], false) }
-        return Array(changedEntries.values)
+        hasDeletions = false
+        return Array(exchange(&changedEntries, with: [:]).values)
     }
 }

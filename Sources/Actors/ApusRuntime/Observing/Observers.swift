@@ -222,7 +222,8 @@ final class Observers {
             else {
                 return view
             }
-            (view.actorID, view.run) = (stored.id.rawValue, try stored.runRecord())
+            view.run = try stored.runRecord()
+            view.actorID = stored.id.rawValue
             view.document =
                 Payload(encoding: try DescribedActor.stored(stored, partition).description()).bytes
         }
@@ -241,7 +242,10 @@ final class Observers {
     /// Returns the in-memory history, excluding entries that have not been written to a record yet.
     private static func recordedHistory(of actor: LiveActor) -> [HistoryEntry] {
         let pending = Set(
-            actor.commit.operations.compactMap { if case .put(.history, let id, _) = $0 { id } else { nil } })
+            actor.commit.operations.compactMap { operation -> [UInt8]? in
+                guard case .put(.history, let id, _) = operation else { return nil }
+                return id
+            })
         guard !pending.isEmpty else { return actor.run.history.entries }
         return actor.run.history.entries.filter { !pending.contains(TurnOperation.itemID($0.sequence)) }
     }

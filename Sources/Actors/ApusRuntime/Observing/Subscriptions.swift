@@ -95,7 +95,8 @@ final class Subscriptions {
     /// Removes a subscriber. Returns false if the token does not belong to a subscription that has started.
     func cancel(_ token: RequestToken) -> Bool {
         guard let subscriber = subscribersByToken.removeValue(forKey: token) else { return false }
-        let (address, event): (ActorAddress, String) = (subscriber.address, subscriber.event)
+        let address = subscriber.address
+        let event = subscriber.event
         subscriber.request.abandon()
         subscribers[address]?[event]?.removeValue(forKey: token)
         if subscribers[address]?[event]?.isEmpty == true { removeAll(of: event, from: address) }

@@ -233,7 +233,9 @@ final class OwnedPartition: @unchecked Sendable {
         guard shard.store.appliedPosition(of: id) >= startPosition else { return requestApply() }
         // Check that the store is readable, and retry after a transient error. Timers and messages are loaded
         // only once per epoch, so a failed load would lose them.
-        do { _ = try shard.store.items(of: .partition, in: id, space: .inbox) } catch {
+        do {
+            _ = try shard.store.items(of: .partition, in: id, space: .inbox)
+        } catch {
             if error.isTransient { return retryRead(of: .partition, after: error) }
         }
         guard recoverSplitRecord() else { return }
@@ -260,7 +262,9 @@ final class OwnedPartition: @unchecked Sendable {
     /// and returns false; `catchUp` runs again when the state store has applied the result.
     private func recoverSplitRecord() -> Bool {
         let staged: [StoredItem]
-        do { staged = try shard.store.items(of: .partition, in: id, space: SplitRecord.space) } catch {
+        do {
+            staged = try shard.store.items(of: .partition, in: id, space: SplitRecord.space)
+        } catch {
             if error.isTransient { retryRead(of: .partition, after: error) }
             // After a permanent read error, start serving anyway, so that requests report the error instead
             // of waiting.
@@ -318,11 +322,13 @@ final class OwnedPartition: @unchecked Sendable {
         logReadFailure(error)
     }
 
-    func logReadFailure(_ error: any Error) {
-        // During a stop, the shards run until the store has closed.
-        if case .closed? = error as? StoreError { return }
+    /// Logs a failed read that the caller will retry. A stopping shard logs nothing: it outlives its store in
+    /// order to send the last replies, and the partition's next owner repeats the read.
+    /// `action` completes the phrase "cannot … partition 3".
+    func logReadFailure(_ error: any Error, tryingTo action: String = "read") {
+        guard !shard.isStopping else { return }
         shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
-            shard.logger.error("cannot read partition \(id.rawValue); retrying: \(error)")
+            shard.logger.error("cannot \(action) partition \(id.rawValue); retrying: \(error)")
         }
     }
 

@@ -77,7 +77,7 @@ final class PartitionTable {
     /// receive positions out of order, which is safe.
     func didApply(_ marks: ArraySlice<DurableMark>, on shard: Shard) {
         var marks = marks
-        var limit = shard.counters.hibernations + Self.unloadsPerRound
+        let limit = shard.counters.hibernations + Self.unloadsPerRound
         while shard.counters.hibernations < limit, let mark = marks.popFirst() {
             self[mark.partition]?.didApply(through: mark.position)
         }

@@ -283,6 +283,7 @@ extension ActorError {
     }
 
     fileprivate var isFromUserCode: Bool {
-        group == "user" || group == ActorError.internalError.group && code == ActorError.internalError.code
+        let isInternal = group == ActorError.internalError.group && code == ActorError.internalError.code
+        return group == "user" || isInternal
     }
 }

@@ -67,7 +67,9 @@ final class DatabasePart: ActorPart {
     /// Runs the migrations inside the turn that creates the actor.
     func migrateNewActor(_ host: any PartHost) throws(ActorError) {
         guard !host.kind.migrations.isEmpty else { return }
-        do { try connection.migrate(host.kind.migrations) } catch {
+        do {
+            try connection.migrate(host.kind.migrations)
+        } catch {
             host.logger.error("\(host.address): the database migration failed: \(error)")
             throw .databaseUnreadable
         }
@@ -89,7 +91,11 @@ final class DatabasePart: ActorPart {
         guard !isInterrupted else {
             if isCheck { return done(nil) }
             return StagingDriver(self, host) { [self] failure in
-                if let failure { done(failure) } else { migrate(isInterrupted: false, host, done: done) }
+                if let failure {
+                    done(failure)
+                } else {
+                    migrate(isInterrupted: false, host, done: done)
+                }
             }.recover()
         }
         let migrations = host.kind.migrations
@@ -111,7 +117,11 @@ final class DatabasePart: ActorPart {
             host.logger.info("storing a large migration of \(host.address)")
             var writeFailure: (any Error)?
             StagingDriver(self, host) { done(writeFailure ?? $0) }.write(staged) { result in
-                do { try host.append(try result.get()) } catch { writeFailure = error }
+                do {
+                    try host.append(try result.get())
+                } catch {
+                    writeFailure = error
+                }
             }
         } catch { done(error) }
     }
@@ -124,7 +134,11 @@ final class DatabasePart: ActorPart {
             // Recover an interrupted change first. Activation skips this for a parked actor.
             if host.isParked, try pages.stagingMarker() != nil {
                 return StagingDriver(self, host) { failure in
-                    if let failure { Self.reject(request, failure, host) } else { host.retry(request) }
+                    if let failure {
+                        Self.reject(request, failure, host)
+                    } else {
+                        host.retry(request)
+                    }
                 }.recover()
             }
             let threshold = stagingThreshold(host)
@@ -218,8 +232,12 @@ extension LiveDatabase {
 }
 
 extension SQLRow {
-    fileprivate var integer: Int? { if case .integer(let value) = values.first { Int(value) } else { nil } }
+    fileprivate var integer: Int? {
+        guard case .integer(let value) = values.first else { return nil }
+        return Int(value)
+    }
     fileprivate func text(_ column: Int) -> String? {
-        if case .text(let value) = values[column] { value } else { nil }
+        guard case .text(let value) = values[column] else { return nil }
+        return value
     }
 }

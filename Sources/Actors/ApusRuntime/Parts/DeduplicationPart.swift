@@ -52,7 +52,9 @@ final class DeduplicationPart: ActorPart {
         host.scheduleNextRound { [self] in
             isLoading = false
             guard host.isActive else { return }
-            do { try readPage(host) } catch {
+            do {
+                try readPage(host)
+            } catch {
                 return host.logger.error("cannot read the deduplication entries of \(host.address): \(error)")
             }
             guard core.firstUnloadedID == nil else { return loadNextPage(host) }
@@ -190,7 +192,11 @@ final class DeduplicationPart: ActorPart {
         _ request: ActorRequest, _ outcome: @autoclosure () -> DeduplicationCore.Outcome, _ host: any PartHost
     ) -> [TurnOperation] {
         guard let identity = request.identityInActor else { return [] }
-        let isMessageKey = if case .message = identity { true } else { false }
+        let isMessageKey =
+            switch identity {
+            case .message: true
+            default: false
+            }
         let changes = core.record(
             identity, outcome(), acknowledged: request.identity?.acknowledgedSequence ?? 0,
             fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue)
@@ -259,7 +265,8 @@ extension ActorRequest {
 extension RequestIdentity {
     /// The sequence number up to which the session has received all responses, or 0 for an idempotency key.
     var acknowledgedSequence: UInt64 {
-        if case .session(_, _, let acknowledged) = self { acknowledged } else { 0 }
+        guard case .session(_, _, let acknowledged) = self else { return 0 }
+        return acknowledged
     }
 
     package var identityInActor: RequestIdentityID {

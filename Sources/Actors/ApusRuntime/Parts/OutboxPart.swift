@@ -38,7 +38,9 @@ final class OutboxPart: ActorPart {
     }
 
     func checkRoom(for posts: [OutgoingPost], mayExceedLimit: Bool, _ host: any TurnHost) throws(ActorError) {
-        do { try host.checkRoom(for: posts.map(host.message)) } catch {
+        do {
+            try host.checkRoom(for: posts.map(host.message))
+        } catch {
             guard mayExceedLimit, error.is(.outboxFull) else { throw error }
         }
     }
@@ -59,7 +61,9 @@ final class OutboxPart: ActorPart {
     /// otherwise overwrite them.
     func loadUndelivered(_ host: any PartHost) throws(ActorError) {
         guard cachedUndelivered == nil else { return }
-        do { cachedUndelivered = try UndeliveredMessages(host.storage.items(in: .undelivered)) } catch {
+        do {
+            cachedUndelivered = try UndeliveredMessages(host.storage.items(in: .undelivered))
+        } catch {
             host.logger.error("cannot read the undelivered messages of \(host.address): \(error)")
             if ActorError.hostFailure(error) == .storeUnavailable { throw .storeUnavailable }
             // Treat a corrupt list as empty. Throwing would block later responses from the same partition.
@@ -102,7 +106,8 @@ extension TurnHost {
             var call = message(.call(action: post.queue, input: post.body), to: post.target, in: post.trace)
             // Set `workHash` to the current time to keep the call's idempotency keys unique. Message numbers
             // alone can repeat after a backup is restored.
-            (call.isOneWay, call.workHash) = (true, now.rawValue)
+            call.workHash = now.rawValue
+            call.isOneWay = true
             return call
         }
         let delivery = MessageDelivery(

@@ -221,9 +221,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// Returns whether a received message must be tracked until it is completed, because it expects a reply
     /// or its queue has retries or a dead-letter queue.
     func requiresCompletion(_ message: TakenMessage, _ host: any PartHost) -> Bool {
-        let queue = host.kind.queues[message.queue]
-        return message.requester != nil || queue?.isCompletable ?? false || queue?.rules.attemptsMax ?? 1 > 1
-            || queue?.rules.deadLetterQueue != nil
+        if message.requester != nil { return true }
+        guard let queue = host.kind.queues[message.queue] else { return false }
+        return queue.isCompletable || queue.rules.attemptsMax > 1 || queue.rules.deadLetterQueue != nil
     }
 
     /// Puts a received message back in its queue under its original number, for redelivery after

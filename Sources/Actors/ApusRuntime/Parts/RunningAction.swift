@@ -60,7 +60,11 @@ final class RunningAction: @unchecked Sendable {
         deadline = host.now + host.kind.options.actionTimeout
         pauseBaseline = host.settings.runningClock?.pauseBaseline ?? 0
         caller = request.request.context
-        httpRequest = if case .http(let raw) = request.request.operation { raw } else { nil }
+        httpRequest =
+            switch request.request.operation {
+            case .http(let raw): raw
+            default: nil
+            }
         // Disable deduplication when a client resumes a streamed reply. The handler then skips earlier turns,
         // so its turns would not match the stored results.
         identity = stream?.position == nil ? request.request.identity?.identityInActor : nil
@@ -78,7 +82,8 @@ final class RunningAction: @unchecked Sendable {
     func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {
         guard deadline <= time else { return false }
         let paused = host.settings.runningClock?.pausedMicros(since: pauseBaseline) ?? 0
-        (deadline, pauseBaseline) = (deadline + .microseconds(paused), pauseBaseline + paused)
+        deadline = deadline + .microseconds(paused)
+        pauseBaseline += paused
         return deadline <= time
     }
 

@@ -43,8 +43,9 @@ final class SchedulePart: ActorPart {
     // MARK: Changes
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
-        effects.schedules.reduce(0) {
-            if case .set(let new) = $1 { $0 + 512 + new.input.count } else { $0 + 512 }
+        effects.schedules.reduce(0) { total, change in
+            guard case .set(let new) = change else { return total + 512 }
+            return total + 512 + new.input.count
         }
     }
 
@@ -54,7 +55,9 @@ final class SchedulePart: ActorPart {
             try host.admission.require(.storage, for: "setting a schedule")
             try ActorError.checkSize(
                 schedule.input.count, "the input of a scheduled action", limit: Self.inputBytesMax)
-            do { try table.checkCapacity(schedule, besides: names) } catch {
+            do {
+                try table.checkCapacity(schedule, besides: names)
+            } catch {
                 throw ActorError(
                     .tooManySchedules, "an actor can have at most \(ScheduleTable.schedulesMax) schedules",
                     metadata: ["limit": String(ScheduleTable.schedulesMax)])
@@ -69,7 +72,9 @@ final class SchedulePart: ActorPart {
         let rule = schedule.rule
         let stored = table[schedule.name]?.rule
         guard let zone = rule.timeZone, rule != stored else { return }
-        do { if zone != stored?.timeZone { try rule.rejectAbbreviation() } } catch {
+        do {
+            if zone != stored?.timeZone { try rule.rejectAbbreviation() }
+        } catch {
             throw ActorError(.scheduleInvalid, error.description)
         }
         guard host.admission.version >= .v3 || rule.isSupportedBeforeVersion3 else {

@@ -80,7 +80,11 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
         // Estimate generously, because a change can also write a header, a final event and a deletion.
         effects.streams.reduce(0) { total, change in
-            if case .append(_, let value) = change { total + value.count + 96 } else { total + 8_192 }
+            if case .append(_, let value) = change {
+                total + value.count + 96
+            } else {
+                total + 8_192
+            }
         }
     }
 
@@ -102,7 +106,11 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         turn.changesStreams = true
         // For a new actor, add the operations to the turn. `addToCommit` would place them before the
         // operation that creates the actor.
-        if host.id == .partition { turn.operations += operations } else { host.addToCommit(operations) }
+        if host.id == .partition {
+            turn.operations += operations
+        } else {
+            host.addToCommit(operations)
+        }
     }
 
     // MARK: Steps
@@ -117,7 +125,11 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
             try updateRegistry(host, affectsExpiry: false) { try $0.emit(value, to: stream, by: writer) })
         // Flush a large batch now, so that it cannot push an unrelated turn over the record size limit.
         host.flushIfOverLimit()
-        if uncommittedBytes > Self.uncommittedBytesMax { blockedWriters.append(resume) } else { resume() }
+        if uncommittedBytes > Self.uncommittedBytesMax {
+            blockedWriters.append(resume)
+        } else {
+            resume()
+        }
     }
 
     /// Appends all values of a worker's request to the next record, or none if one is rejected.

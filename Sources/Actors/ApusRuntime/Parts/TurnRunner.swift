@@ -157,7 +157,11 @@ struct TurnRunner {
 
     /// Runs a validation with trap protection, because it calls a user-defined decoder.
     func validate(_ body: () throws -> Void) throws(ActorError) {
-        do { try host.runUserCode(.value, body) } catch { throw error as? ActorError ?? .internalError }
+        do {
+            try host.runUserCode(.value, body)
+        } catch {
+            throw error as? ActorError ?? .internalError
+        }
     }
 
     // MARK: Errors

@@ -12,7 +12,10 @@ enum TurnSite {
     /// Encoding or decoding a user's type.
     case state, value
 
-    var isAction: Bool { if case .action = self { true } else { false } }
+    var isAction: Bool {
+        guard case .action = self else { return false }
+        return true
+    }
 
     var description: String {
         switch self {

@@ -211,9 +211,6 @@ final class ExpirySweep {
     }
 
     private func report(_ error: any Error) {
-        shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
-            shard.logger.error(
-                "cannot apply retention in partition \(partition.id.rawValue); retrying: \(error)")
-        }
+        partition.logReadFailure(error, tryingTo: "apply retention in")
     }
 }

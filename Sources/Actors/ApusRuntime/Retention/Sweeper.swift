@@ -37,7 +37,9 @@ final class Sweeper {
     }
 
     fileprivate func step() {
-        let (partition, shard, position) = (partition, partition.shard, partition.position)
+        let partition = partition
+        let shard = partition.shard
+        let position = partition.position
         guard !isStepping, partition.isServing, !shard.isStopping else { return }
         let expired = expirySweep.step()
         if keySweep.nextDueTime <= shard.reading.wall.rawValue { keySweep.step() }

@@ -38,9 +38,9 @@ extension ActorHost: ActorSearching {
         var result = try await page(of: found.page.positions, search)
         result.count = found.counter?.count ?? 0
         result.groups = found.counter?.groups ?? [:]
-        (result.unindexedCount, result.searchedPartitions, result.partitionCount) = (
-            found.unindexedCount, owned.count, ring.partitionCount
-        )
+        result.unindexedCount = found.unindexedCount
+        result.searchedPartitions = owned.count
+        result.partitionCount = ring.partitionCount
         guard await confirmReads(owned) else { throw .moved }
         return result
     }

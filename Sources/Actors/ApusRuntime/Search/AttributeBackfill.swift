@@ -127,7 +127,8 @@ struct AttributeBackfill {
             if schema.isEmpty {
                 return (kind, try signatures.keys.flatMap { try actors(.signature($0, of: name)) })
             }
-            guard signatures[schema.signature] ?? 0 < counts.total(of: name) else { return nil }
+            let indexedCount = signatures[schema.signature] ?? 0
+            guard indexedCount < counts.total(of: name) else { return nil }
             let current = try actors(.signature(schema.signature, of: name))
             return (kind, Set(try actors(.keys(of: name))).subtracting(current).sorted())
         }
@@ -146,7 +147,7 @@ struct AttributeBackfill {
             // Skip parked actors, whose code must not run. They are indexed when they are released.
             guard let actor = try store.actor(id, in: partition), !actor.isTombstone,
                 (try? actor.runRecord())?.parking == nil, !ExitReview.isPaused(actor.address, on: shards[0]),
-                exits?.strikes(of: actor.address.exitMark).count ?? 0 < ExitSuspects.strikesMax
+                exits?.hasReachedStrikeLimit(actor.address.exitMark) != true
             else { continue }
             loaded.append((actor, count))
             bytes += actor.state?.count ?? 0

@@ -81,7 +81,10 @@ struct AttributePredicate {
     }
 
     /// The index range of a comparison or prefix condition, ordered by value. Nil for an equality condition.
-    var valueRange: IndexRange? { if case .within(let range) = rule { range } else { nil } }
+    var valueRange: IndexRange? {
+        guard case .within(let range) = rule else { return nil }
+        return range
+    }
 }
 
 extension AttributeSchema.Attribute {

@@ -30,7 +30,9 @@ struct CompiledSearch {
         // kind can match.
         var mismatch: ActorError?
         for (kind, schema) in selected.sorted(by: { $0.key < $1.key }) {
-            do { filters[kind] = .some(try KindFilter(search, kind: kind, schema)) } catch {
+            do {
+                filters[kind] = .some(try KindFilter(search, kind: kind, schema))
+            } catch {
                 filters[kind] = .some(nil)
                 mismatch = mismatch ?? error
             }

@@ -139,7 +139,8 @@ struct IndexSearch {
                 let batch = pending.prefix(Self.entriesPerRead).prefix { window.contains(suffix: $0.suffix) }
                 guard !batch.isEmpty else { return }
                 try collectMatches(batch.map(\.actor), index, filter)
-                (pending, window) = (pending.dropFirst(batch.count), page.window(of: filter.kind))
+                pending = pending.dropFirst(batch.count)
+                window = page.window(of: filter.kind)
             }
             guard let horizon else { return }
             rest = rest.map { isDescending ? $0.clipped(to: horizon) : $0.clipped(from: horizon + [0]) }
@@ -162,6 +163,10 @@ struct IndexSearch {
 
     private mutating func collectIfMatching(_ entry: IndexEntry, _ filter: KindFilter) throws(ActorError) {
         guard filter.matches(entry) else { return }
-        if counter == nil { page.add(entry) } else { try counter?.add(entry) }
+        if counter == nil {
+            page.add(entry)
+        } else {
+            try counter?.add(entry)
+        }
     }
 }

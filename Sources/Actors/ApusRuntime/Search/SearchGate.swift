@@ -18,7 +18,13 @@ actor SearchGate {
             guard waiters.count < Self.waitingMax else { throw ActorError.overloaded }
             await withCheckedContinuation { waiters.append($0) }
         }
-        defer { if let next = waiters.popFirst() { next.resume() } else { runningCount -= 1 } }
+        defer {
+            if let next = waiters.popFirst() {
+                next.resume()
+            } else {
+                runningCount -= 1
+            }
+        }
         return try await Thread.run(name: "apus-search", body)
     }
 }

@@ -88,7 +88,10 @@ extension ListMessages: ActorReader {
                 $0.sender = message.sender.flatMap { try? RequestContext.decode($0) }?.name
             }
         }.prefix(encodedWithin: 1 << 20)
-        return Output { ($0.messages, $0.more) = (page, page.count < remaining.count) }
+        return Output {
+            $0.messages = page
+            $0.more = page.count < remaining.count
+        }
     }
 }
 

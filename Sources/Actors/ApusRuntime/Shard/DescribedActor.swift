@@ -16,7 +16,10 @@ enum DescribedActor {
     var store: any HostStore { partition.shard.store }
     var kind: any ActorKindDefinition { get throws { try partition.shard.kind(address) } }
     /// The actor if it is in memory. Its data can then be newer than the state store.
-    var liveActor: LiveActor? { if case .live(let actor) = self { actor } else { nil } }
+    var liveActor: LiveActor? {
+        guard case .live(let actor) = self else { return nil }
+        return actor
+    }
 
     private var location: (id: ActorID, address: ActorAddress, partition: OwnedPartition) {
         switch self {
@@ -30,7 +33,10 @@ enum DescribedActor {
     }
 
     func runRecord() throws -> RunRecord? {
-        if case .stored(let actor, _) = self { try actor.runRecord() } else { liveActor?.run.record }
+        switch self {
+        case .stored(let actor, _): try actor.runRecord()
+        case .live(let actor): actor.run.record
+        }
     }
 
     func isRetentionExempt() throws -> Bool {

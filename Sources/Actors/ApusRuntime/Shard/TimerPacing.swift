@@ -31,6 +31,7 @@ struct TimerPacing {
     }
 
     func allowsAnotherBatch(queuedItems: Int) -> Bool {
-        backlogSince ?? .max < deadline && queuedItems < Self.queuedItemsMax
+        guard let backlogSince else { return false }
+        return backlogSince < deadline && queuedItems < Self.queuedItemsMax
     }
 }

@@ -44,7 +44,8 @@ final class ActorDirectory {
 
     /// Returns the actor if it is in memory. An actor is hidden during its creation, which may fail (A12).
     subscript(address: ActorAddress) -> LiveActor? {
-        if let actor = occupant(of: address), actor.isCreated { actor } else { nil }
+        guard let actor = occupant(of: address), actor.isCreated else { return nil }
+        return actor
     }
     subscript(id: ActorID) -> LiveActor? { slotsByID[id]?.actor }
 
@@ -132,7 +133,9 @@ final class ActorDirectory {
         // activation.
         occupySlot(with: actor)
         register(actor)
-        do { try actor.activation.load(stored) } catch {
+        do {
+            try actor.activation.load(stored)
+        } catch {
             actor.replayCheck?.finish("the actor cannot be loaded: \(error)")
             discard(actor)
             throw error
@@ -221,7 +224,11 @@ final class ActorDirectory {
         }
         guard !unloadingSlots.isEmpty else { return }
         for actor in exchange(&unloadingSlots, with: []).compactMap(\.actor) {
-            if actor.lastPosition <= position { remove(actor) } else { unloadingSlots.append(actor.slot) }
+            if actor.lastPosition <= position {
+                remove(actor)
+            } else {
+                unloadingSlots.append(actor.slot)
+            }
         }
         if !unloadingSlots.isEmpty { partition.requestApply() }
     }

@@ -19,11 +19,9 @@ final class Dispatcher {
     /// - Returns: false if the caller must start the request itself.
     func enqueueIfBlocked(_ request: ShardRequest) -> Bool {
         var address: ActorAddress { request.request.target }
-        guard
-            !partition.isServing
-                || jobCount > 0 && partition.actors.slot(at: address)?.queue.isDraining == true
-        else {
-            return false
+        if partition.isServing {
+            let isDraining = jobCount > 0 && partition.actors.slot(at: address)?.queue.isDraining == true
+            guard isDraining else { return false }
         }
         guard partition.isServing || reserveRoom() else {
             request.reply(.failure(.overloaded))
@@ -56,7 +54,11 @@ final class Dispatcher {
                 guard let queue = partition.actors.slot(at: address)?.queue else { continue }
                 queue.expire(at: partition.shard.reading.monotonic)
                 suspendedCount += queue.readyCount
-                if queue.readyCount > 0 { suspendedAddresses.append(address) } else { startNext(at: address) }
+                if queue.readyCount > 0 {
+                    suspendedAddresses.append(address)
+                } else {
+                    startNext(at: address)
+                }
             }
         }
         guard suspendedCount < limit else { return false }
@@ -70,7 +72,11 @@ final class Dispatcher {
         partition.shard.executor.post { [partition] in
             let dispatcher = partition.dispatcher
             dispatcher.jobCount -= 1
-            if partition.isServing { dispatcher.startNext(at: address) } else { dispatcher.drain(address) }
+            if partition.isServing {
+                dispatcher.startNext(at: address)
+            } else {
+                dispatcher.drain(address)
+            }
         }
     }
 

@@ -40,8 +40,14 @@ enum Lifecycle: Equatable {
     /// The epoch ended, or the actor could not be created or loaded. Nothing more is recorded.
     case lost(CodeAccess)
 
-    var isActive: Bool { if case .active = self { true } else { false } }
-    var isLost: Bool { if case .lost = self { true } else { false } }
+    var isActive: Bool {
+        guard case .active = self else { return false }
+        return true
+    }
+    var isLost: Bool {
+        guard case .lost = self else { return false }
+        return true
+    }
     /// Whether the activation is ending, or has ended, gracefully.
     var isLeaving: Bool { !isActive && !isLost }
 
@@ -70,8 +76,14 @@ enum Lifecycle: Equatable {
 
     /// Whether `rejection` is set. The fast path avoids copying the error, because this runs for every
     /// record.
-    var rejectsCode: Bool { if case .active(.enabled) = self { false } else { rejection != nil } }
-    var isCommandOnly: Bool { if case .commandOnly = codeAccess { true } else { false } }
+    var rejectsCode: Bool {
+        if case .active(.enabled) = self { return false }
+        return rejection != nil
+    }
+    var isCommandOnly: Bool {
+        guard case .commandOnly = codeAccess else { return false }
+        return true
+    }
 
     // MARK: Transitions
 

@@ -124,7 +124,7 @@ final class WaitQueue {
         guard earliestDeadline <= now else { return }
         earliestDeadline = .max
         let expired = take { request in
-            if request.deadline ?? .max <= now { return true }
+            if let deadline = request.deadline, deadline <= now { return true }
             trackDeadline(of: request)
             return false
         }

@@ -34,8 +34,9 @@ final class WaitingSenders {
 
     /// Removes all senders, and returns them in the order of their arrival.
     func takeAll() -> [Sender] {
-        defer { (senders, sendersByMessage, timeouts) = (OrderedTable(), [:], TimerCore()) }
-        return senders.values
+        sendersByMessage = [:]
+        timeouts = TimerCore()
+        return exchange(&senders, with: OrderedTable()).values
     }
 
     private func take(_ id: ObjectIdentifier) -> Sender? {

@@ -31,7 +31,9 @@ struct StepEmitter {
                 step: runner.run.state.core.history.path(of: step.node).description,
                 number: Int(clamping: number))
         step.streamWriter = writer
-        do { try host.streams.emit(value, to: stream, by: writer, host, resume: call.succeed) } catch {
+        do {
+            try host.streams.emit(value, to: stream, by: writer, host, resume: call.succeed)
+        } catch {
             call.resume(.failure(Unretryable((error as? ActorError)?.message ?? "\(error)")))
         }
     }

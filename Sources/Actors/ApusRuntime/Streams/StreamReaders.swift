@@ -63,7 +63,8 @@ final class StreamReaders {
         guard let output = request.request.stream else { throw ActorError.streamRequired }
         let reader = Reader(request, output)
         let partition = partition
-        guard readers[reader.address]?.count ?? 0 < partition.shard.settings.waitersMax else {
+        let readerCount = readers[reader.address]?.count ?? 0
+        guard readerCount < partition.shard.settings.waitersMax else {
             throw ActorError.overloaded
         }
         let start = output.attach {
@@ -205,6 +206,10 @@ extension StreamEnd {
     /// Converts a run's final status to the reason that its streams ended. The run's error is not exposed to
     /// readers.
     init(_ status: StoredRunStatus) {
-        self = status == .completed ? .finished : status == .failed ? .failed("the run failed") : .cancelled
+        switch status {
+        case .completed: self = .finished
+        case .failed: self = .failed("the run failed")
+        default: self = .cancelled
+        }
     }
 }

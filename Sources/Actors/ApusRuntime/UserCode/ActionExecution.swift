@@ -39,7 +39,9 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         action.marker = actor.settings.exits?.markSuspended(actor.exitMark)
         task = Task(executorPreference: self) { [self] in
             let result: Result<[UInt8], any Error>
-            do { result = .success(try await span.enclosing { try await execute(input, instance) }) } catch {
+            do {
+                result = .success(try await span.enclosing { try await execute(input, instance) })
+            } catch {
                 result = .failure(error)
             }
             actor.shard.executor.perform {
@@ -111,7 +113,11 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             actor.whenOutsideTurn { [self] in
                 // Allow aborting an upload after the action has ended, because the upload's failure may have
                 // ended the action.
-                let isAbort = if case .abort = request { true } else { false }
+                let isAbort =
+                    switch request {
+                    case .abort: true
+                    default: false
+                    }
                 guard isAbort || !action.hasEnded else { return call.failAtEpochEnd() }
                 BlobService.perform(withStableID(request), at: address, for: actor, call)
             }

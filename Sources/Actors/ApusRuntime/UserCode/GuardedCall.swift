@@ -37,7 +37,8 @@ final class GuardedCall<Value: Sendable>: Sendable {
             if let value = result.withLock({ $0 }) { return value }
             let thread = UnsafeMutablePointer<apus_actor_thread>(
                 bitPattern: thread.load(ordering: .acquiring))
-            if thread?.pointee.signal ?? 0 != 0 || RunningClock.shared.micros > deadline { return nil }
+            if let thread, thread.pointee.signal != 0 { return nil }
+            if RunningClock.shared.micros > deadline { return nil }
         }
     }
 }

@@ -59,7 +59,8 @@ final class HookRunner: Sendable {
 
         func enqueue(_ job: consuming ExecutorJob) {
             var next = hookCall
-            (next.job, next.reply) = ((UnownedJob(job), self), { self.finish($0) })
+            next.job = (UnownedJob(job), self)
+            next.reply = { self.finish($0) }
             runner.enqueue(next)
         }
 
@@ -143,7 +144,11 @@ final class HookRunner: Sendable {
     private func enqueue(_ hookCall: HookCall) {
         state.withLock { state in
             state.queuedCalls.append(hookCall)
-            if let worker = state.worker { worker.parker.unpark() } else { state.worker = startWorker() }
+            if let worker = state.worker {
+                worker.parker.unpark()
+            } else {
+                state.worker = startWorker()
+            }
         }
     }
 
@@ -173,7 +178,7 @@ final class HookRunner: Sendable {
                 continue
             }
             let mark = ExitMark(name: name, key: CollectionOfOne(next.source ?? ""))
-            let endsProcess = exits?.strikes(of: mark).count ?? 0 >= ExitSuspects.strikesMax
+            let endsProcess = exits?.hasReachedStrikeLimit(mark) == true
             if endsProcess { logger.error("\(name) rejects a request that repeatedly ended the process") }
             let isSourceBlocked =
                 endsProcess || abandonedCounts[next.source, default: 0] >= Self.abandonedPerSourceMax
@@ -231,7 +236,8 @@ final class HookRunner: Sendable {
             let trap = worker.trap
             let (isOver, hookCall) = state.withLock { state -> (Bool, HookCall?) in
                 let now = (state.completedCount, state.queuedCalls.isEmpty)
-                (seen, ticks) = (now, now == seen ? ticks + 1 : 0)
+                ticks = now == seen ? ticks + 1 : 0
+                seen = now
                 guard trap != nil || ticks >= ticksMax else { return (false, nil) }
                 let hookCall = state.queuedCalls.popFirst()
                 if let hookCall { state.abandonedCounts[hookCall.source, default: 0] += 1 }

@@ -37,7 +37,8 @@ extension WebhookRoute {
             // events.
             let isEvent = request.method == "POST"
             let source = String(XXH64.hash(isEvent ? request.body : Array(request.target.utf8)))
-            let selected = !isEvent ? verifier : request.body.count > 1 << 20 ? largeBodyRunner : runner
+            let eventRunner = request.body.count > 1 << 20 ? largeBodyRunner : runner
+            let selected = isEvent ? eventRunner : verifier
             let error: ActorError? = await withCheckedContinuation { continuation in
                 let work = HookRunner.Work.asynchronous {
                     let result = try await handle(request)

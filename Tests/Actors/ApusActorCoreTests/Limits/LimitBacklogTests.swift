@@ -72,13 +72,14 @@ private struct Limit {
 
     /// Performs a change and returns the grants. Like a message's sender, it repeats whatever fails.
     mutating func perform(_ change: (inout LimitQueue, _ isFull: Bool) throws -> Void) throws -> [UInt64] {
-        store.discardAppliedChanges(of: &queue.backlog.items)
+        store.discardAppliedChanges(of: &queue.waiting.backlog.items)
         do { try change(&queue, queue.residentCount >= residentMax) } catch is LaggingStore.ReadFailure {
             try change(&queue, queue.residentCount >= residentMax)
         }
         var grants: [UInt64] = []
         for _ in 0..<2 {
             let progress = queue.advance(at: 5) { _ in true }
+            queue.assertInvariants()
             store.append(progress.operations)
             grants += progress.grants.map(\.id.number)
             if progress.readError == nil { break }

@@ -48,6 +48,7 @@ private struct Harness {
     mutating func advance(seconds: UInt64 = 0) -> [UInt64] {
         now += seconds * 1_000_000
         let progress = queue.advance(at: now) { [isCongested] _ in !isCongested }
+        queue.assertInvariants()
         for case .ofPartition(let operation) in progress.operations {
             if case .put(.limit, let id, let value) = operation { storedItems[id] = value }
             if case .delete(.limit, let id) = operation { storedItems[id] = nil }

@@ -41,7 +41,7 @@ struct WorkerPoolTests {
                 open.append(number)
             case 3, 4:
                 connect(worker, [nil, 0, 1, 3, 3].randomElement(using: &random) ?? nil)
-                queue.pool?.connect(worker, slots: slots[worker], offerMicros: 10)
+                queue.connectWorker(worker, slots: slots[worker], offerMicros: 10)
             case 5...7 where queue.holders[id] != nil && running[step] == nil:
                 // Sometimes a worker starts an offer that has expired.
                 running[step] =
@@ -64,6 +64,7 @@ struct WorkerPoolTests {
             }
             func used(_ worker: String) -> Int { [offered, running].joined().count { $0.value == worker } }
             let progress = queue.advance(at: now) { _ in true }
+            queue.assertInvariants()
             for case .ofPartition(let operation) in progress.operations {
                 if case .put(_, let id, let value) = operation { stored[id] = value }
                 if case .delete(_, let id) = operation { stored[id] = nil }
@@ -86,7 +87,7 @@ struct WorkerPoolTests {
     @Test("Free workers receive offers in turn")
     func workersTakeTurns() throws {
         var queue = LimitQueue(key: Self.key)
-        for worker in ["a", "b", "c"] { queue.pool?.connect(worker, slots: 5, offerMicros: 10) }
+        for worker in ["a", "b", "c"] { queue.connectWorker(worker, slots: 5, offerMicros: 10) }
         for number in UInt64(1)...6 { try queue.acquire(Self.entry(number), declaring: LimitRule()) }
         let progress = queue.advance(at: 5) { _ in true }
         #expect(progress.workerEvents.map(\.worker).joined() == "abcabc" && progress.grants.isEmpty)

@@ -243,6 +243,7 @@ private struct StreamWorld {
         case 15 where random.next() % 3 == 0: try crashTarget()
         default: break
         }
+        outbox.assertInvariants()
         // Occasionally drop everything in flight.
         if random.next() % 20 == 0 { batches.removeAll() }
         if random.next() % 20 == 0 { results.removeAll() }

@@ -145,6 +145,8 @@ extension Simulation {
             if randomBool(plan.laggingPercent) { isLeftOut = true } else { node.host.step([shard]) }
             guard survivesTraps(index, process, node) else { return }
         }
+        // Scan only in rounds with a due timer, which keeps the simulation fast.
+        if isDue { node.host.assertInvariants() }
         node.dueAt = node.host.nextMonotonicDeadline()
         // Postpone a deadline that is still overdue by 1 ms, to avoid busy polling. After a clock jump, work
         // can look due before the partition's clock reaches it.

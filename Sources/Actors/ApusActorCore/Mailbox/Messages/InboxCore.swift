@@ -56,9 +56,16 @@ package struct InboxCore: Sendable {
     package mutating func markApplied(
         _ number: UInt64, from source: PartitionID, _ flow: MessageFlow
     ) -> TurnOperation {
+        assert(number >= lastApplied(from: source, flow), "messages are applied in order (W60)")
         lastApplied[Stream(source: source, flow: flow)] = number
         var writer = ByteWriter(version: Self.version, capacity: 12)
         writer.varint(number)
         return .ofPartition(.put(.inbox, id: MessageFlow.id(flow, source), writer.bytes))
+    }
+
+    /// Reverts `markApplied` after the message's record was rejected, so that the message is applied again.
+    package mutating func markUnapplied(_ number: UInt64, from source: PartitionID, _ flow: MessageFlow) {
+        assert(number >= lastApplied(from: source, flow), "only the latest message is reverted (W60)")
+        lastApplied[Stream(source: source, flow: flow)] = number - 1
     }
 }

@@ -52,6 +52,7 @@ package struct OutboxCore: Sendable {
         var retryAt: UInt64 = 0
 
         var lastNumber: UInt64 { lastAcknowledged + UInt64(entries.count) }
+        var lastPosition: LogPosition { entries.last?.position ?? .zero }
 
         mutating func fail(at now: UInt64) {
             attempt = nil
@@ -118,6 +119,7 @@ package struct OutboxCore: Sendable {
     ) -> (number: UInt64, operation: TurnOperation) {
         let stream = Stream(destination: destination, flow: message.flow)
         var state = streams.removeValue(forKey: stream) ?? State()
+        assert(state.lastPosition <= position, "a stream's messages are in log order")
         state.entries.append(Entry(message: message, position: position))
         state.bytes += message.byteCount
         let number = state.lastNumber
@@ -164,6 +166,7 @@ package struct OutboxCore: Sendable {
                 bytes += entry.message.byteCount
             }
             if !messages.isEmpty {
+                assert(state.attempt == nil, "a stream has at most one batch in flight")
                 state.attempt = (nextAttempt, now + Self.resendTimeoutMicros)
                 let batch = MessageBatch(
                     source: source, destination: stream.destination, flow: stream.flow,
@@ -199,6 +202,7 @@ package struct OutboxCore: Sendable {
             let arrived = Int(min(UInt64(state.entries.count), through - state.lastAcknowledged))
             for entry in state.entries.prefix(arrived) { state.bytes -= entry.message.byteCount }
             state.entries.removeFirst(arrived)
+            assert(!state.entries.isEmpty || state.bytes == 0, "an empty stream uses no capacity")
             untrimmedCount += through - state.lastAcknowledged
             untrimmedStreams.insert(stream)
             state.lastAcknowledged = through
@@ -237,6 +241,7 @@ package struct OutboxCore: Sendable {
         var operations: [TurnOperation] = []
         for stream in untrimmedStreams.sorted() {
             guard let state = streams[stream] else { continue }
+            assert(state.lastTrimmed < state.lastAcknowledged, "only acknowledged messages are deleted")
             var line = ByteWriter(version: Self.version, capacity: 12)
             line.varint(state.lastAcknowledged)
             operations.append(
@@ -249,6 +254,20 @@ package struct OutboxCore: Sendable {
         }
         untrimmedStreams.removeAll()
         return operations
+    }
+
+    /// Checks the counters and indexes against the messages. It visits them all, so only tests call it.
+    package func assertInvariants() {
+        var expectedUntrimmed: UInt64 = 0
+        for (stream, state) in streams {
+            let untrimmed = state.lastAcknowledged - state.lastTrimmed
+            expectedUntrimmed += untrimmed
+            assert(untrimmedStreams.contains(stream) == (untrimmed > 0), "acknowledged messages get deleted")
+            assert(pendingStreams.contains(stream) == !state.entries.isEmpty, "pending messages get sent")
+            let bytes = state.entries.reduce(0) { $0 + $1.message.byteCount }
+            assert(state.bytes == bytes, "a stream's size is that of its pending messages")
+        }
+        assert(untrimmedCount == expectedUntrimmed, "each acknowledged message is counted until its deletion")
     }
 
     /// Returns the storage ID of message `number` in a stream. Number 0 is reserved for the stream's last
