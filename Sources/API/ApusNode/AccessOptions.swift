@@ -90,7 +90,9 @@ struct AccessOptions: ParsableArguments {
             let token =
                 text
                 .trimmingCharacters(in: .whitespacesAndNewlines.union(CharacterSet(charactersIn: "\u{FEFF}")))
-            do { try policy.require(operatorToken: token) } catch {
+            do {
+                try policy.require(operatorToken: token)
+            } catch {
                 throw ValidationError("\(place): \(error)")
             }
             return policy

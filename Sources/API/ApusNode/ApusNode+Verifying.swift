@@ -56,7 +56,9 @@ extension ApusNode {
         let kinds = try RegistryReader.kinds(of: registry)
         var incompatible: [IncompatibleRun] = []
         let text: String
-        do { text = try String(contentsOf: URL(filePath: file), encoding: .utf8) } catch {
+        do {
+            text = try String(contentsOf: URL(filePath: file), encoding: .utf8)
+        } catch {
             throw UnreadableRunsFile(description: "cannot read \(file): \(error.localizedDescription)")
         }
         let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
@@ -64,7 +66,9 @@ extension ApusNode {
         var checkers: [ClusterID: ReplayChecker] = [:]
         for (number, line) in lines.enumerated() where line.contains(where: { !$0.isWhitespace }) {
             let run: SavedRun
-            do { run = try SavedRun(line: String(line)) } catch {
+            do {
+                run = try SavedRun(line: String(line))
+            } catch {
                 throw UnreadableRunsFile(
                     description: """
                         line \(number + 1) of \(file) is not a saved run; create the file with `apus \

@@ -68,7 +68,11 @@ struct BackupOptions: ParsableArguments {
         guard let text = value ?? ServeCommand.environment(variable) else { return nil }
         let setting: String = "\(value == nil ? variable : flag) is \"\(text)\""
         let seconds: UInt64
-        do { seconds = try Quantity.seconds(text) } catch { throw ValidationError("\(setting); \(error)") }
+        do {
+            seconds = try Quantity.seconds(text)
+        } catch {
+            throw ValidationError("\(setting); \(error)")
+        }
         guard 1...3_650 * 86_400 ~= seconds else {
             throw ValidationError("\(setting); expected 1s to 3650d, such as 12h or 30d")
         }

@@ -139,10 +139,10 @@ struct JWTOptions: ParsableArguments {
             }
             let scopes = try scopes
             for index in issuers.indices {
-                (issuers[index].audiences, issuers[index].algorithms) = (
-                    jwtAudience, Self.split(jwtAlgorithm)
-                )
-                (issuers[index].scopes, issuers[index].kinds) = (scopes, Self.split(jwtKind))
+                issuers[index].audiences = jwtAudience
+                issuers[index].algorithms = Self.split(jwtAlgorithm)
+                issuers[index].scopes = scopes
+                issuers[index].kinds = Self.split(jwtKind)
                 issuers[index].keyPatterns = jwtKey
                 issuers[index].audienceClaims += Self.split(jwtAudienceClaim)
             }

@@ -59,7 +59,10 @@ package final class ServerCertificate: ListenerCertificate {
             loadedCertificate.withLock { $0 = new }
             logger.notice("loaded a new certificate from \(chainPath) for new connections")
         } catch {
-            loadedCertificate.withLock { ($0.stamps, $0.retryAt) = (stamps, retryAt) }
+            loadedCertificate.withLock {
+                $0.stamps = stamps
+                $0.retryAt = retryAt
+            }
             logger.warning("\(error); continuing with the previous certificate")
         }
     }

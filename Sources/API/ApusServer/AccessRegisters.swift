@@ -44,7 +44,9 @@ final class AccessFile: TokenRegistry {
         try cachedTable.withLock { (cachedTable) throws(ActorError) in
             var table = cachedTable
             guard body(&table) else { throw .tooManyTokens }
-            do throws(StoreError) { try StoreFile.replace(path, with: table.encoded()) } catch {
+            do throws(StoreError) {
+                try StoreFile.replace(path, with: table.encoded())
+            } catch {
                 throw ActorError(.nodeUnavailable, "cannot store the tokens: \(error)")
             }
             cachedTable = table
@@ -93,7 +95,9 @@ final class ClusterAccess: TokenRegistry {
             throw .upgradePending("a token with the follow or cancel scope", needs: .v3)
         }
         let outcomes: [Outcome]
-        do { outcomes = try await control.propose(commands) } catch {
+        do {
+            outcomes = try await control.propose(commands)
+        } catch {
             throw ActorError(
                 .nodeUnavailable,
                 """

@@ -25,7 +25,8 @@ final class TappedStore: StoreOnDisk {
     static func wrapping(
         _ store: any StoreOnDisk, for backup: ContinuousBackup?, flushTimeout: Duration
     ) -> any HostStore {
-        if let backup { TappedStore(store, backup, flushTimeout) } else { store }
+        guard let backup else { return store }
+        return TappedStore(store, backup, flushTimeout)
     }
 
     var backlogBytes: Int { store.backlogBytes }

@@ -36,7 +36,9 @@ actor CertificateRenewal {
             var pause = Duration.seconds(1)
             while true {
                 try await Task.sleep(for: pause)
-                do { try await requestRenewalIfDue() } catch {
+                do {
+                    try await requestRenewalIfDue()
+                } catch {
                     logger.error("cannot renew the certificate: \(error)")
                 }
                 pause = min(pause * 2, Self.checkIntervalMax)

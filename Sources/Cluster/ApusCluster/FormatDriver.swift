@@ -83,7 +83,9 @@ package actor FormatDriver {
             transport.assumeIsolated { _ = $0.send(frame, to: node, on: .control) }
         case .mark(let version):
             // Blocking the event loop is acceptable here: this is one small synced write per format upgrade.
-            do throws(StoreError) { try store.mark(with: version) } catch {
+            do throws(StoreError) {
+                try store.mark(with: version)
+            } catch {
                 guard error != .closed else { return }
                 let failure = MemberFailure.store(error)
                 control.assumeIsolated { $0.fail(failure) }

@@ -10,7 +10,9 @@ extension Array where Element: Sendable {
                 if index >= width, let output = try await group.next() { outputs.append(output) }
                 group.addTask { (index, try await transform(element)) }
             }
-            for try await output in group { outputs.append(output) }
+            for try await output in group {
+                outputs.append(output)
+            }
             return outputs.sorted { $0.0 < $1.0 }.map(\.1)
         }
     }

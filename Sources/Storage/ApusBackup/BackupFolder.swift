@@ -35,7 +35,9 @@ package struct BackupFolder: Sendable {
     package func backups() async throws(OperatorFailure) -> [Entry] {
         var entries: [Entry] = []
         for name in try await backupNames() {
-            do { entries.append(Entry(name: name, manifest: .success(try await manifest(name)))) } catch {
+            do {
+                entries.append(Entry(name: name, manifest: .success(try await manifest(name))))
+            } catch {
                 entries.append(Entry(name: name, manifest: .failure(error)))
             }
         }
@@ -58,20 +60,23 @@ package struct BackupFolder: Sendable {
         var known = try await backupNames()
         if let cluster {
             // Keep unreadable backups as candidates, so that selecting one reports its error.
-            known = try await backups().filter {
-                (try? $0.manifest.get())?.cluster.hasPrefix(cluster.lowercased()) ?? true
+            known = try await backups().filter { backup in
+                guard case .success(let manifest) = backup.manifest else { return true }
+                return manifest.cluster.hasPrefix(cluster.lowercased())
             }.map(\.name)
             if known.isEmpty { throw .ended("there is no backup of cluster \(cluster) in \(path)") }
         }
-        var wanted: String?
+        var candidates = known
         if let time {
             let second = RestorePoint.parseTime(time).map { String(Timeline.formattedTime($0).prefix(19)) }
             guard let plain = Self.normalizedTime(time) ?? second.flatMap(Self.normalizedTime) else {
                 throw Self.invalidTimeError(time)
             }
-            wanted = plain + "~"
+            // "~" sorts after every character of a name, so the bound includes all names with this prefix.
+            let upperBound = plain + "~"
+            candidates = known.filter { $0 <= upperBound }
         }
-        guard let name = known.last(where: { name in wanted.map { name <= $0 } ?? true }) else {
+        guard let name = candidates.last else {
             throw .ended(
                 known.isEmpty
                     ? "there is no backup in \(path)" : "the earliest backup in \(path) is \(known[0])"
@@ -104,6 +109,7 @@ package struct BackupFolder: Sendable {
         let form = Array("0000-00-00T00-00-00")
         var text = Array(time.uppercased().trimmingCharacters(in: .whitespaces))
         if text.last == "Z" { text.removeLast() }
+        // The text can end after the day, the hour, the minute or the second.
         guard [10, 13, 16, 19].contains(text.count) else { return nil }
         for (place, wanted) in form.prefix(text.count).enumerated() {
             switch (wanted, text[place]) {
@@ -134,14 +140,19 @@ package struct BackupFolder: Sendable {
             }
             let now = Date()
             let name = now.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
-            if try await !backupNames().contains(name) {
+            let takenNames = try await backupNames()
+            if !takenNames.contains(name) {
                 try await store.write(Array(data), to: name + ".json")
                 try await store.sync("")
                 return name
             }
             // Wait for the next second, because `--at` would not find a backup with a future name.
             let wait: Duration = .seconds(1 - now.timeIntervalSince1970.truncatingRemainder(dividingBy: 1))
-            do { try await Task.sleep(for: wait) } catch { throw .ended("the backup was cancelled") }
+            do {
+                try await Task.sleep(for: wait)
+            } catch {
+                throw .ended("the backup was cancelled")
+            }
         }
     }
 
@@ -150,7 +161,9 @@ package struct BackupFolder: Sendable {
     func pruneToNewest(_ count: Int, of cluster: String) async throws {
         var all: [(name: String, manifest: BackupManifest)] = []
         for entry in try await backups() {
-            do { all.append((entry.name, try entry.manifest.get())) } catch {
+            do {
+                all.append((entry.name, try entry.manifest.get()))
+            } catch {
                 // An unreadable manifest could reference any file, so nothing is safe to delete.
                 throw OperatorFailure.ended("no backups were deleted: \(error); repair or remove that file")
             }
@@ -160,16 +173,23 @@ package struct BackupFolder: Sendable {
         var released = Set<String>()
         for (name, manifest) in all {
             let files = manifest.files
-            if expired.contains(name) { released.formUnion(files) } else { used.formUnion(files) }
+            if expired.contains(name) {
+                released.formUnion(files)
+            } else {
+                used.formUnion(files)
+            }
         }
         // Delete manifests first, so that an interruption cannot leave a backup with missing files.
-        for name in expired.sorted() { try await store.delete(name + ".json") }
+        for name in expired.sorted() {
+            try await store.delete(name + ".json")
+        }
         try await store.sync("")
         // Delete the files that only the expired backups used. Delete other unreferenced files only once they
         // are a day old, because they may belong to another cluster's running backup.
         let unused = try await store.list(PartitionArchive.directory).filter { name, file in
-            !used.contains(name) && Self.isBackupFile(name)
-                && (released.contains(name) || -file.modifiedAt.timeIntervalSinceNow > 86_400)
+            guard !used.contains(name), Self.isBackupFile(name) else { return false }
+            let ageSeconds = -file.modifiedAt.timeIntervalSinceNow
+            return released.contains(name) || ageSeconds > 86_400
         }
         _ = try await Array(unused.keys).mapConcurrently {
             try await store.delete(PartitionArchive.directory + "/" + $0)
@@ -180,7 +200,9 @@ package struct BackupFolder: Sendable {
     /// before the current backup started.
     func deleteAbandonedFiles(among files: [String: StoredFile]) async {
         for (name, file) in files where name.hasSuffix(".new") && Self.isBackupFile(name) {
-            if -file.modifiedAt.timeIntervalSinceNow > 4 {
+            // Another backup may still be writing a recent file.
+            let ageSeconds = -file.modifiedAt.timeIntervalSinceNow
+            if ageSeconds > 4 {
                 try? await store.delete(PartitionArchive.directory + "/" + name)
             }
         }

@@ -42,10 +42,11 @@ package struct BackupManifest: Codable, Sendable {
         /// Returns whether all files of this part are in the listing of their directory.
         func isStored(in listing: [String: StoredFile]) -> Bool { files.allSatisfy { listing[$0] != nil } }
 
+        /// Whether the size is plausible, and the digests are hexadecimal and thus safe in file names.
         var isValid: Bool {
-            let digests = [hash] + (index.map { [$0] } ?? []) + (packs ?? [])
-            return 0..<1 << 48 ~= bytes
-                && digests.allSatisfy { $0.utf8.allSatisfy { isxdigit(Int32($0)) != 0 } }
+            guard bytes >= 0, bytes < 1 << 48 else { return false }
+            let digests: [String] = [hash, index ?? ""] + (packs ?? [])
+            return digests.joined().utf8.allSatisfy { isxdigit(Int32($0)) != 0 }
         }
     }
 
@@ -76,7 +77,9 @@ package struct BackupManifest: Codable, Sendable {
             throw .ended("\(path) was created by a newer release; use that release's `apus` tool")
         }
         let manifest: BackupManifest
-        do { manifest = try JSONDecoder().decode(BackupManifest.self, from: data) } catch {
+        do {
+            manifest = try JSONDecoder().decode(BackupManifest.self, from: data)
+        } catch {
             throw .ended("\(path) is not a valid backup: \(error)")
         }
         let parts = manifest.parts
@@ -89,7 +92,9 @@ package struct BackupManifest: Codable, Sendable {
     /// Decodes the backup's access tokens. Returns `nil` if the backup does not include them.
     package func accessTable() throws(OperatorFailure) -> AccessTable? {
         guard let accessTokens else { return nil }
-        do { return try AccessTable.decode(Array(accessTokens)) } catch {
+        do {
+            return try AccessTable.decode(Array(accessTokens))
+        } catch {
             throw .ended("cannot read the backup's access tokens: \(error)")
         }
     }

@@ -97,7 +97,8 @@ struct AWSProfile: Sendable {
     private static func sections(of path: String?) -> Sections {
         guard let path, let data = FileManager.default.contents(atPath: path) else { return [:] }
         let padding = CharacterSet.whitespaces.union(CharacterSet(charactersIn: "\u{FEFF}"))
-        var (sections, section): (Sections, String) = ([:], "")
+        var sections: Sections = [:]
+        var section = ""
         // The last setting without a value. Lines with more indentation belong to it.
         var parent: (name: String, indentation: Int)?
         for text in String(decoding: data, as: UTF8.self).split(whereSeparator: \.isNewline) {

@@ -11,8 +11,12 @@ extension HTTPAnswer {
         let codes: [String?] = [
             "RequestTimeout", "Throttling", "IDPCommunicationError", "InvalidIdentityToken",
         ]
-        return [408, 429, 500, 502, 503, 504].contains(status) || status == 400 && codes.contains(awsCode)
-            || status == 409 && ["OperationAborted", "ConditionalRequestConflict"].contains(awsCode)
+        switch status {
+        case 408, 429, 500, 502, 503, 504: return true
+        case 400: return codes.contains(awsCode)
+        case 409: return ["OperationAborted", "ConditionalRequestConflict"].contains(awsCode)
+        default: return false
+        }
     }
 
     /// The status, followed by the error's code and message.

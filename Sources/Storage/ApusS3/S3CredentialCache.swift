@@ -26,7 +26,9 @@ actor S3CredentialCache {
         if let cached, cached != rejected, now < renewAt { return cached }
         let task = renewalTask ?? Task { try await renew(at: now) }
         renewalTask = task
-        do { return try await task.value } catch {
+        do {
+            return try await task.value
+        } catch {
             // If the credential source is unavailable, keep using the cached key until it expires.
             guard let cached, cached != rejected, now < cached.expiry ?? .distantFuture else { throw error }
             renewAt = now + 30

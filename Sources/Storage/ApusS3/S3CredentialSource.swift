@@ -104,7 +104,9 @@ enum S3CredentialSource: Sendable, Equatable {
         let transport = HTTPTransport(environment: environment)
         defer { withExtendedLifetime(transport) {} }
         let response: HTTPAnswer
-        do { response = try await transport.perform(call) } catch let error as HTTPCallError {
+        do {
+            response = try await transport.perform(call)
+        } catch let error as HTTPCallError {
             throw HTTPCallError.unreachable("the credentials endpoint did not respond (\(error))")
         }
         if response.status == 200 { return response.body }

@@ -58,7 +58,11 @@ package struct S3Options: ParsableArguments {
 
     /// Rejects a location that is neither a folder nor an S3 URL.
     package func validate(location: String) throws {
-        do { if try S3Location(location) != nil { return } } catch { throw ValidationError("\(error)") }
+        do {
+            if try S3Location(location) != nil { return }
+        } catch {
+            throw ValidationError("\(error)")
+        }
         if let validationError = LocalStore.validationError(for: location) {
             throw ValidationError(validationError + " or s3://BUCKET/PREFIX")
         }

@@ -28,8 +28,9 @@ struct S3Signer: Sendable {
             // Put the bucket in the host name only if it is a single DNS label, as Amazon's wildcard
             // certificate requires. Otherwise, put it in the path.
             let isLabel = bucket.wholeMatch(of: /[a-z0-9-]+/) != nil
-            (scheme, host, bucketPath) =
-                isLabel ? ("https", "\(bucket).\(service)", "") : ("https", service, "/" + bucket)
+            scheme = "https"
+            host = isLabel ? "\(bucket).\(service)" : service
+            bucketPath = isLabel ? "" : "/" + bucket
             return
         }
         guard let url = URLComponents(string: endpoint), let scheme = url.scheme?.lowercased(),

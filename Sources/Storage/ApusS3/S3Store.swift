@@ -83,7 +83,8 @@ struct S3Store: BackupStore {
         _ method: String, _ name: String?, query: [String: String] = [:], headers: [String: String] = [:],
         body: [UInt8] = []
     ) async throws(OperatorFailure) -> HTTPAnswer {
-        var (waited, backoff): (Duration, Duration) = (.zero, .milliseconds(200))
+        var waited: Duration = .zero
+        var backoff: Duration = .milliseconds(200)
         while true {
             var pause = backoff * Double.random(in: 0.5...1)
             do {
@@ -109,14 +110,22 @@ struct S3Store: BackupStore {
                     throw .ended("the request to \(signer.endpoint) for \(location) failed: \(error)")
                 }
             }
-            do { try await sleep(pause) } catch { throw .ended("the request for \(location) was cancelled") }
+            do {
+                try await sleep(pause)
+            } catch {
+                throw .ended("the request for \(location) was cancelled")
+            }
             waited = waited + pause
             backoff = min(backoff * 2, .seconds(15))
         }
     }
 
     private static func retryBudget(after error: HTTPCallError) -> Duration {
-        if case .brokenOff = error { retryPeriod } else { connectPeriod }
+        if case .brokenOff = error {
+            retryPeriod
+        } else {
+            connectPeriod
+        }
     }
 
     private static func rejectsKey(_ response: HTTPAnswer) -> Bool {

@@ -4,7 +4,10 @@ import ApusProtocol
 /// member, because different parsers could interpret it differently.
 extension [String: Payload] {
     /// Whether the member exists and is not `null`.
-    func has(_ name: String) -> Bool { self[name] ?? .null != .null }
+    func has(_ name: String) -> Bool {
+        guard let value = self[name] else { return false }
+        return value != .null
+    }
 
     /// Returns a string member, or nil if it is empty. Some providers write an absent member as an empty
     /// string.

@@ -86,7 +86,11 @@ final class RemoteKeySet: Sendable {
             state.waiters.append(waiter)
             return true
         }
-        if isWaiting { reloadRequests.yield() } else { completion() }
+        if isWaiting {
+            reloadRequests.yield()
+        } else {
+            completion()
+        }
     }
 
     /// Downloads the key set and notifies the waiters. Returns whether the download succeeded.
@@ -102,7 +106,8 @@ final class RemoteKeySet: Sendable {
                 let hasKey = state.keys.contains {
                     $0.matches(algorithm: waiter.algorithm, keyID: waiter.keyID)
                 }
-                if index < earlier || hasKey && !waiter.isRecheck {
+                let isSatisfiedByKey = hasKey && !waiter.isRecheck
+                if index < earlier || isSatisfiedByKey {
                     served.append(waiter)
                 } else {
                     waiting.append(waiter)
@@ -165,7 +170,8 @@ final class RemoteKeySet: Sendable {
             text.hasPrefix(prefix)
                 && text.dropFirst(prefix.count).prefix { $0 != "/" }.allSatisfy { $0 == ":" || $0.isNumber }
         }
-        guard text.hasPrefix("https://") || isLoopback && allowsLoopback else {
+        let isAllowedLoopback = isLoopback && allowsLoopback
+        guard text.hasPrefix("https://") || isAllowedLoopback else {
             throw SetupError("the key set URL \"\(url)\" must use https, unless its host is localhost")
         }
     }

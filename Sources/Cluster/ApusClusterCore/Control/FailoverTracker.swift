@@ -81,8 +81,11 @@ package struct FailoverTracker: Sendable {
         guard let node = map[owner.node], node.instance != owner || !node.isUp else { return nil }
         let isResponding = lastContacts[owner.node].map { now - $0 < Self.responsiveWindow } ?? false
         let cause: Cause =
-            if node.instance != owner { .restarted } else if !isLinked { .disconnected } else if isResponding
-            {
+            if node.instance != owner {
+                .restarted
+            } else if !isLinked {
+                .disconnected
+            } else if isResponding {
                 .removed
             } else { .unresponsive }
         let contact = cause == .restarted ? lastContactOnClosedLink[owner.node] : lastContacts[owner.node]

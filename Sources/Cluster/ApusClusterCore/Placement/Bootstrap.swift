@@ -51,7 +51,10 @@ extension Transition {
         try setTargets(assignments, version)
         for assignment in assignments where !hasData && map[assignment.partition]?.epoch.rawValue == 0 {
             let replicas: [ReplicaID] = assignment.nodes.sorted().compactMap { map[$0]?.replica }
-            changePartition(Int(assignment.partition.rawValue)) { ($0.inSync, $0.learners) = (replicas, []) }
+            changePartition(Int(assignment.partition.rawValue)) {
+                $0.inSync = replicas
+                $0.learners = []
+            }
         }
         pruneFormerDisks()
         changeBootstrap(to: .replicating(replicaCount: replicaCount))

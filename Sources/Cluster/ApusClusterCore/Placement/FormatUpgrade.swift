@@ -90,7 +90,11 @@ package struct FormatUpgrade: Sendable {
     /// Returns the connected members that are low on disk space.
     package func nodesLowOnDisk(in map: ClusterMap) -> [NodeID] {
         map.nodes.filter {
-            if case .known(let status) = release(of: $0) { status.isLowOnDisk } else { false }
+            if case .known(let status) = release(of: $0) {
+                status.isLowOnDisk
+            } else {
+                false
+            }
         }.map(\.id)
     }
 

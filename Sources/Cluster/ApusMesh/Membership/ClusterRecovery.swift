@@ -109,7 +109,9 @@ package struct ClusterRecovery: Sendable {
         {
             adoptIfNewer(saved)
         }
-        do { adoptIfNewer(try Self.replayControlLog(in: directory, of: identity)) } catch {
+        do {
+            adoptIfNewer(try Self.replayControlLog(in: directory, of: identity))
+        } catch {
             warnings.append("cannot read the control log in \(directory): \(error)")
         }
         return found

@@ -19,7 +19,8 @@ final class CiphertextQueue {
                 byteCount: (unreadRange.count + more.count) * 3 / 2, alignment: 16)
             larger.copyMemory(from: bytes)
             storage.deallocate()
-            (storage, unreadRange) = (larger, 0..<unreadRange.count)
+            storage = larger
+            unreadRange = 0..<unreadRange.count
         }
         UnsafeMutableRawBufferPointer(rebasing: storage[unreadRange.upperBound...]).copyMemory(from: more)
         unreadRange = unreadRange.lowerBound..<unreadRange.upperBound + more.count
@@ -61,7 +62,11 @@ final class CiphertextQueue {
             let retry = BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY
             let target = UnsafeMutableRawBufferPointer(start: bytes, count: Int(count))
             let taken = CiphertextQueue.fromHandle(bio).take(into: target)
-            if taken > 0 { BIO_clear_flags(bio, retry) } else { BIO_set_flags(bio, retry) }
+            if taken > 0 {
+                BIO_clear_flags(bio, retry)
+            } else {
+                BIO_set_flags(bio, retry)
+            }
             return taken > 0 ? Int32(taken) : -1
         }
         // A source/sink BIO must return 0 for an unknown command (BIO_ctrl(3)).

@@ -48,7 +48,9 @@ package struct ActorRestore: Sendable {
         onLoad(outcome.report)
         backupFile = outcome.files[partition]
         var image = ActorImage()
-        do { if let backupFile { image = try ActorImage(of: address, inTables: backupFile.path) } } catch {
+        do {
+            if let backupFile { image = try ActorImage(of: address, inTables: backupFile.path) }
+        } catch {
             throw OperatorFailure.ended("\(error)")
         }
         guard image.head != nil, image.run?.status != .destroyed else {
@@ -99,8 +101,9 @@ package struct ActorRestore: Sendable {
         guard !file.isEmpty else { return image }
         let count = file.count / size
         image.items.append(.init(.page, id: PageItems.countID, body: TurnOperation.itemID(UInt64(count))))
-        image.items += (0..<count).map {
-            .init(.page, id: PageItems.id(of: UInt32($0 + 1)), body: Array(file[$0 * size..<($0 + 1) * size]))
+        for index in 0..<count {
+            let page = Array(file[index * size..<(index + 1) * size])
+            image.items.append(.init(.page, id: PageItems.id(of: UInt32(index + 1)), body: page))
         }
         return image
     }
@@ -119,6 +122,7 @@ package struct ActorRestore: Sendable {
             if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt) }
         }
         if image.head == nil {
+            // The image is empty when undoing the restore of an actor that did not exist.
             _ = try await performOnce(.destroy)
         } else {
             for (number, piece) in pieces.enumerated() {
@@ -155,10 +159,14 @@ package struct ActorRestore: Sendable {
                         to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes))
                     let reply = Payload(
                         try await node.perform(.blob(.write(part)), on: address, key: nil, onceWithin: nil))
-                    if reply["output"].flatMap({ Blob($0) }) != nil { break }
+                    // The node returns the blob as soon as it has all of it.
+                    let storedBlob = reply["output"].flatMap { Blob($0) }
+                    if storedBlob != nil { break }
                 } while !part.isLast
             }
-        } catch { throw error as? OperatorFailure ?? .ended("\(error)") }
+        } catch {
+            throw error as? OperatorFailure ?? .ended("\(error)")
+        }
     }
 
     private func requireNoLoss(
@@ -201,10 +209,12 @@ package struct ActorRestore: Sendable {
         in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> (staysParked: Bool, isNew: Bool) {
         let parked: SteeringOutcome
-        do { parked = try await sendCommand(.park(reason: Self.parkingReason)) } catch {
+        do {
+            parked = try await sendCommand(.park(reason: Self.parkingReason))
+        } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
             try await replaced.save(ActorImage(), isUndo: isUndo, staysParked: false)
-            return (false, true)
+            return (staysParked: false, isNew: true)
         }
         // Resume an unfinished restore only if the actor is still parked by a restore. If an operator has
         // released the actor since, the marker file is stale.
@@ -212,7 +222,7 @@ package struct ActorRestore: Sendable {
             parked.detail.contains($0)
         }
         if !parked.changed, isOwn, let unfinished = try await replaced.unfinishedRestore() {
-            return (unfinished.staysParked, false)
+            return (staysParked: unfinished.staysParked, isNew: false)
         }
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
@@ -224,11 +234,13 @@ package struct ActorRestore: Sendable {
         } catch {
             // An interrupted restore from another backup folder can leave the actor half restored. That
             // folder already has the original image, so continue without saving another.
-            if case .refused(let refusal) = error, refusal.is(.halfRestored) { return (false, false) }
+            if case .refused(let refusal) = error, refusal.is(.halfRestored) {
+                return (staysParked: false, isNew: false)
+            }
             if parked.changed { _ = try? await sendCommand(.release) }
             throw error
         }
-        return (staysParked, true)
+        return (staysParked: staysParked, isNew: true)
     }
 
     private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {

@@ -26,6 +26,7 @@ struct ReplacedImages {
     private func imagePath(_ number: Int) -> String { "\(Self.directory)/\(filePrefix)-\(number).actor" }
     private var markerPath: String { "\(Self.directory)/\(filePrefix).unfinished" }
 
+    /// Counts the saved images, which are numbered consecutively from 1.
     private func count() async throws(OperatorFailure) -> Int {
         let files = try await store.list(Self.directory)
         return (0...).first { files["\(filePrefix)-\($0 + 1).actor"] == nil } ?? 0
@@ -38,14 +39,17 @@ struct ReplacedImages {
     }
 
     private func numberToUndo() async throws(OperatorFailure) -> Int {
-        if let number = try await unfinishedRestore()?.undoes { number } else { try await count() }
+        if let number = try await unfinishedRestore()?.undoes { return number }
+        return try await count()
     }
 
     /// The image that the last restore replaced, or `nil` if there was no restore.
     func imageToUndo() async throws(OperatorFailure) -> ActorImage? {
         let name = imagePath(try await numberToUndo())
         guard let bytes = try await store.read(name) else { return nil }
-        do { return try ActorImage.decode(bytes) } catch {
+        do {
+            return try ActorImage.decode(bytes)
+        } catch {
             throw .ended("cannot read \(store.path(name)): \(error)")
         }
     }

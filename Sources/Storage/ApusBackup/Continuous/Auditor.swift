@@ -4,6 +4,27 @@ import Foundation
 /// Reads a running node's backup back, reports its problems, requests repairs, and applies retention (D66).
 /// Used only by one background task of `ContinuousBackup`.
 struct Auditor {
+    /// A file that a restore of `partitions` to the present would read.
+    private struct NeededFile {
+        /// The file's entry in its directory, or nil if it is not listed.
+        var listing: StoredFile?
+        var partitions: [Int]
+
+        /// Orders files for verification: missing files first, and then the newest.
+        var priority: Date { listing?.modifiedAt ?? .distantFuture }
+    }
+
+    /// The files of one audit, by path.
+    private struct Inventory {
+        var needed: [String: NeededFile] = [:]
+        /// The partitions that each missing or damaged file affects.
+        var damaged: [String: [Int]] = [:]
+    }
+
+    /// The least that a file counts against `readBytesMax`, which bounds the number of requests.
+    private static let fileCostMin: Int = 64 << 10
+    /// A size that matches no listing, so that a damaged segment is never trusted because of its size.
+    private static let damagedSize: Int = -1
     /// The most data that one audit downloads in order to verify it.
     private static let readBytesMax: Int = 64 << 20
 
@@ -13,6 +34,7 @@ struct Auditor {
     private var verified: [String: StoredFile] = [:]
     /// The sizes of the needed segments that the node has uploaded or seen.
     private var segmentSizes: [Segment.Name: Int] = [:]
+    /// The lost generations for which a repair has been requested.
     private var replacedGenerations: Set<Generation.Name> = []
     /// For each other timeline of the cluster, the time of its newest heartbeat at the previous audit.
     private var otherHeartbeats: [String: UInt64] = [:]
@@ -23,11 +45,17 @@ struct Auditor {
         timeline = backup.timeline
     }
 
+    /// Performs one audit, and deletes expired files if the backup is healthy.
     mutating func run() async throws {
         guard let (generation, entries) = backup.shipped, !entries.isEmpty else { return }
-        for (name, bytes) in backup.takeUploadedSegments() { segmentSizes[name] = bytes }
+        for (name, bytes) in backup.takeUploadedSegments() {
+            segmentSizes[name] = bytes
+        }
         // Only partitions that have changed since their base backups need segments.
-        let changed = entries.filter { $1.position > $1.base?.position ?? .max }
+        let changed = entries.filter { _, entry in
+            guard let base = entry.base else { return false }
+            return entry.position > base.position
+        }
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
         let clock = backup.clock()
         let catalog = try await Catalog(timeline, since: start)
@@ -38,7 +66,8 @@ struct Auditor {
         {
             backup.alert("another process writes this backup", "it runs on a copy of this node's directory")
         }
-        if max(clock.now, clock.system) - min(clock.now, clock.system) > Timeline.silenceMax {
+        let clockDifference = max(clock.now, clock.system) - min(clock.now, clock.system)
+        if clockDifference > Timeline.silenceMax {
             backup.alert(
                 "the system clock differs from the clock of the records",
                 "correct the system clock; if it is right, restart the node")
@@ -47,7 +76,9 @@ struct Auditor {
         // Only the owner of partition 0 deletes files, on behalf of the whole cluster.
         guard isIntact, isCovered, entries[0] != nil, clock.now >= retentionDue else { return }
         retentionDue = clock.now + UInt64(backup.settings.baseInterval.wholeMicroseconds)
-        do { try await applyRetention(at: clock.now, others: stopped) } catch {
+        do {
+            try await applyRetention(at: clock.now, others: stopped)
+        } catch {
             backup.report("cannot delete expired backups", error)
         }
     }
@@ -57,61 +88,91 @@ struct Auditor {
     private mutating func checkFiles(
         _ entries: [Int: Generation.Entry], changed: [Int], since start: UInt64, _ catalog: Catalog
     ) async throws -> Bool {
-        var needed = [String: (file: StoredFile?, partitions: [Int])]()
-        var damaged = [String: [Int]]()
+        var inventory = Inventory()
         let parts = try await timeline.store.list(timeline.archive.directory)
         for (partition, entry) in entries {
             for name in entry.base?.part?.files ?? [] {
-                needed[timeline.archive.directory + "/" + name] = (parts[name], [partition])
+                let path = timeline.archive.directory + "/" + name
+                inventory.needed[path] = NeededFile(listing: parts[name], partitions: [partition])
             }
         }
+        try await addSegments(of: changed, since: start, catalog, to: &inventory)
+        for name in catalog.lostGenerations where name.time >= start && !replacedGenerations.contains(name) {
+            replacedGenerations.insert(name)
+            inventory.damaged[timeline.file(name)] = changed
+        }
+        try await verify(&inventory)
+        requestRepair(of: inventory.damaged)
+        return inventory.damaged.isEmpty
+    }
+
+    /// Adds the segments that a restore of the `changed` partitions would replay.
+    private mutating func addSegments(
+        of changed: [Int], since start: UInt64, _ catalog: Catalog, to inventory: inout Inventory
+    ) async throws {
         segmentSizes = segmentSizes.filter { !changed.isEmpty && $0.key.end >= start }
-        for name in segmentSizes.keys { needed[timeline.file(name)] = (nil, changed) }
-        let shippers = changed.flatMap {
-            catalog.chains[$0]?.last.map { Array($0.startPositions.keys) } ?? []
+        // A known segment counts as missing unless one of the listings below contains it.
+        for name in segmentSizes.keys {
+            inventory.needed[timeline.file(name)] = NeededFile(listing: nil, partitions: changed)
         }
-        for generation in Set(shippers + segmentSizes.keys.map(\.generation)) {
-            var sequence: UInt64 = 0
+        var generations = Set(segmentSizes.keys.map(\.generation))
+        for partition in changed {
+            guard let chain = catalog.chains[partition]?.last else { continue }
+            generations.formUnion(chain.startPositions.keys)
+        }
+        for generation in generations {
+            var expectedSequence: UInt64 = 0
             for (name, file) in try await timeline.segmentFiles(of: generation) {
-                defer { sequence = name.sequence + 1 }
+                let followsMissingSegment = name.sequence > expectedSequence
+                expectedSequence = name.sequence + 1
                 guard name.end >= start else { continue }
-                let path = timeline.file(name)
-                if name.sequence > sequence { damaged[timeline.logDirectory(generation)] = changed }
+                if followsMissingSegment { inventory.damaged[timeline.logDirectory(generation)] = changed }
                 // Downloading every upload would double the cost of shipping, so the right size suffices.
-                let size = segmentSizes.updateValue(file.bytes, forKey: name)
-                if size == file.bytes, verified[path] == nil { verified[path] = file }
-                needed[path] = (file, changed)
+                let path = timeline.file(name)
+                if segmentSizes[name] == file.bytes, verified[path] == nil { verified[path] = file }
+                segmentSizes[name] = file.bytes
+                inventory.needed[path] = NeededFile(listing: file, partitions: changed)
             }
         }
-        for name in catalog.lostGenerations where name.time >= start {
-            if replacedGenerations.insert(name).inserted { damaged[timeline.file(name)] = changed }
-        }
-        verified = verified.filter { needed[$0.key]?.file == $0.value }
+    }
+
+    /// Downloads needed files that are new or whose listings have changed, up to `readBytesMax`.
+    private mutating func verify(_ inventory: inout Inventory) async throws {
+        verified = verified.filter { path, listing in inventory.needed[path]?.listing == listing }
+        let unverified = inventory.needed.filter { verified[$0.key] == nil }
         var room = Self.readBytesMax
-        for (path, (file, partitions)) in needed.filter({ verified[$0.key] == nil }).sorted(by: {
-            $0.value.file?.modifiedAt ?? .distantFuture > $1.value.file?.modifiedAt ?? .distantFuture
-        }) where room > 0 {
-            room -= max(file?.bytes ?? 0, 64 << 10)
-            if try await timeline.isIntact(path) { verified[path] = file } else { damaged[path] = partitions }
+        for (path, file) in unverified.sorted(by: { $0.value.priority > $1.value.priority }) {
+            guard room > 0 else { break }
+            room -= max(file.listing?.bytes ?? 0, Self.fileCostMin)
+            let isIntact = try await timeline.isIntact(path)
+            if isIntact {
+                verified[path] = file.listing
+            } else {
+                inventory.damaged[path] = file.partitions
+            }
         }
-        guard let first = damaged.keys.min() else { return true }
-        for name in segmentSizes.keys where damaged[timeline.file(name)] != nil { segmentSizes[name] = -1 }
+    }
+
+    /// Reports any damaged files, and requests base backups that make them unnecessary.
+    private mutating func requestRepair(of damaged: [String: [Int]]) {
+        guard let first = damaged.keys.min() else { return }
+        for name in segmentSizes.keys where damaged[timeline.file(name)] != nil {
+            segmentSizes[name] = Self.damagedSize
+        }
         backup.alert(
             "files of the continuous backup are missing or damaged",
             "\(damaged.count), such as \(timeline.store.path(first)); starting new base backups")
         backup.requestRepair(of: Set(damaged.values.joined()), replacing: Set(damaged.keys))
-        return false
     }
 
     /// Checks that some node is shipping each partition of the cluster to this folder.
     private func checkPartitions(_ catalog: Catalog, at now: UInt64) -> Bool {
         let silent = catalog.partitions.filter { partition in
-            guard let last = catalog.chains[partition]?.last?.marks.map(\.completeAt).max() else {
-                return true
-            }
+            let marks = catalog.chains[partition]?.last?.marks ?? []
+            guard let completeAt = marks.map(\.completeAt).max() else { return true }
             // Allow for a failover in progress.
-            return catalog.silentOwner(of: partition, provenUntil: last &+ Timeline.silenceMax, at: now)
-                != nil
+            let provenUntil = completeAt &+ Timeline.silenceMax
+            return catalog.silentOwner(of: partition, provenUntil: provenUntil, at: now) != nil
         }
         guard !silent.isEmpty else { return true }
         backup.alert(
@@ -135,6 +196,7 @@ struct Auditor {
             if previous == last {
                 stopped.append((other, heartbeats))
             } else if previous != nil || last > backup.startedAt {
+                // The other copy has written since the previous audit, or since this process started.
                 backup.alert(
                     "another copy of this cluster writes to the backup folder",
                     "its timeline is \(other.name); give each copy its own --backup-to")
@@ -143,6 +205,7 @@ struct Auditor {
         return stopped
     }
 
+    /// Deletes this timeline's expired files, and the stopped timelines in `others` that have expired.
     private func applyRetention(at now: UInt64, others: [(Timeline, [Heartbeat])]) async throws {
         let catalog = try await Catalog(timeline)
         let own = UInt64(backup.settings.retention.wholeMicroseconds)
@@ -157,9 +220,9 @@ struct Auditor {
         // has been restorable for that long.
         for (other, heartbeats) in others {
             let limit = horizon(heartbeats.map(\.retention).max() ?? .max)
-            guard heartbeats.allSatisfy({ $0.time < limit }), catalog.startedAt <= limit,
-                catalog.restorablePeriods().last?.upperBound == .max
-            else { continue }
+            let isExpired = heartbeats.allSatisfy { $0.time < limit }
+            let isPresentRestorable = catalog.restorablePeriods().last?.upperBound == .max
+            guard isExpired, isPresentRestorable, catalog.startedAt <= limit else { continue }
             let replaced = try await Catalog(other)
             if replaced.lastUpload < limit { try await replaced.deleteTimeline() }
         }

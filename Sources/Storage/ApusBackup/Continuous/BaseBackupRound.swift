@@ -31,14 +31,18 @@ final class BaseBackupRound: Sendable {
                 [self] partition, entry in
                 try Task.checkCancellation()
                 var entry = entry
-                do { entry.base = try await backUp(partition, after: entry.base, existing) } catch {
+                do {
+                    entry.base = try await backUp(partition, after: entry.base, existing)
+                } catch {
                     return error
                 }
                 if entry.base != nil { state.withLock { $0.finished[partition] = entry } }
                 return nil
             }
             failure = failures.compactMap { $0 }.first
-        } catch { failure = error }
+        } catch {
+            failure = error
+        }
         if let failure { backup.report("a base backup failed", failure) }
         state.withLock { $0.succeeded = failure == nil }
     }
@@ -50,7 +54,10 @@ final class BaseBackupRound: Sendable {
         let start = backup.clock().now
         let archive = backup.timeline.archive
         guard let committed = backup.tap.ownership(of: partition)?.commitPosition else { return nil }
-        if committed.rawValue == previous?.position ?? 0, previous?.part?.isStored(in: existing) != false {
+        let isUnchanged = committed.rawValue == (previous?.position ?? 0)
+        let hasAllFiles = previous?.part?.isStored(in: existing) ?? true
+        if isUnchanged, hasAllFiles {
+            // The previous copy is still current, so only its time advances.
             return Generation.Base(time: max(start, previous?.time ?? 0), part: previous?.part)
         }
         let file = try ScratchFile(in: backup.directory)
@@ -61,6 +68,8 @@ final class BaseBackupRound: Sendable {
         return Generation.Base(time: time, part: saved.part)
     }
 
+    /// Copies a partition's state store to `file`, once it has applied the records through `committed`.
+    /// - Returns: The copy's description, and a time at which it matched the partition's state.
     private func export(
         _ partition: PartitionID, through committed: LogPosition, to file: ScratchFile
     ) async throws -> (BackupManifest.Part, time: UInt64) {

@@ -4,28 +4,35 @@ extension Catalog {
     ///
     /// If the nodes disagree, the result is the earliest of their times, so that no later change is included.
     func recordTime(at wall: UInt64, _ report: inout RestoreReport) -> UInt64 {
-        var times = [UInt64]()
-        var nodes = Set<UInt64>()
-        var shifted = Set<UInt64>()
+        // The converted times, and the nodes that were running when their system clocks showed `wall`.
+        var times: [UInt64] = []
+        var nodes: Set<UInt64> = []
+        // The nodes that have records with the time `wall`, written while their two clocks differed.
+        var shifted: Set<UInt64> = []
         for (name, generation) in generations where !generation.entries.isEmpty {
-            var offset = Int64(generation.clock?.systemTime ?? name.time) - Int64(name.time)
-            if offset.magnitude <= Generation.Clock.toleranceMicros { offset = 0 }
-            let lastUpload = (lastUploads[name.node] ?? 0) + Timeline.silenceMax
-            let end = generationEndTimes[name]
+            let offset = generation.clock?.significantOffset(from: name.time) ?? 0
             let elapsed = Int64(wall) - Int64(name.time) - offset
             let time = UInt64(clamping: Int64(wall) - Generation.Clock.offset(offset, after: elapsed))
+
+            let isCurrent = generationEndTimes[name] == nil
+            let lastUpload = lastUploads[name.node] ?? 0
+            let end = generationEndTimes[name] ?? (lastUpload + Timeline.silenceMax)
+            let lastHeartbeat = heartbeats[name.node]?.time ?? 0
             // Record times do not advance while they are ahead of the clock, as after a restart.
-            let isWaiting = offset < 0 && end == nil && wall <= heartbeats[name.node]?.time ?? 0
-            if elapsed >= 0, time <= end ?? lastUpload || isWaiting {
+            let isWaiting = offset < 0 && isCurrent && wall <= lastHeartbeat
+            let wasRunning = elapsed >= 0 && (time <= end || isWaiting)
+            if wasRunning {
                 times.append(time)
                 nodes.insert(name.node)
-            } else if offset != 0, name.time <= wall, wall <= end ?? lastUpload {
+            } else if offset != 0, name.time <= wall, wall <= end {
                 shifted.insert(name.node)
             }
         }
         let time = times.min() ?? wall
         let text = Timeline.formattedTime(wall)
-        if !shifted.isSubset(of: nodes) || times.contains(where: { $0 > time + Timeline.silenceMax }) {
+        let wasSkippedByClock = !shifted.isSubset(of: nodes)
+        let hasDistantMatches = times.contains { $0 > time + Timeline.silenceMax }
+        if wasSkippedByClock || hasDistantMatches {
             report.shortfalls.append(
                 "\(text) is ambiguous, because a node's clock was wrong or was corrected at about that time")
         } else if time != wall {
@@ -43,15 +50,18 @@ extension Catalog {
     {
         var remaining = retention
         var end = clock.now
-        var start = clock.processStart
+        var processStart = clock.processStart
+        // Walk backward, and count the time from the start of each generation to `end`.
         for (name, generation) in generations.reversed() where name.time <= end {
-            let measured = end - min(end, max(start, name.time))
+            let runningSince = max(processStart, name.time)
+            let measured = end - min(end, runningSince)
             if measured >= remaining { return end - remaining }
-            let counted = measured + min(end - name.time - measured, restartMax)
+            let unmeasured = end - name.time - measured
+            let counted = measured + min(unmeasured, restartMax)
             if counted >= remaining { return name.time }
-            remaining = remaining - counted
+            remaining -= counted
             end = name.time
-            start = generation.clock?.processStart ?? end
+            processStart = generation.clock?.processStart ?? end
         }
         return 0
     }

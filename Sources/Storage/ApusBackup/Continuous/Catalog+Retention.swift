@@ -9,25 +9,8 @@ extension Catalog {
         // usable backups to be deleted.
         guard let period = restorablePeriods().last else { return }
         let horizon = min(horizon, period.upperBound)
-        var needed = Set((generations.map(\.name) + lostGenerations).filter { $0.time >= horizon })
-        if let current = generations.last(where: { $0.name.time <= horizon }) { needed.insert(current.name) }
-        var remainingParts: [BackupManifest.Part] = []
-        for (partition, all) in chains {
-            let bases = chain(of: partition, at: horizon)?.bases ?? []
-            let start = bases.last
-            if let start { needed.insert(start.generation) }
-            if let part = start?.base.part, all.last?.bases.last?.base.part == part,
-                bases[0].base.part != part
-            {
-                remainingParts.append(part)
-            }
-            for name in all.flatMap(\.startPositions.keys) + lostGenerations
-            where (generationEndTimes[name] ?? lastUploads[name.node] ?? 0) + Timeline.skewMax >= start?.base
-                .time ?? 0
-            {
-                needed.insert(name)
-            }
-        }
+        let needed = neededGenerations(from: horizon)
+        let remainingParts = chains.keys.compactMap { partBecomingOnlyCopy(of: $0, at: horizon) }
         guard needed.count < generations.count + lostGenerations.count else { return }
         // A base backup must be intact before it becomes its partition's only one.
         for part in remainingParts {
@@ -38,6 +21,33 @@ extension Catalog {
         try await deleteGenerations(except: needed)
     }
 
+    /// Returns the generations whose metadata, base backups or segments are needed from `horizon` onward.
+    private func neededGenerations(from horizon: UInt64) -> Set<Generation.Name> {
+        let names = generations.map(\.name)
+        var needed = Set((names + lostGenerations).filter { $0.time >= horizon })
+        if let current = names.last(where: { $0.time <= horizon }) { needed.insert(current) }
+        for (partition, partitionChains) in chains {
+            let start = chain(of: partition, at: horizon)?.bases.last
+            if let start { needed.insert(start.generation) }
+            // Keep each generation that can have records after that base backup.
+            let replayStart = start?.base.time ?? 0
+            for name in partitionChains.flatMap(\.startPositions.keys) + lostGenerations {
+                let end = generationEndTimes[name] ?? lastUploads[name.node] ?? 0
+                if end + Timeline.skewMax >= replayStart { needed.insert(name) }
+            }
+        }
+        return needed
+    }
+
+    /// Returns a partition's newest base backup if all of its older copies expire at `horizon`.
+    private func partBecomingOnlyCopy(of partition: Int, at horizon: UInt64) -> BackupManifest.Part? {
+        let bases = chain(of: partition, at: horizon)?.bases ?? []
+        guard let part = bases.last?.base.part else { return nil }
+        let isNewest = chains[partition]?.last?.bases.last?.base.part == part
+        let hasOlderCopy = bases[0].base.part != part
+        return isNewest && hasOlderCopy ? part : nil
+    }
+
     /// Deletes the whole timeline. Its heartbeats remain until the end, so that a later audit can finish an
     /// interrupted deletion.
     func deleteTimeline() async throws {
@@ -46,19 +56,24 @@ extension Catalog {
         try await timeline.store.delete(timeline.markerFile)
     }
 
+    /// Deletes generations with their segments, and then the base backups and heartbeats that only they used.
     private func deleteGenerations(except needed: Set<Generation.Name>) async throws {
         let store = timeline.store
         let listed = try await store.list(timeline.directory + "/generations")
         var used = Set<String>()
-        var released = [String: Date]()
-        for (name, files) in generations.map({ ($0.name, $0.contents.files) })
-            + lostGenerations.map({ ($0, []) })
-        {
+        // The files of deleted generations, each with the time of the last generation that listed it.
+        // A file that is newer than that time has been uploaded again, and must be kept.
+        var released: [String: Date] = [:]
+        var candidates = generations.map { (name: $0.name, files: $0.contents.files) }
+        candidates += lostGenerations.map { (name: $0, files: []) }
+        for (name, files) in candidates {
             guard !needed.contains(name) else {
                 used.formUnion(files)
                 continue
             }
-            for file in files { released[file] = listed["\(name).json"]?.modifiedAt }
+            for file in files {
+                released[file] = listed["\(name).json"]?.modifiedAt
+            }
             let log = timeline.logDirectory(name)
             try await delete(Array(store.list(log).keys), in: log)
             try await store.delete(timeline.file(name))
@@ -67,7 +82,9 @@ extension Catalog {
         // because a base backup in progress may need it. Both times come from the store's clock.
         let limit = (listed.values.map(\.modifiedAt).max() ?? .distantPast) - 86_400
         let unused = try await store.list(timeline.archive.directory).filter { name, file in
-            needed.isEmpty || !used.contains(name) && file.modifiedAt <= released[name] ?? limit
+            if needed.isEmpty { return true }
+            let cutoff = released[name] ?? limit
+            return !used.contains(name) && file.modifiedAt <= cutoff
         }
         try await delete(Array(unused.keys), in: timeline.archive.directory)
         for node in lastUploads.keys where !needed.contains(where: { $0.node == node }) {

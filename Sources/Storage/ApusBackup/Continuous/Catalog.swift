@@ -30,10 +30,12 @@ package struct Catalog: Sendable {
     /// The generations whose files are damaged, or are missing although a segment or a heartbeat refers to
     /// them.
     private(set) var lostGenerations: [Generation.Name] = []
+    /// The time of each node's newest upload.
     private(set) var lastUploads: [UInt64: UInt64] = [:]
     private(set) var chains: [Int: [Chain]] = [:]
     /// For each generation that has ended, the time at which its node started the next generation.
     private(set) var generationEndTimes: [Generation.Name: UInt64] = [:]
+    /// The highest epoch of each partition in the generations that have been added.
     private var epochs: [Int: UInt64] = [:]
 
     package var lastUpload: UInt64 { lastUploads.values.max() ?? 0 }
@@ -44,19 +46,17 @@ package struct Catalog: Sendable {
         self.timeline = timeline
         // A node writes a generation before any file that refers to it, so list the generations last.
         heartbeats = try await timeline.heartbeats()
-        let logs = try await timeline.generationsWithLogs()
-        var known = Set(try await timeline.generations())
-        // Some object stores keep listing a folder after its last file was deleted.
-        for name in logs where !known.contains(name) {
-            if try await !timeline.segments(of: name).isEmpty { known.insert(name) }
-        }
-        let all = known.union(heartbeats.map { Generation.Name(time: $1.generation, node: $0) }).sorted()
+        let all = try await Self.generationNames(in: timeline, heartbeats: heartbeats)
         var latest = [UInt64: Generation.Name]()
         var ends = [Generation.Name: UInt64]()
         for name in all {
-            if let previous = latest.updateValue(name, forKey: name.node) { ends[previous] = name.time }
+            if let previous = latest[name.node] { ends[previous] = name.time }
+            latest[name.node] = name
         }
-        let names = all.filter { ends[$0] ?? .max >= start }
+        let names = all.filter { name in
+            guard let end = ends[name] else { return true }
+            return end >= start
+        }
         let files = try await names.mapConcurrently(width: 16) { name in
             try await timeline.readUnlessDamaged(timeline.file(name)).flatMap(Generation.decode)
         }
@@ -71,42 +71,76 @@ package struct Catalog: Sendable {
             lastUploads[node] = max(last, heartbeats[node]?.time ?? 0)
         }
         for (name, file) in zip(names, files) {
-            if let file { try add(file, named: name) } else { lostGenerations.append(name) }
+            if let file {
+                try add(file, named: name)
+            } else {
+                lostGenerations.append(name)
+            }
         }
         for (node, heartbeat) in heartbeats {
-            let name = Generation.Name(time: heartbeat.generation, node: node)
-            for (partition, var mark) in heartbeat.marks {
-                guard let index = chains[partition]?.lastIndex(where: { $0.startPositions[name] != nil })
-                else { continue }
-                mark.completeAt = min(mark.completeAt, chains[partition]?[index].trustedUntil[name] ?? .max)
-                chains[partition]?[index].marks.append(mark)
-            }
+            addMarks(of: heartbeat, from: node)
         }
     }
 
+    /// Lists the generations that have a file, a segment or a heartbeat, the oldest first.
+    private static func generationNames(
+        in timeline: Timeline, heartbeats: [UInt64: Heartbeat]
+    ) async throws -> [Generation.Name] {
+        let logs = try await timeline.generationsWithLogs()
+        var known = Set(try await timeline.generations())
+        // Some object stores keep listing a folder after its last file was deleted.
+        for name in logs where !known.contains(name) {
+            let segments = try await timeline.segments(of: name)
+            if !segments.isEmpty { known.insert(name) }
+        }
+        for (node, heartbeat) in heartbeats {
+            known.insert(Generation.Name(time: heartbeat.generation, node: node))
+        }
+        return known.sorted()
+    }
+
+    /// Adds a heartbeat's marks to the chains that its generation shipped.
+    private mutating func addMarks(of heartbeat: Heartbeat, from node: UInt64) {
+        let name = Generation.Name(time: heartbeat.generation, node: node)
+        for (partition, var mark) in heartbeat.marks {
+            guard let index = chains[partition]?.lastIndex(where: { $0.startPositions[name] != nil })
+            else { continue }
+            if let trustedUntil = chains[partition]?[index].trustedUntil[name] {
+                mark.completeAt = min(mark.completeAt, trustedUntil)
+            }
+            chains[partition]?[index].marks.append(mark)
+        }
+    }
+
+    /// Adds the next generation. Ignores entries of outdated epochs, which former owners uploaded late.
     private mutating func add(_ generation: Generation, named name: Generation.Name) throws {
-        guard generation.version ?? 0 <= FormatVersion.current.rawValue else {
+        if let version = generation.version, version > FormatVersion.current.rawValue {
             throw OperatorFailure.ended(
                 "\(timeline.name) was created by a newer release; use that release's `apus` tool")
         }
         generations.append((name, generation))
-        for (partition, entry) in generation.ended ?? [:] where entry.epoch >= epochs[partition] ?? 0 {
+        for (partition, entry) in generation.ended ?? [:] where entry.epoch >= epochs[partition, default: 0] {
             guard let last = chains[partition]?.indices.last else { continue }
             chains[partition]?[last].marks.append(entry.mark)
         }
-        for (partition, entry) in generation.entries where entry.epoch >= epochs[partition] ?? 0 {
-            let isNewOwner = epochs.updateValue(entry.epoch, forKey: partition) != entry.epoch
+        for (partition, entry) in generation.entries where entry.epoch >= epochs[partition, default: 0] {
+            let isNewOwner = epochs[partition] != entry.epoch
+            epochs[partition] = entry.epoch
             Self.add(entry, of: name, isNewOwner: isNewOwner, to: &chains[partition, default: []])
         }
     }
 
+    /// Extends or starts the chain that follows the entry's gap, and makes it the partition's last chain.
     private static func add(
         _ entry: Generation.Entry, of name: Generation.Name, isNewOwner: Bool, to chains: inout [Chain]
     ) {
-        var chain =
-            chains.firstIndex { $0.gap == entry.gap }.map { chains.remove(at: $0) } ?? Chain(gap: entry.gap)
+        var chain = Chain(gap: entry.gap)
+        if let index = chains.firstIndex(where: { $0.gap == entry.gap }) {
+            chain = chains.remove(at: index)
+        }
         if isNewOwner {
-            chain.trustedUntil.merge(chain.startPositions.mapValues { _ in entry.completeAt }) { old, _ in old
+            for former in chain.startPositions.keys where chain.trustedUntil[former] == nil {
+                chain.trustedUntil[former] = entry.completeAt
             }
         }
         chain.startPositions[name] = entry.position
@@ -122,17 +156,27 @@ package struct Catalog: Sendable {
     /// gap is still open.
     /// - Parameter selected: The partitions to restore, or `nil` for all.
     package func restorablePeriods(of selected: [Int]? = nil) -> [ClosedRange<UInt64>] {
-        (selected ?? partitions).reduce([earliestTime ... .max]) { common, partition in
-            var own = [ClosedRange<UInt64>]()
-            var end = UInt64.max
-            for chain in (chains[partition] ?? []).reversed() {
-                if let start = chain.bases.first?.base.time, start <= end { own.insert(start...end, at: 0) }
-                end = min(end, chain.gap?.after ?? 0)
-            }
-            return common.flatMap { period in
+        var common: [ClosedRange<UInt64>] = [earliestTime ... .max]
+        for partition in selected ?? partitions {
+            let own = periods(of: partition)
+            common = common.flatMap { period in
                 own.filter { $0.overlaps(period) }.map { $0.clamped(to: period) }
             }
         }
+        return common
+    }
+
+    /// Returns the period of each of a partition's chains, from its first base backup to the next gap.
+    private func periods(of partition: Int) -> [ClosedRange<UInt64>] {
+        var periods: [ClosedRange<UInt64>] = []
+        var end = UInt64.max
+        for chain in chains[partition, default: []].reversed() {
+            if let start = chain.bases.first?.base.time, start <= end {
+                periods.append(start...end)
+            }
+            end = min(end, chain.gap?.after ?? 0)
+        }
+        return periods.reversed()
     }
 
     /// Returns the newest time of a restorable period that the uploads have reached.
@@ -155,8 +199,9 @@ package struct Catalog: Sendable {
     func formatVersion(of segments: some Sequence<Segment.Name>) -> FormatVersion? {
         let names: Set<Generation.Name> = Set(segments.map(\.generation))
         let isAnyLost: Bool = !names.isDisjoint(with: lostGenerations)
-        return generations.filter { isAnyLost || names.contains($0.name) }.compactMap(\.contents.version)
-            .max().map(FormatVersion.init(rawValue:))
+        let writers = generations.filter { isAnyLost || names.contains($0.name) }
+        let newest = writers.compactMap(\.contents.version).max()
+        return newest.map(FormatVersion.init(rawValue:))
     }
 
     /// Returns the chain from which to restore a partition to `time`, or nil if there is none. The result
@@ -165,24 +210,28 @@ package struct Catalog: Sendable {
         guard var chain = chains[partition]?.last(where: { $0.bases.contains { $0.base.time <= time } })
         else { return nil }
         chain.bases.removeAll { $0.base.time > time }
-        chain.bases.removeFirst(chain.bases.lastIndex { $0.base.time <= earliestTime } ?? 0)
+        let expiredCount = chain.bases.lastIndex { $0.base.time <= earliestTime } ?? 0
+        chain.bases.removeFirst(expiredCount)
         return chain
     }
 
     /// Whether a generation's segments can contain records of a chain. A lost generation can have records of
     /// any partition, which the hash chain then verifies.
     func mayContinue(_ chain: Chain, _ name: Generation.Name) -> Bool {
-        chain.startPositions[name] != nil
-            || name.time >= chain.gap?.after ?? 0 && lostGenerations.contains(name)
+        if chain.startPositions[name] != nil { return true }
+        let chainStart = chain.gap?.after ?? 0
+        return name.time >= chainStart && lostGenerations.contains(name)
     }
 
     /// Lists the segments that can follow the last base backup of each chain, in upload order.
     func segments(of chains: [Int: Chain]) async throws -> [Segment.Name] {
         var starts: [Generation.Name: UInt64] = [:]
         for chain in chains.values {
-            let start = max(chain.bases.last?.base.time ?? 0, Timeline.skewMax) - Timeline.skewMax
-            for name in Array(chain.startPositions.keys) + lostGenerations
-            where generationEndTimes[name] ?? .max >= start {
+            // Start early, because the clock of a later owner may be behind.
+            let baseTime = chain.bases.last?.base.time ?? 0
+            let start = baseTime - min(baseTime, Timeline.skewMax)
+            for name in Array(chain.startPositions.keys) + lostGenerations {
+                if let end = generationEndTimes[name], end < start { continue }
                 starts[name] = min(starts[name] ?? start, start)
             }
         }
@@ -200,11 +249,12 @@ package struct Catalog: Sendable {
         let parts = try await timeline.store.list(timeline.archive.directory)
         let absent = generations.flatMap(\.contents.files).filter { parts[$0] == nil }
         let logs = try await generations.map(\.name).mapConcurrently(width: 16) { name in
-            let isWhole = try await timeline.segments(of: name).enumerated().allSatisfy { $0 == $1.sequence }
+            let segments = try await timeline.segments(of: name)
+            let isWhole = segments.enumerated().allSatisfy { index, segment in index == segment.sequence }
             return isWhole ? [] : [timeline.logDirectory(name)]
         }
-        return Set(
-            (absent.map { timeline.archive.directory + "/" + $0 } + logs.joined()).map(timeline.store.path))
+        let files: [String] = absent.map { timeline.archive.directory + "/" + $0 } + logs.joined()
+        return Set(files.map(timeline.store.path))
     }
 
     /// Whether the node of a generation writes heartbeats.
@@ -216,16 +266,26 @@ package struct Catalog: Sendable {
     /// `provenUntil` and `time`.
     func silentOwner(of partition: Int, provenUntil: UInt64, at time: UInt64) -> UInt64? {
         guard let last = chains[partition]?.last?.startPositions.keys.max() else { return nil }
-        let end = generationEndTimes[last]
-        if let heartbeat = heartbeats[last.node], heartbeat.isFinal, heartbeat.generation >= last.time,
-            end ?? heartbeat.time >= heartbeat.time - min(heartbeat.time, Timeline.silenceMax)
-        {
+        guard !endsWithGracefulStop(last) else { return nil }
+        let deadline: UInt64
+        if let end = generationEndTimes[last] {
+            // The node has released the partition, so the next owner should have continued at once.
+            let releasedAt = hasHeartbeats(last) ? provenUntil : end
+            deadline = releasedAt &+ Timeline.handoverMax
+        } else if hasHeartbeats(last) {
+            deadline = provenUntil &+ Timeline.silenceMax
+        } else {
+            // Without heartbeats, an idle node is silent too.
             return nil
         }
-        guard let end else {
-            return hasHeartbeats(last) && provenUntil &+ Timeline.silenceMax < time ? last.node : nil
-        }
-        // The node has released the partition, so the next owner should have continued at once.
-        return (hasHeartbeats(last) ? provenUntil : end) &+ Timeline.handoverMax < time ? last.node : nil
+        return deadline < time ? last.node : nil
+    }
+
+    /// Whether a generation's node shipped everything and stopped, during that generation or just after it.
+    private func endsWithGracefulStop(_ name: Generation.Name) -> Bool {
+        guard let heartbeat = heartbeats[name.node], heartbeat.isFinal, heartbeat.generation >= name.time
+        else { return false }
+        guard let end = generationEndTimes[name] else { return true }
+        return heartbeat.time <= end + Timeline.silenceMax
     }
 }

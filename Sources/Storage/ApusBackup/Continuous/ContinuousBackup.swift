@@ -26,19 +26,26 @@ package final class ContinuousBackup: Sendable {
 
     /// Returns the current access tokens and cluster settings, which are backed up along with the partitions,
     /// and the version of the partition map that contains them.
-    package typealias Metadata = @Sendable () -> (AccessTable?, ClusterRequest.Settings?, mapVersion: UInt64?)
+    package typealias Metadata =
+        @Sendable () -> (tokens: AccessTable?, settings: ClusterRequest.Settings?, mapVersion: UInt64?)
     /// The clock that timestamps the records, which never jumps, and the system clock.
     package typealias Reading = (now: UInt64, system: UInt64)
+    /// A request for new base backups of `partitions` that do not reuse the damaged `files`.
     typealias Repair = (partitions: Set<Int>, files: Set<String>)
+
+    private struct Counts {
+        var uploads: Int = 0
+        var bytes: Int = 0
+        var failures: Int = 0
+        var gaps: Int = 0
+    }
 
     private struct State {
         var task: Task<Void, Never>?
         /// The shipper's pause between two rounds, which a flush cancels.
         var pause: Task<Void, Never>?
         var metadata: Metadata = { (nil, nil, nil) }
-        /// The start of the last flush, and of the last round that ended with a heartbeat.
-        var flushedAt: ContinuousClock.Instant?
-        var heartbeatAt: ContinuousClock.Instant?
+        var progress: ShippingProgress = .init()
         var isFinishing: Bool = false
         /// Whether `finish` has shipped all changes.
         var isFinished: Bool = false
@@ -47,12 +54,10 @@ package final class ContinuousBackup: Sendable {
         var repair: Repair?
         /// The instant at which each problem was last seen, by its summary.
         var problems: [String: ContinuousClock.Instant] = [:]
-        /// The instant before which all changes can be restored, or nil until every partition has a base
-        /// backup.
-        var completeAt: ContinuousClock.Instant?
-        var shippedPartitions: [Int: RecordTap.Ownership]?
-        var tokens: (table: AccessTable?, encoded: Data?)
-        var counts: (uploads: Int, bytes: Int, failures: Int, gaps: Int) = (0, 0, 0, 0)
+        /// A cached encoding of `progress.tokens`.
+        var encodedTokens: Data?
+        var counts: Counts = .init()
+        /// The instant at which each problem may be logged again, by its summary.
         var nextReports: [String: ContinuousClock.Instant] = [:]
     }
 
@@ -78,7 +83,7 @@ package final class ContinuousBackup: Sendable {
     let startedAt: UInt64
     private let logger: Logger
     private let createdAt: ContinuousClock.Instant = .now
-    private let state: Mutex<State> = Mutex(State(tokens: (nil, nil)))
+    private let state: Mutex<State> = Mutex(State())
 
     /// Creates a continuous backup. Call `start` to begin uploading.
     /// - Parameters:
@@ -115,32 +120,41 @@ package final class ContinuousBackup: Sendable {
     /// - Returns: False if changes were still missing after `limit`, or when the task was cancelled.
     @discardableResult
     package func flush(within limit: Duration) async -> Bool {
-        let start = ContinuousClock.now
-        let served = tap.servedPartitions
-        let tokens = state.withLock { $0.metadata }().0
-        guard state.withLock({ $0.task != nil }) else { return served.isEmpty }
-        state.withLock { state in
-            state.flushedAt = start
-            return state.pause
-        }?.cancel()
+        let metadata = state.withLock { $0.metadata }
+        let flush = ShippingProgress.Flush(
+            start: .now, partitions: tap.servedPartitions, tokens: metadata().tokens)
+        let isRunning = state.withLock { $0.task != nil }
+        guard isRunning else { return flush.partitions.isEmpty }
+        wakeShipper(for: flush)
+
+        let deadline = flush.start + limit
         while true {
-            let (isShipped, isStated) = state.withLock {
-                (
-                    $0.shippedPartitions == served && $0.tokens.table == tokens
-                        || $0.completeAt ?? start > start,
-                    $0.heartbeatAt ?? start > start
-                )
+            let progress = state.withLock { $0.progress }
+            let isShipped = progress.covers(flush)
+            if isShipped, progress.hasHeartbeat(after: flush.start) { return true }
+            guard .now < deadline else { return isShipped }
+            do {
+                try await Task.sleep(for: .milliseconds(5))
+            } catch {
+                return isShipped
             }
-            guard !(isShipped && isStated), .now < start + limit,
-                (try? await Task.sleep(for: .milliseconds(5))) != nil
-            else { return isShipped }
         }
+    }
+
+    /// Makes the shipper start its next round without a pause.
+    private func wakeShipper(for flush: ShippingProgress.Flush) {
+        let pause = state.withLock { state in
+            state.progress.flushedAt = flush.start
+            return state.pause
+        }
+        pause?.cancel()
     }
 
     /// Ships the last records and stops. Call it after the last commit, while the store is still open. It
     /// blocks the calling thread, like closing the store. Only the first call has an effect.
     package func finish(within limit: Duration) {
-        guard state.withLock({ !exchange(&$0.isFinishing, with: true) }) else { return }
+        let wasFinishing = state.withLock { exchange(&$0.isFinishing, with: true) }
+        guard !wasFinishing else { return }
         let done = DispatchSemaphore(value: 0)
         Task(executorPreference: BlockingExecutor()) { [self] in
             let isFinished = await flush(within: limit)
@@ -168,9 +182,12 @@ package final class ContinuousBackup: Sendable {
             state.metadata = { (nil, nil, nil) }
             return [state.task.take(), state.pause]
         }
-        for task in tasks { task?.cancel() }
+        for task in tasks {
+            task?.cancel()
+        }
     }
 
+    /// Runs the shipper, the auditor and the lag check until the task is cancelled.
     private func run() async {
         await withDiscardingTaskGroup { tasks in
             tasks.addTask { await self.audit() }
@@ -178,24 +195,35 @@ package final class ContinuousBackup: Sendable {
             var shipper = Shipper(self)
             while !Task.isCancelled {
                 let start = ContinuousClock.now
-                let next = ContinuousClock.now + settings.uploadInterval
-                do { if try await shipper.performRound(&tasks) { continue } } catch {
+                do {
+                    let hasMoreRecords = try await shipper.performRound(&tasks)
+                    if hasMoreRecords { continue }
+                } catch {
                     report("the continuous backup is delayed", error)
                 }
-                let pause = Task { _ = try? await Task.sleep(until: next) }
-                state.withLock { state in
-                    state.pause = pause
-                    if state.flushedAt ?? start > start { pause.cancel() }
-                }
-                await pause.value
+                await pause(afterRoundStartedAt: start)
             }
         }
     }
 
+    /// Waits until the next round is due, or until a flush starts.
+    private func pause(afterRoundStartedAt start: ContinuousClock.Instant) async {
+        let nextRound = start + settings.uploadInterval
+        let pause = Task { _ = try? await Task.sleep(until: nextRound) }
+        state.withLock { state in
+            state.pause = pause
+            // A flush that started during the round could not cancel this pause.
+            if let flushedAt = state.progress.flushedAt, flushedAt > start { pause.cancel() }
+        }
+        await pause.value
+    }
+
     private func audit() async {
         var auditor = Auditor(self)
-        while (try? await Task.sleep(for: settings.uploadInterval * 20)) != nil {
-            do { try await auditor.run() } catch {
+        await Task.repeating(every: settings.uploadInterval * 20) {
+            do {
+                try await auditor.run()
+            } catch {
                 alert("cannot read the continuous backup back", "\(error)")
             }
         }
@@ -203,31 +231,35 @@ package final class ContinuousBackup: Sendable {
 
     /// Reports stuck uploads. It has its own task, because the other tasks may be waiting for the store.
     private func watchLag() async {
-        while (try? await Task.sleep(for: .seconds(5))) != nil {
-            guard case let lag = ContinuousClock.now - state.withLock({ $0.completeAt ?? createdAt }),
-                lag > .seconds(30)
-            else { continue }
+        await Task.repeating(every: .seconds(5)) {
+            let lag = currentLag
+            guard lag > .seconds(30) else { return }
             alert(
                 "the continuous backup is behind",
                 "\(timeline.store.location) lacks the last \(lag.components.seconds) s of changes")
         }
     }
 
+    /// Reads the cluster's identity, access tokens and settings for the next generation. If the tokens have
+    /// changed, the backup counts as incomplete until the current round ends.
     func manifest() -> (BackupManifest, mapVersion: UInt64?) {
-        let (identity, (table, replication, version)) = (store.identity, state.withLock { $0.metadata }())
+        let identity = store.identity
+        let readMetadata = state.withLock { $0.metadata }
+        let metadata = readMetadata()
         let tokens = state.withLock { state in
-            if state.tokens.table != table {
-                state.tokens = (table, table.map { Data($0.encoded()) })
-                state.shippedPartitions = nil
+            if state.progress.tokens != metadata.tokens {
+                state.progress.tokens = metadata.tokens
+                state.progress.partitions = nil
+                state.encodedTokens = metadata.tokens.map { Data($0.encoded()) }
             }
-            return state.tokens.encoded
+            return state.encodedTokens
         }
         let manifest = BackupManifest(
             release: Release.version, cluster: "\(identity.cluster)",
             partitions: identity.ring.partitionCount,
             seed: "\(StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1))", parts: [],
-            accessTokens: tokens, settings: replication)
-        return (manifest, version)
+            accessTokens: tokens, settings: metadata.settings)
+        return (manifest, metadata.mapVersion)
     }
 
     // MARK: State shared by the shipper and the auditor
@@ -239,12 +271,17 @@ package final class ContinuousBackup: Sendable {
     }
 
     var isFinishing: Bool { state.withLock { $0.isFinishing } }
-    var awaitsHeartbeat: Bool { state.withLock { $0.flushedAt ?? createdAt >= $0.heartbeatAt ?? createdAt } }
+    var awaitsHeartbeat: Bool { state.withLock { $0.progress.awaitsHeartbeat } }
 
-    func didSendHeartbeat(asOf time: ContinuousClock.Instant) { state.withLock { $0.heartbeatAt = time } }
+    func didSendHeartbeat(asOf time: ContinuousClock.Instant) {
+        state.withLock { $0.progress.heartbeatAt = time }
+    }
+
+    /// Returns the sizes of the segments that were uploaded since the previous call.
     func takeUploadedSegments() -> [Segment.Name: Int] {
         state.withLock { exchange(&$0.uploadedSegments, with: [:]) }
     }
+
     func takeRepair() -> Repair? { state.withLock { $0.repair.take() } }
 
     /// Requests a new generation, and new base backups of the partitions that do not use these files.
@@ -254,9 +291,17 @@ package final class ContinuousBackup: Sendable {
 
     // MARK: Monitoring
 
+    /// The time since the backup last had all changes, or since its creation if it never had.
+    private var currentLag: Duration {
+        let completeAt = state.withLock { $0.progress.completeAt } ?? createdAt
+        return ContinuousClock.now - completeAt
+    }
+
+    /// Records that all changes before `time` can be restored. `served` is nil if more records are waiting.
     func didShip(_ served: [Int: RecordTap.Ownership]?, asOf time: ContinuousClock.Instant) {
-        state.withLock {
-            ($0.shippedPartitions, $0.completeAt) = (served, max(time, $0.completeAt ?? createdAt))
+        state.withLock { state in
+            state.progress.partitions = served
+            state.progress.completeAt = max(time, state.progress.completeAt ?? createdAt)
         }
     }
 
@@ -280,11 +325,12 @@ package final class ContinuousBackup: Sendable {
         report(summary, OperatorFailure.ended(detail))
     }
 
+    /// Counts a failure, and logs it at most once a minute for each summary.
     func report(_ summary: String, _ error: any Error) {
         guard !Task.isCancelled else { return }
         let isDue = state.withLock { state in
             state.counts.failures += 1
-            guard state.nextReports[summary] ?? createdAt <= .now else { return false }
+            if let nextReport = state.nextReports[summary], nextReport > .now { return false }
             state.nextReports[summary] = .now + .seconds(60)
             return true
         }
@@ -293,13 +339,13 @@ package final class ContinuousBackup: Sendable {
 
     /// The time up to which all changes can be restored, in seconds since 1970.
     package var lastSuccess: Double? {
-        state.withLock { $0.completeAt }.map {
-            Date().timeIntervalSince1970 - (ContinuousClock.now - $0) / .seconds(1)
-        }
+        guard let completeAt = state.withLock({ $0.progress.completeAt }) else { return nil }
+        let age: Duration = .now - completeAt
+        return Date().timeIntervalSince1970 - age / .seconds(1)
     }
 
     package func metrics() -> [NodeMetric] {
-        let (completeAt, counts) = state.withLock { ($0.completeAt ?? createdAt, $0.counts) }
+        let counts = state.withLock { $0.counts }
         let problems = state.withLock { $0.problems.values.count { .now - $0 < .seconds(120) } }
         return [
             NodeMetric(
@@ -309,7 +355,7 @@ package final class ContinuousBackup: Sendable {
             NodeMetric(
                 "apus_backup_lag_seconds", .gauge,
                 "Time since the continuous backup last had all of this node's changes.",
-                (ContinuousClock.now - completeAt) / .seconds(1)),
+                currentLag / .seconds(1)),
             NodeMetric(
                 "apus_backup_uploads_total", .counter,
                 "Uploads of the continuous backup, without base backups and heartbeats.",

@@ -55,6 +55,7 @@ package struct Generation: Codable, Sendable {
 
         var mark: ShippingMark { ShippingMark(position: position, completeAt: completeAt) }
 
+        /// Skips the records through `position`. Extends the current gap if no base backup has ended it yet.
         mutating func beginGap(resumingAfter position: LogPosition, isFork: Bool) {
             let open = base == nil ? gap : nil
             gap = Gap(
@@ -76,10 +77,17 @@ package struct Generation: Codable, Sendable {
         /// The system clock. All other times in a backup come from the clock of the records.
         var systemTime: UInt64
 
+        /// Returns how far the system clock was ahead of `recordTime`, or 0 if that is within the tolerance.
+        func significantOffset(from recordTime: UInt64) -> Int64 {
+            let offset = Int64(systemTime) - Int64(recordTime)
+            return offset.magnitude > Self.toleranceMicros ? offset : 0
+        }
+
         /// Returns what remains of an offset between the two clocks, which `SteadyClock` reduces by 1% of the
         /// elapsed time.
         static func offset(_ offset: Int64, after elapsed: Int64) -> Int64 {
-            offset.signum() * max(0, abs(offset) - max(0, elapsed) / 100)
+            let correction = max(0, elapsed) / 100
+            return offset.signum() * max(0, abs(offset) - correction)
         }
     }
 
@@ -96,17 +104,25 @@ package struct Generation: Codable, Sendable {
     /// The version of the partition map from which the access tokens were read.
     var mapVersion: UInt64?
 
-    var hasHeartbeats: Bool { version ?? 0 >= FormatVersion.v5.rawValue }
+    var hasHeartbeats: Bool {
+        guard let version else { return false }
+        return version >= FormatVersion.v5.rawValue
+    }
+
     package var files: [String] { entries.values.flatMap { $0.base?.part?.files ?? [] } }
 
     /// Decodes a generation file. Returns nil if the file is damaged.
     package static func decode(_ bytes: [UInt8]) -> Generation? {
-        guard let found = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
-            found.manifest.origin != nil, found.clock?.systemTime ?? 0 < Timeline.timeMax,
-            found.entries.allSatisfy({
-                0..<found.manifest.partitions ~= $0 && $1.base?.part?.isValid != false
-            })
-        else { return nil }
-        return found
+        guard let found = try? JSONDecoder().decode(Self.self, from: Data(bytes)) else { return nil }
+        return found.isValid ? found : nil
+    }
+
+    private var isValid: Bool {
+        guard manifest.origin != nil else { return false }
+        if let clock, clock.systemTime >= Timeline.timeMax { return false }
+        return entries.allSatisfy { partition, entry in
+            let hasValidPart = entry.base?.part?.isValid ?? true
+            return hasValidPart && (0..<manifest.partitions).contains(partition)
+        }
     }
 }

@@ -38,23 +38,28 @@ package final class RecordTap: Sendable {
 
     package func serve(_ partition: PartitionID, _ epoch: Epoch) {
         let index = Int(partition.rawValue)
-        state.withLock { if $0.ownerships[index]?.epoch == epoch { $0.ownerships[index]?.isServing = true } }
+        state.withLock { state in
+            guard state.ownerships[index]?.epoch == epoch else { return }
+            state.ownerships[index]?.isServing = true
+        }
     }
 
+    /// Drops a partition and its records, unless a later epoch has already begun.
     package func endOwnership(_ partition: PartitionID, _ epoch: Epoch) {
         let index = Int(partition.rawValue)
-        if ownership(of: index)?.epoch ?? epoch <= epoch { replace(index, with: nil) }
+        if let current = ownership(of: index), current.epoch > epoch { return }
+        replace(index, with: nil)
     }
 
     package func commit(_ partition: PartitionID, through position: LogPosition) {
         let index = Int(partition.rawValue)
-        state.withLock {
-            if $0.ownerships[index]?.commitPosition ?? position < position {
-                $0.ownerships[index]?.commitPosition = position
-            }
+        state.withLock { state in
+            guard let current = state.ownerships[index], current.commitPosition < position else { return }
+            state.ownerships[index]?.commitPosition = position
         }
     }
 
+    /// Buffers the records that belong to their partitions' current epochs, unless the buffer is full.
     package func append(_ records: [SealedRecord]) {
         state.withLock { state in
             guard state.bytes < bytesMax else { return }
@@ -69,8 +74,9 @@ package final class RecordTap: Sendable {
     /// The ownership state of each partition that the node is serving, by partition number.
     var servedPartitions: [Int: Ownership] {
         var served: [Int: Ownership] = [:]
-        for case (let index, let own?) in state.withLock({ $0.ownerships }).enumerated() where own.isServing {
-            served[index] = own
+        let ownerships = state.withLock { $0.ownerships }
+        for (index, ownership) in ownerships.enumerated() where ownership?.isServing == true {
+            served[index] = ownership
         }
         return served
     }
@@ -84,15 +90,16 @@ package final class RecordTap: Sendable {
             let all = state.records[partition]
             let start = all.firstIndex { $0.position.rawValue > position } ?? all.count
             var next = start
-            while next < all.count, all[next].position <= end,
-                all[next].position.rawValue - position == next - start + 1
-            {
+            while next < all.count, all[next].position <= end {
+                let expected = position + UInt64(next - start + 1)
+                guard all[next].position.rawValue == expected else { break }
                 next += 1
             }
             state.records[partition] = Array(all[next...])
             return (all, start..<next)
         }
         release(all[..<range.upperBound])
+        // Avoid a copy in the usual case that all records are taken.
         return range == all.indices ? all : Array(all[range])
     }
 

@@ -24,7 +24,7 @@ package struct Segment: Sendable {
     var batches: [[SealedRecord]] = []
 
     package func encoded() -> [UInt8] {
-        let size = batches.reduce(0) { $1.reduce($0) { $0 + $1.bytes.count } }
+        let size = batches.joined().reduce(0) { $0 + $1.bytes.count }
         var writer = ByteWriter(version: Self.version, capacity: size + 32 * (logEnds.count + 1))
         writer.varint(completeAt)
         writer.varint(logEnds.count)
@@ -34,10 +34,14 @@ package struct Segment: Sendable {
             writer.fixed(end.hash)
         }
         writer.varint(batches.count)
-        for run in batches { writer.varint(run.count) }
+        for run in batches {
+            writer.varint(run.count)
+        }
         // The checksum covers only the header, because each record has its own checksum.
         writer.fixed(XXH64.hash(writer.bytes))
-        for run in batches { for record in run { writer.raw(record.bytes) } }
+        for record in batches.joined() {
+            writer.raw(record.bytes)
+        }
         return writer.bytes
     }
 
@@ -49,7 +53,9 @@ package struct Segment: Sendable {
             segment.logEnds[partition] = (try reader.varint(), try reader.fixed())
         }
         var counts: [UInt64] = []
-        for _ in 0..<(try reader.count("runs", limit: bytes.count)) { counts.append(try reader.varint()) }
+        for _ in 0..<(try reader.count("runs", limit: bytes.count)) {
+            counts.append(try reader.varint())
+        }
         let checksum = XXH64.hash(Array(bytes[..<reader.offset]))
         guard try reader.fixed(UInt64.self) == checksum else { throw .checksum(what: "backup segment") }
         for count in counts where count > 0 {

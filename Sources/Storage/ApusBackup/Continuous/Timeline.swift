@@ -38,10 +38,9 @@ package struct Timeline: Sendable {
         let names = files.keys.compactMap { $0.wholeMatch(of: /([0-9a-f-]+\.[0-9a-f]+)(?:\.json)?/)?.1 }
         var found: [Timeline] = []
         for timeline in Set(names).sorted().map({ Self(store: store, name: String($0)) }) {
-            if files[timeline.name + ".json"] == nil,
-                try await store.list(timeline.directory + "/generations").isEmpty
-            {
-                continue
+            if files[timeline.name + ".json"] == nil {
+                let generations = try await store.list(timeline.directory + "/generations")
+                if generations.isEmpty { continue }
             }
             found.append(timeline)
         }
@@ -52,7 +51,9 @@ package struct Timeline: Sendable {
     package static func formattedTime(_ time: UInt64) -> String {
         let second = Date(timeIntervalSince1970: Double(time / 1_000_000)).formatted(.iso8601).dropLast()
         let fraction = time % 1_000_000
-        return fraction == 0 ? "\(second)Z" : "\(second).\(String(1_000_000 + fraction).dropFirst())Z"
+        guard fraction > 0 else { return "\(second)Z" }
+        let sixDigits = String(1_000_000 + fraction).dropFirst()
+        return "\(second).\(sixDigits)Z"
     }
 
     func file(_ name: Generation.Name) -> String { "\(directory)/generations/\(name).json" }
@@ -75,7 +76,7 @@ package struct Timeline: Sendable {
     func marker() async throws -> Marker? {
         struct Head: Decodable { var format: Int }
         let data = Data(try await readUnlessDamaged(markerFile) ?? [])
-        guard (try? JSONDecoder().decode(Head.self, from: data))?.format ?? 1 == 1 else {
+        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format != 1 {
             throw OperatorFailure.ended("\(store.path(markerFile)) was created by a newer release")
         }
         return try? JSONDecoder().decode(Marker.self, from: data)
@@ -101,13 +102,13 @@ package struct Timeline: Sendable {
     func segmentFiles(of generation: Generation.Name) async throws -> [(name: Segment.Name, file: StoredFile)]
     {
         try await numberedFiles(in: logDirectory(generation), count: 3, suffix: ".log").map { numbers, file in
-            (
-                Segment.Name(
-                    generation: generation, sequence: numbers[0], start: numbers[1], end: numbers[2]), file
-            )
+            let name = Segment.Name(
+                generation: generation, sequence: numbers[0], start: numbers[1], end: numbers[2])
+            return (name, file)
         }
     }
 
+    /// Lists the files whose names are `count` hyphenated numbers and `suffix`, in numerical order.
     private func numberedFiles(
         in directory: String, count: Int, suffix: String
     ) async throws -> [(numbers: [UInt64], file: StoredFile)] {
@@ -122,11 +123,16 @@ package struct Timeline: Sendable {
 
     /// Reads the intact heartbeats, by node.
     func heartbeats() async throws -> [UInt64: Heartbeat] {
-        let nodes = try await numberedFiles(in: directory + "/nodes", count: 1, suffix: ".json")
-        let found = try await nodes.map { $0.numbers[0] }.mapConcurrently(width: 16) { node in
-            try await readUnlessDamaged(heartbeatFile(of: node)).flatMap(Heartbeat.decode).map { (node, $0) }
+        let files = try await numberedFiles(in: directory + "/nodes", count: 1, suffix: ".json")
+        let nodes = files.map { $0.numbers[0] }
+        let contents = try await nodes.mapConcurrently(width: 16) { node in
+            try await readUnlessDamaged(heartbeatFile(of: node))
         }
-        return Dictionary(found.compactMap { $0 }) { $1 }
+        var heartbeats: [UInt64: Heartbeat] = [:]
+        for (node, bytes) in zip(nodes, contents) {
+            heartbeats[node] = bytes.flatMap(Heartbeat.decode)
+        }
+        return heartbeats
     }
 
     /// Reads a segment. Returns nil if it is missing or damaged.
@@ -163,14 +169,18 @@ package struct Timeline: Sendable {
             depths[name.node, default: 0] += 1
             // Read each node's last two generations even if all partitions have been found. The newest
             // generation can come from a former owner that had not noticed the failover.
-            guard found.count < partitions.count || depths[name.node, default: 0] <= 2,
-                let bytes = try await readUnlessDamaged(file(name)), let generation = Generation.decode(bytes)
-            else { continue }
+            let isRecent = depths[name.node, default: 0] <= 2
+            guard isRecent || found.count < partitions.count else { continue }
+            let bytes = try await readUnlessDamaged(file(name))
+            guard let generation = bytes.flatMap(Generation.decode) else { continue }
             let newer = generation.entries.filter { partition, entry in
-                partitions.contains(partition) && found[partition].map { $0.epoch < entry.epoch } ?? true
+                guard let known = found[partition] else { return partitions.contains(partition) }
+                return known.epoch < entry.epoch
             }
+            guard !newer.isEmpty else { continue }
+            // The generation's last segment and heartbeat show how far its entries advanced.
             var last = Segment()
-            if !newer.isEmpty, let segment = try await segments(of: name).last {
+            if let segment = try await segments(of: name).last {
                 last = try await self.segment(segment) ?? last
                 time = max(time, segment.end)
             }

@@ -26,9 +26,13 @@ struct PackPlan {
     ) {
         let wanted = Set(pages)
         var reusable: [PageDigest: PageIndex.Page] = [:]
-        for page in previous.pages where wanted.contains(page.digest) { reusable[page.digest] = page }
+        for page in previous.pages where wanted.contains(page.digest) {
+            reusable[page.digest] = page
+        }
         var used = [Int](repeating: 0, count: previous.packSizes.count)
-        for page in reusable.values { used[page.pack] += 1 }
+        for page in reusable.values {
+            used[page.pack] += 1
+        }
 
         let candidates = used.indices.filter { 2 * used[$0] >= previous.packSizes[$0] && isIntact($0) }
         var small = candidates.filter { 2 * previous.packSizes[$0] < packPagesMax }
@@ -57,8 +61,9 @@ struct PackPlan {
         index.packSizes = keptPacks.map { previous.packSizes[$0] } + newPacks.map(\.count)
     }
 
+    /// Adds a page to the last new pack, or to another pack if that one is full.
     private mutating func append(_ number: Int, _ digest: PageDigest, packPagesMax: Int) -> PageIndex.Page {
-        if newPacks.last?.count ?? packPagesMax == packPagesMax { newPacks.append([]) }
+        if newPacks.isEmpty || newPacks.last?.count == packPagesMax { newPacks.append([]) }
         let pack = newPacks.count - 1
         newPacks[pack].append(number)
         return PageIndex.Page(digest: digest, pack: keptPacks.count + pack, slot: newPacks[pack].count - 1)

@@ -13,11 +13,10 @@ package struct PageDigest: Hashable, Sendable {
     }
 
     init(of bytes: UnsafeRawBufferPointer) {
-        (high, low) = Self.hash(bytes).withUnsafeBytes {
-            (
-                $0.loadUnaligned(as: UInt64.self).bigEndian,
-                $0.loadUnaligned(fromByteOffset: 8, as: UInt64.self).bigEndian
-            )
+        self = Self.hash(bytes).withUnsafeBytes { digest in
+            PageDigest(
+                high: digest.loadUnaligned(as: UInt64.self).bigEndian,
+                low: digest.loadUnaligned(fromByteOffset: 8, as: UInt64.self).bigEndian)
         }
     }
 
@@ -55,7 +54,9 @@ package struct PageIndex: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(version: Self.version, capacity: 20 * pages.count)
         writer.varint(packSizes.count)
-        for size in packSizes { writer.varint(size) }
+        for size in packSizes {
+            writer.varint(size)
+        }
         writer.varint(pages.count)
         for page in pages {
             writer.fixed(page.digest.high)

@@ -113,7 +113,11 @@ package struct PartitionArchive: Sendable {
             throw corruptionError(part.mainFile, "its checksum does not match")
         }
         let index: PageIndex
-        do { index = try PageIndex.decode(bytes) } catch { throw corruptionError(part.mainFile, "\(error)") }
+        do {
+            index = try PageIndex.decode(bytes)
+        } catch {
+            throw corruptionError(part.mainFile, "\(error)")
+        }
         guard index.packSizes.count == part.packs?.count,
             index.pages.count * PageIndex.pageBytes == part.bytes
         else { throw corruptionError(part.mainFile, "it does not match the backup's manifest") }

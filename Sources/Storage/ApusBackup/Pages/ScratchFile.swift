@@ -35,7 +35,9 @@ package final class ScratchFile: Sendable {
     }
 
     package func write(_ bytes: [UInt8], at offset: Int) throws(OperatorFailure) {
-        do { try StoreFile.writeAll(descriptor, bytes, at: offset, path: path) } catch {
+        do {
+            try StoreFile.writeAll(descriptor, bytes, at: offset, path: path)
+        } catch {
             throw .ended("\(error)")
         }
     }

@@ -38,19 +38,28 @@ package struct AccessSource: Sendable {
             sources.allSatisfy { $0.table == one.table || one.isNewer(than: $0) }
         }
         let grants = sources.flatMap(\.table.grants)
-        var table = newest?.table ?? AccessTable()
-        for grant in grants.sorted(by: { $0.createdAt < $1.createdAt })
-        where newest == nil && (grant.scopes.isEmpty || sources.allSatisfy { $0.table[grant.digest] != nil })
-        {
-            table.add(grant)
+        let table = newest?.table ?? commonTokens(of: sources)
+        var finding =
+            "no source is clearly the newest, so only the access tokens that all sources have are kept"
+        if let newest {
+            finding = "access tokens are taken from the newest source, \(newest.name)"
         }
-        let omitted = Set(grants.filter { table[$0.digest] == nil }.map { $0.name.isEmpty ? $0.id : $0.name })
-        let choice =
-            newest.map { "access tokens are taken from the newest source, \($0.name)" }
-            ?? "no source is clearly the newest, so only the access tokens that all sources have are kept"
-        return (
-            table,
-            [choice + (omitted.isEmpty ? "" : "; omitted: " + omitted.sorted().joined(separator: ", "))]
-        )
+        let omitted = grants.filter { table[$0.digest] == nil }
+        if !omitted.isEmpty {
+            let names = Set(omitted.map { $0.name.isEmpty ? $0.id : $0.name })
+            finding += "; omitted: " + names.sorted().joined(separator: ", ")
+        }
+        return (table, [finding])
+    }
+
+    /// Returns the tokens that all sources have, and the revocations that any source has.
+    private static func commonTokens(of sources: [AccessSource]) -> AccessTable {
+        var table = AccessTable()
+        for grant in sources.flatMap(\.table.grants).sorted(by: { $0.createdAt < $1.createdAt }) {
+            let isRevocation = grant.scopes.isEmpty
+            let isInAllSources = sources.allSatisfy { $0.table[grant.digest] != nil }
+            if isRevocation || isInAllSources { table.add(grant) }
+        }
+        return table
     }
 }

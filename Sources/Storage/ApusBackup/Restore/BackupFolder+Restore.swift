@@ -11,9 +11,11 @@ extension BackupFolder {
     /// Returns the continuous backups, oldest first. If `cluster` is given, only backups whose names start
     /// with it are included.
     package func catalogs(of cluster: String? = nil) async throws -> [Catalog] {
-        try await Timeline.all(in: store).filter { $0.name.hasPrefix(cluster?.lowercased() ?? "") }
-            .mapConcurrently { try await Catalog($0) }.filter { $0.earliestTime < .max }
-            .sorted { $0.startedAt < $1.startedAt }
+        let prefix = cluster?.lowercased() ?? ""
+        let timelines = try await Timeline.all(in: store).filter { $0.name.hasPrefix(prefix) }
+        let catalogs = try await timelines.mapConcurrently { try await Catalog($0) }
+        // A timeline whose earliest time is `.max` is being deleted.
+        return catalogs.filter { $0.earliestTime < .max }.sorted { $0.startedAt < $1.startedAt }
     }
 
     /// Throws if the backups of several clusters match. Choosing the newest would be unsafe: after a data
@@ -45,7 +47,7 @@ extension BackupFolder {
         if let wall { try Self.requirePast(wall, catalogs) }
         guard !catalogs.isEmpty else {
             var point = try await restorePoint(named: backupName(at: text, of: cluster))
-            if let wall, RestorePoint.parseTime(point.name) ?? 0 > wall {
+            if let wall, point.isNamed(after: wall) {
                 point.report.warnings.append(
                     "the backup is after \(Timeline.formattedTime(wall)); add seconds to --at to exclude it"
                 )
@@ -54,18 +56,31 @@ extension BackupFolder {
         }
         if let text, wall == nil { throw Self.invalidTimeError(text) }
         let second = wall.map { String(Timeline.formattedTime($0).prefix(19)) }
-        var snapshot = try? await restorePoint(named: backupName(at: second, of: cluster))
+        let snapshot = try? await restorePoint(named: backupName(at: second, of: cluster))
         if actor != nil, text == nil {
             guard let snapshot else { throw OperatorFailure.ended("specify the time to restore with --at") }
             return snapshot
         }
+        if let point = try newestPoint(in: catalogs, or: snapshot, at: wall, for: actor) { return point }
+        // Nothing can be restored. Repeat the search for a snapshot backup to throw its error.
+        return try await restorePoint(named: backupName(at: second, of: cluster))
+    }
+
+    /// Chooses the newest continuous backup that can restore the system time `wall`, or else `snapshot`.
+    /// The result's report names the newer backups that were unusable.
+    private func newestPoint(
+        in catalogs: [Catalog], or snapshot: RestorePoint?, at wall: UInt64?, for actor: ActorAddress?
+    ) throws -> RestorePoint? {
         var skipped = RestoreReport()
         for (index, catalog) in catalogs.enumerated().reversed() {
+            let isOldest = index == 0
+            let hasFallback = !isOldest || snapshot != nil
             var report = skipped
-            let time = wall.map { catalog.recordTime(at: $0, &report) } ?? .max
-            guard catalog.startedAt <= time || index == 0 else { continue }
-            if let snapshot, snapshot.manifest.unavailable == nil,
-                RestorePoint.parseTime(snapshot.name) ?? 0 > catalog.lastUpload
+            let requestedTime = wall.map { catalog.recordTime(at: $0, &report) }
+            let time = requestedTime ?? .max
+            guard catalog.startedAt <= time || isOldest else { continue }
+            // Prefer a complete snapshot backup that is newer than the whole timeline.
+            if let snapshot, snapshot.manifest.unavailable == nil, snapshot.isNamed(after: catalog.lastUpload)
             {
                 break
             }
@@ -74,7 +89,7 @@ extension BackupFolder {
             }
             var periods = catalog.restorablePeriods(of: partition.map { [Int($0.rawValue)] })
             // Without an older backup, the best result omits the partitions that have no base backup.
-            if periods.isEmpty, index == 0, snapshot == nil, !catalog.generations.isEmpty {
+            if periods.isEmpty, !hasFallback, !catalog.generations.isEmpty {
                 periods = catalog.restorablePeriods(
                     of: catalog.partitions.filter { catalog.chain(of: $0, at: .max) != nil })
             }
@@ -82,9 +97,10 @@ extension BackupFolder {
                 let start = periods.first.map { "starts at \(Timeline.formattedTime($0.lowerBound))" }
                 let problem =
                     "the continuous backup \(catalog.timeline.name) \(start ?? "lacks some base backups")"
-                guard index > 0 || snapshot != nil else { throw OperatorFailure.ended(problem) }
+                guard hasFallback else { throw OperatorFailure.ended(problem) }
                 let text = problem + "; using an older backup"
-                if start != nil, index == 0 {
+                // A time before the first continuous backup is expected to need a snapshot backup.
+                if start != nil, isOldest {
                     skipped.warnings.append(text)
                 } else {
                     skipped.shortfalls.append(text)
@@ -92,18 +108,18 @@ extension BackupFolder {
                 continue
             }
             try Self.requireNoConcurrentBackup(of: catalog, among: catalogs[..<index], at: time)
-            let end = try Self.end(
-                of: period, among: periods, in: catalog, for: wall.map { _ in time }, &report)
+            let end = try Self.end(of: period, among: periods, in: catalog, for: requestedTime, &report)
             guard let manifest = catalog.metadata(at: end)?.manifest else { continue }
             return RestorePoint(
                 folder: self, name: Timeline.formattedTime(end), manifest: manifest,
                 continuousBackup: (catalog, end), report: report)
         }
-        snapshot?.report = skipped
-        if let snapshot { return snapshot }
-        return try await restorePoint(named: backupName(at: second, of: cluster))
+        var fallback = snapshot
+        fallback?.report = skipped
+        return fallback
     }
 
+    /// Throws if `time` is later than both this machine's clock and the newest upload.
     private static func requirePast(_ time: UInt64, _ catalogs: [Catalog]) throws(OperatorFailure) {
         let present = catalogs.map(\.lastUpload).reduce(UInt64(Date().timeIntervalSince1970 * 1e6), max)
         guard time > present + Timeline.silenceMax else { return }
@@ -119,8 +135,9 @@ extension BackupFolder {
         of period: ClosedRange<UInt64>, among periods: [ClosedRange<UInt64>], in catalog: Catalog,
         for time: UInt64?, _ report: inout RestoreReport
     ) throws -> UInt64 {
-        let end = min(time ?? .max, catalog.end(of: period))
-        if time ?? .max > period.upperBound {
+        let target = time ?? .max
+        let end = min(target, catalog.end(of: period))
+        if target > period.upperBound {
             let next = periods.first { $0.lowerBound > period.upperBound }
             let gap =
                 "the continuous backup has a gap after \(Timeline.formattedTime(period.upperBound))"
@@ -131,7 +148,11 @@ extension BackupFolder {
             // Without heartbeats, the backup of an idle cluster also ends early.
             let text = "the backup has no uploads after \(Timeline.formattedTime(end))"
             let isProof = catalog.generations.last?.contents.hasHeartbeats == true
-            if isProof { report.shortfalls.append(text) } else { report.warnings.append(text) }
+            if isProof {
+                report.shortfalls.append(text)
+            } else {
+                report.warnings.append(text)
+            }
         }
         return end
     }
@@ -143,8 +164,10 @@ extension BackupFolder {
         of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
     ) throws {
         let day: UInt64 = 86_400_000_000
-        for other in older
-        where other.lastUpload > catalog.startedAt && other.lastUpload + day > min(time, catalog.lastUpload) {
+        for other in older {
+            let overlaps = other.lastUpload > catalog.startedAt
+            let isRecent = other.lastUpload + day > min(time, catalog.lastUpload)
+            guard overlaps, isRecent else { continue }
             throw OperatorFailure.ended(
                 """
                 the continuous backups \(other.timeline.name) and \(catalog.timeline.name) overlap; see \

@@ -9,13 +9,29 @@ struct CompletenessReview {
     let segments: [Segment.Name]
     let cut: ConsistentCut
 
+    /// Returns the findings of the restore.
     /// - Parameters:
     ///   - partitions: The partitions that were requested.
     ///   - damaged: The segments that could not be read.
     ///   - damagedParts: The files of base backups that could not be read.
     func report(on partitions: [Int], damaged: [Segment.Name], damagedParts: [String]) -> RestoreReport {
+        let timeline = catalog.timeline
+        var report = reportOnRecords(of: partitions, damaged: damaged)
+        addLostGenerations(to: &report)
+        let unreadable = damagedParts + damaged.map { timeline.file($0) } + missingHeartbeats(of: partitions)
+        report.damagedFiles += unreadable.map(timeline.store.path)
+        if let start = startOfSecondWriter {
+            report.shortfalls.append(
+                "since \(Timeline.formattedTime(start)), two copies of a data directory have uploaded")
+            report.completeUntil = report.completeUntil.map { min($0, start - 1) }
+        }
+        report.warnings += warnings(about: partitions)
+        return report
+    }
+
+    /// Reports the partitions that may lack data, with one shortfall for each cause.
+    private func reportOnRecords(of partitions: [Int], damaged: [Segment.Name]) -> RestoreReport {
         var report = RestoreReport()
-        var timeline = catalog.timeline
         var completeUntil = time
         var problems: [String: (partitions: [Int], since: UInt64)] = [:]
         for partition in partitions {
@@ -30,13 +46,20 @@ struct CompletenessReview {
             report.shortfalls.append(
                 "\(RestoreReport.phrase(partitions)) after \(Timeline.formattedTime(since)): \(problem)")
         }
-        if case let absent = partitions.filter({ chains[$0] == nil }), !absent.isEmpty {
+        let absent = partitions.filter { chains[$0] == nil }
+        if !absent.isEmpty {
             report.shortfalls.append(
                 "\(RestoreReport.phrase(absent)): all data is missing, because there is no intact base backup"
             )
         } else {
             report.completeUntil = completeUntil
         }
+        return report
+    }
+
+    /// Reports the generation files within retention that are missing or damaged.
+    private func addLostGenerations(to report: inout RestoreReport) {
+        let timeline = catalog.timeline
         // A later generation repeats the access tokens and settings of a lost one.
         let known = catalog.generations.last { $0.name.time <= time }?.name.time ?? 0
         for name in catalog.lostGenerations where name.time <= time && name.time >= catalog.earliestTime {
@@ -49,40 +72,40 @@ struct CompletenessReview {
                 report.completeUntil = report.completeUntil.map { min($0, name.time - 1) }
             }
         }
-        report.damagedFiles += (damagedParts + damaged.map { timeline.file($0) }).map(timeline.store.path)
-        // Without its owner's heartbeat, nothing would show that a partition's last uploads are missing too.
+    }
+
+    /// Returns the missing heartbeat files of the partitions' last owners. Without its owner's heartbeat,
+    /// nothing would show that a partition's last uploads are missing too.
+    private func missingHeartbeats(of partitions: [Int]) -> [String] {
         let owners = Set(partitions.compactMap { catalog.chains[$0]?.last?.startPositions.keys.max() })
-        for name in owners.sorted() where catalog.heartbeats[name.node] == nil && catalog.hasHeartbeats(name)
-        {
-            report.damagedFiles.append(timeline.store.path(timeline.heartbeatFile(of: name.node)))
-        }
-        if let start = startOfSecondWriter {
-            report.shortfalls.append(
-                "since \(Timeline.formattedTime(start)), two copies of a data directory have uploaded"
-            )
-            report.completeUntil = report.completeUntil.map { min($0, start - 1) }
-        }
-        report.warnings += warnings(about: partitions)
-        return report
+        return owners.sorted()
+            .filter { catalog.hasHeartbeats($0) && catalog.heartbeats[$0.node] == nil }
+            .map { catalog.timeline.heartbeatFile(of: $0.node) }
     }
 
     /// The earliest time at which a node started a generation while its previous one was still being written.
     private var startOfSecondWriter: UInt64? {
-        let beats = catalog.heartbeats.map { (Generation.Name(time: $1.generation, node: $0), $1.time) }
-        return (segments.map { ($0.generation, $0.end) } + beats).compactMap { generation, writtenAt in
-            catalog.generationEndTimes[generation].flatMap { $0 + Timeline.silenceMax < writtenAt ? $0 : nil }
-        }.filter { $0 <= time }.min()
+        var uploads = segments.map { (generation: $0.generation, time: $0.end) }
+        for (node, heartbeat) in catalog.heartbeats {
+            uploads.append((Generation.Name(time: heartbeat.generation, node: node), heartbeat.time))
+        }
+        let starts: [UInt64] = uploads.compactMap { upload in
+            guard let end = catalog.generationEndTimes[upload.generation], end <= time else { return nil }
+            return upload.time > end + Timeline.silenceMax ? end : nil
+        }
+        return starts.min()
     }
 
     /// Returns the time up to which a partition is complete, and the reason if that is too early.
     private func review(
         _ partition: Int, _ chain: Catalog.Chain, _ log: ConsistentCut.Log, damaged: [Segment.Name]
     ) -> (since: UInt64, problem: String?) {
+        // The last time before the first record that could not be accepted.
         let blockedAt = log.blockedRecords.first.map { max($0.record.time, 1) - 1 }
         let since = min(log.completeUntil(time), blockedAt ?? time)
-        let isDamaged = damaged.contains {
-            $0.start <= time && log.provenUntil < min($0.end, time)
-                && catalog.mayContinue(chain, $0.generation)
+        let isDamaged = damaged.contains { segment in
+            let coversUnprovenTime = segment.start <= time && log.provenUntil < min(segment.end, time)
+            return coversUnprovenTime && catalog.mayContinue(chain, segment.generation)
         }
         if !log.isClosed, isDamaged || log.hasMissingRecords(at: time) {
             return (
@@ -95,15 +118,12 @@ struct CompletenessReview {
         // The gap that follows an earlier chain states how far that chain is complete.
         guard chain.gap == catalog.chains[partition]?.last?.gap else { return (blockedAt ?? time, nil) }
         let node = catalog.silentOwner(of: partition, provenUntil: log.completeUntil(time), at: time)
-        return (
-            since,
-            node.map {
-                """
-                no uploads from node \($0) or a later owner; that node was down, its clock was behind, or \
-                an owner could not write to this location
-                """
-            }
-        )
+        guard let node else { return (since, nil) }
+        let problem = """
+            no uploads from node \(node) or a later owner; that node was down, its clock was behind, or \
+            an owner could not write to this location
+            """
+        return (since, problem)
     }
 
     private func warnings(about partitions: [Int]) -> [String] {
@@ -116,7 +136,8 @@ struct CompletenessReview {
                 back to \(Timeline.formattedTime(oldest))
                 """)
         }
-        if case let peers = Set(cut.conflicts.map(\.peer)), !peers.isEmpty {
+        let peers = Set(cut.conflicts.map(\.peer))
+        if !peers.isEmpty {
             warnings.append(
                 """
                 records that others depend on are missing from \(RestoreReport.phrase(Array(peers))), as \

@@ -43,6 +43,37 @@ struct ConsistentCut {
             return !isClosed && times.contains { $0 <= time || provenUntil < time }
         }
 
+        /// Extends the log with the records of `batch` that continue it, up to the restore time. They stay
+        /// blocked until `advance` accepts them.
+        /// - Returns: The size of the added records.
+        mutating func extend(with batch: RecordBatch, until restoreTime: UInt64) -> Int {
+            var addedBytes = 0
+            for entry in batch where entry.record.position.rawValue > position {
+                guard !isClosed else { break }
+                let record = entry.record
+                guard record.previousHash == hash else {
+                    // The record belongs to a diverged log, so the right record is still missing.
+                    expect(ShippingMark(position: record.position.rawValue, completeAt: 0))
+                    break
+                }
+                guard record.time <= restoreTime else {
+                    isClosed = true
+                    break
+                }
+                position = record.position.rawValue
+                hash = record.hash
+                blockedRecords.append(entry)
+                addedBytes += record.bytes.count
+            }
+            return addedBytes
+        }
+
+        /// The index of a batch in `outOfOrderBatches` that overlaps or directly follows the log.
+        var nextBatchIndex: Int? {
+            outOfOrderBatches.firstIndex { $0[0].record.position.rawValue &- 1 <= position }
+        }
+
+        /// Takes a mark as proof if the log has reached it, and otherwise keeps it for later.
         mutating func expect(_ mark: ShippingMark) {
             if mark.position <= position {
                 provenUntil = max(provenUntil, mark.completeAt)
@@ -85,31 +116,23 @@ struct ConsistentCut {
     mutating func add(_ run: RecordBatch) {
         guard let first = run.first?.record else { return }
         let partition = Int(first.partition.rawValue)
-        guard logs[partition]?.isClosed == false, var log = logs.removeValue(forKey: partition) else {
-            return
-        }
+        guard logs[partition]?.isClosed == false else { return }
+        // Take the log out of the dictionary, so that changing it does not copy its records.
+        guard var log = logs.removeValue(forKey: partition) else { return }
         let before = log.position
+        // Of a batch after the restore time, the first record suffices to close the log.
         log.outOfOrderBatches.append(first.time <= time ? run : [run[0]])
-        while let index = log.outOfOrderBatches.firstIndex(where: {
-            $0[0].record.position.rawValue &- 1 <= log.position
-        }) {
-            for entry in log.outOfOrderBatches.remove(at: index)
-            where entry.record.position.rawValue > log.position {
-                guard log.isClosed || entry.record.previousHash == log.hash else {
-                    log.expect(ShippingMark(position: entry.record.position.rawValue, completeAt: 0))
-                    break
-                }
-                if entry.record.time > time { log.isClosed = true }
-                guard !log.isClosed else { break }
-                log.position = entry.record.position.rawValue
-                log.hash = entry.record.hash
-                log.blockedRecords.append(entry)
-                blockedBytes += entry.record.bytes.count
-            }
+        while let index = log.nextBatchIndex {
+            let batch = log.outOfOrderBatches.remove(at: index)
+            blockedBytes += log.extend(with: batch, until: time)
         }
         if log.position > before, let last = log.blockedRecords.last?.record.time {
+            // The next record can have the same time as the last, so only earlier times are proven.
             log.provenUntil = max(log.provenUntil, max(last, 1) - 1)
-            for mark in exchange(&log.unreachedMarks, with: []) { log.expect(mark) }
+            let marks = exchange(&log.unreachedMarks, with: [])
+            for mark in marks {
+                log.expect(mark)
+            }
         }
         logs[partition] = log
         blockedPartitions.insert(partition)
@@ -120,20 +143,26 @@ struct ConsistentCut {
         var before: Int
         repeat {
             before = acceptedBytes
-            for partition in blockedPartitions { advance(partition) }
+            for partition in blockedPartitions {
+                advance(partition)
+            }
         } while acceptedBytes > before
-        while blockedBytes > Self.blockedBytesMax,
-            let (partition, log) = logs.max(by: {
-                $0.value.blockedRecords.count < $1.value.blockedRecords.count
-            }),
-            log.blockedRecords.count > 1
-        {
+        limitBlockedRecords()
+    }
+
+    /// Closes the logs with the most blocked records until the rest fit in `blockedBytesMax`. Each keeps its
+    /// first blocked record, whose time the report needs.
+    private mutating func limitBlockedRecords() {
+        while blockedBytes > Self.blockedBytesMax {
+            let longest = logs.max { $0.value.blockedRecords.count < $1.value.blockedRecords.count }
+            guard let (partition, log) = longest, log.blockedRecords.count > 1 else { return }
             blockedBytes -= log.blockedRecords.dropFirst().reduce(0) { $0 + $1.record.bytes.count }
             logs[partition]?.blockedRecords = Array(log.blockedRecords.prefix(1))[...]
             logs[partition]?.isClosed = true
         }
     }
 
+    /// Accepts a partition's blocked records up to the first whose dependencies are not satisfied.
     private mutating func advance(_ partition: Int) {
         guard var blocked = logs[partition]?.blockedRecords else { return }
         var records: [SealedRecord] = []
@@ -147,6 +176,7 @@ struct ConsistentCut {
         if blocked.isEmpty { blockedPartitions.remove(partition) }
         guard let last = records.last else { return }
         acceptedRecords[partition, default: []] += records
+        // An empty slice would keep the storage of the accepted records alive.
         logs[partition]?.blockedRecords = blocked.isEmpty ? [] : blocked
         logs[partition]?.time = last.time
     }
@@ -157,12 +187,17 @@ struct ConsistentCut {
         return exchange(&acceptedRecords, with: [:])
     }
 
+    /// Whether the peer has accepted the records that `count` depends on, or cannot be expected to.
     private func isSatisfied(_ count: MessageCount, at time: UInt64) -> Bool {
-        guard let bound = count.key.upperBoundKey, counts[bound] ?? 0 < count.value else { return true }
-        return logs[bound.partition].map { time < $0.forkedAt } ?? true
+        guard let bound = count.key.upperBoundKey else { return true }
+        if count.value <= counts[bound, default: 0] { return true }
+        guard let peerLog = logs[bound.partition] else { return true }
+        return time < peerLog.forkedAt
     }
 
     private mutating func mergeCounts(_ new: [MessageCount]) {
-        for count in new { counts[count.key] = max(counts[count.key] ?? 0, count.value) }
+        for count in new {
+            counts[count.key] = max(counts[count.key] ?? 0, count.value)
+        }
     }
 }

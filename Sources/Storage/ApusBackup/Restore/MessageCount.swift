@@ -31,11 +31,16 @@ struct MessageCount: Sendable {
     static func all(
         inItem id: [UInt8], _ body: [UInt8], _ space: ItemSpace, of partition: Int
     ) throws -> [Self] {
-        guard space == .inbox && id.count == 5 || space == .outbox && id.count == 13 else { return [] }
+        // An ID has one byte for the flow and four for the peer. An outbox ID adds a message number.
+        let isInboxItem = space == .inbox && id.count == 5
+        let isOutboxItem = space == .outbox && id.count == 13
+        guard isInboxItem || isOutboxItem else { return [] }
         let peer = id[1..<5].reduce(0) { $0 << 8 | Int($1) }
         var value = id[5...].reduce(0) { $0 << 8 | UInt64($1) }
-        let stages: [Stage] = space == .inbox ? [.received] : value == 0 ? [.sent, .deleted] : [.sent]
+        var stages: [Stage] = isInboxItem ? [.received] : [.sent]
         if value == 0 {
+            // An item without a message number is a watermark, whose body is a version and the count.
+            if isOutboxItem { stages.append(.deleted) }
             var reader = ByteReader(Array(body.dropFirst()))
             value = try reader.varint()
         }
@@ -64,9 +69,8 @@ struct MessageCount: Sendable {
             counts += try all(inItem: id, body, space, of: partition)
             guard space == .completion else { continue }
             // Also count inbox updates in a staged `SplitRecord`, because the restored node may apply them.
-            for case .ofPartition(.put(.inbox, let id, let body)) in try TurnBody.decode(
-                Array(body.dropFirst(2))
-            ).operations {
+            let staged = try TurnBody.decode(Array(body.dropFirst(2)))
+            for case .ofPartition(.put(.inbox, let id, let body)) in staged.operations {
                 counts += try all(inItem: id, body, .inbox, of: partition)
             }
         }

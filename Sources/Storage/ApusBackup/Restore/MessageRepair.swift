@@ -28,17 +28,18 @@ package struct MessageRepair {
                 repair.counts[count.key] = max(repair.counts[count.key] ?? 0, count.value)
             }
         }
-        for (caller, peers) in repair.alignStreams().sorted(by: { $0.key < $1.key }) {
+        let disagreements = repair.alignStreams()
+        for (caller, peers) in disagreements.sorted(by: { $0.key < $1.key }) {
             try repair.failLostCalls(from: caller, to: peers, files)
         }
         for (number, operations) in repair.operations {
             let partition = PartitionID(number)
-            let new = "\(scratch)/apus-\(UUID()).new"
+            let path = files[partition] ?? "\(scratch)/apus-\(UUID()).new"
             if files[partition] == nil {
-                try StoreFile.replace(new, with: StagedBackup.emptyStateStore(scratch: new))
+                try StoreFile.replace(path, with: StagedBackup.emptyStateStore(scratch: path))
+                files[partition] = path
             }
-            files[partition] = files[partition] ?? new
-            try append(operations, to: partition, at: files[partition] ?? new)
+            try append(operations, to: partition, at: path)
         }
         return repair.findings
     }
@@ -60,9 +61,9 @@ package struct MessageRepair {
         var lost = UInt64(0)
         var repeated = UInt64(0)
         for (key, value) in counts {
-            guard let bound = key.upperBoundKey, case let limit = counts[bound] ?? 0, limit < value else {
-                continue
-            }
+            guard let bound = key.upperBoundKey else { continue }
+            let limit = counts[bound, default: 0]
+            guard value > limit else { continue }
             peers[key.partition, default: []].insert(key.peer)
             peers[key.peer, default: []].insert(key.partition)
             counts[bound] = value
@@ -71,6 +72,7 @@ package struct MessageRepair {
             watermark.varint(value)
             let first = Self.outboxID(key.flow, key.partition, 0)
             if key.stage == .received {
+                // The peer has forgotten messages that it sent, so it skips their numbers.
                 repeated += value - limit
                 operations[key.peer, default: []] += [
                     .deleteRange(
@@ -78,8 +80,10 @@ package struct MessageRepair {
                     .put(.outbox, id: first, watermark.bytes),
                 ]
             } else {
+                // The peer lacks messages that their sender has deleted, so it stops expecting them.
                 lost += value - limit
-                operations[key.peer, default: []].append(.put(.inbox, id: first.dropLast(8), watermark.bytes))
+                let inboxID = Array(first.dropLast(8))
+                operations[key.peer, default: []].append(.put(.inbox, id: inboxID, watermark.bytes))
             }
         }
         if !peers.isEmpty {
@@ -89,13 +93,16 @@ package struct MessageRepair {
         return peers
     }
 
+    /// Fails each waiting call whose request will not be sent again, and whose callee will not respond.
     private mutating func failLostCalls(
         from caller: Int, to peers: Set<Int>, _ files: [PartitionID: String]
     ) throws {
         guard let store = try files[PartitionID(caller)].map(StateStoreCopy.init) else { return }
         var pending = [Int: Set<UInt64>]()
-        var last = ActorAddress?.none
-        while case let actors = try store.actors(limit: 1_024, after: last), !actors.isEmpty {
+        var last: ActorAddress?
+        while true {
+            let actors = try store.actors(limit: 1_024, after: last)
+            guard !actors.isEmpty else { return }
             last = actors.last?.address
             for actor in actors {
                 for call in try Self.waitingCalls(of: actor, in: store)
@@ -114,6 +121,7 @@ package struct MessageRepair {
         }
     }
 
+    /// Returns the calls for which the actor's current run awaits a response.
     private static func waitingCalls(of actor: StoredActor, in store: StateStoreCopy) throws -> [SentMessage]
     {
         let first = try actor.run.map { try RunRecord.decode($0).lineage.firstSequence } ?? 0
@@ -138,11 +146,11 @@ package struct MessageRepair {
         let flow = MessageFlow.answer.rawValue
         var numbers = try store.items(of: .partition, space: .call).filter { $0.id.starts(with: source) }
             .map { try TurnOperation.itemNumber(Array($0.id.suffix(8))) }
-        for item in try store.items(
-            of: .partition, space: .outbox,
-            from: Self.outboxID(flow, caller, count(.received, .answer, at: caller, callee) + 1),
+        let received = count(.received, .answer, at: caller, callee)
+        let undelivered = try store.items(
+            of: .partition, space: .outbox, from: Self.outboxID(flow, caller, received + 1),
             through: Self.outboxID(flow, caller, .max))
-        {
+        for item in undelivered {
             if case .answer(let number, _) = try ActorMessage.decode(item.body).content {
                 numbers.append(number)
             }
@@ -150,6 +158,7 @@ package struct MessageRepair {
         return Set(numbers)
     }
 
+    /// Adds an error response for a lost call to the outbox of the callee's partition.
     private mutating func fail(_ call: SentMessage, of actor: StoredActor, in caller: Int) {
         let callee = Int(call.partition)
         let flow = MessageFlow.answer.rawValue
@@ -183,7 +192,9 @@ package struct MessageRepair {
     ) throws {
         let end = try StateStoreCopy(path: path).end
         var body = TurnBody(actor: nil)
-        for operation in operations { body.append(.ofPartition(operation)) }
+        for operation in operations {
+            body.append(.ofPartition(operation))
+        }
         let (bytes, hash) = body.sealed(
             partition: partition, epoch: end.epoch, position: end.position.next, time: end.time,
             previousHash: end.hash)

@@ -22,6 +22,12 @@ package struct RestorePoint: Sendable {
         return "cluster \(manifest.cluster)\(timeline), time \(name)"
     }
 
+    /// Whether the time in the backup's name is later than `time`.
+    func isNamed(after time: UInt64) -> Bool {
+        guard let own = Self.parseTime(name) else { return false }
+        return own > time
+    }
+
     /// Assembles the state store files in `directory` and verifies them. Loads all partitions unless
     /// `partition` is given.
     /// - Throws: `OperatorFailure` if the data is incomplete, unless `acceptsDataLoss` is set.
@@ -38,8 +44,13 @@ package struct RestorePoint: Sendable {
         }
         let restore = TimelineRestore(catalog, at: time, into: directory)
         var outcome = try await restore.run(only: partition.map { Int($0.rawValue) })
-        if !outcome.report.shortfalls.isEmpty, try await catalog.timeline.marker()?.earliest ?? 0 > time {
-            throw OperatorFailure.ended("\(name) expired during the restore; choose a later time with --at")
+        if !outcome.report.shortfalls.isEmpty {
+            // Retention may have deleted files while they were being read.
+            let marker = try await catalog.timeline.marker()
+            if let marker, marker.earliest > time {
+                throw OperatorFailure.ended(
+                    "\(name) expired during the restore; choose a later time with --at")
+            }
         }
         outcome.report = try accepted(outcome.report)
         return outcome
@@ -66,7 +77,9 @@ package struct RestorePoint: Sendable {
     /// Marks a data directory as a restore target. Call it before choosing a restore point: if the restore
     /// then fails, a node refuses to start there instead of starting with no data.
     package static func reserve(_ data: String) throws(OperatorFailure) {
-        do { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch {
+        do {
+            _ = try StagedBackup(directory: data).makeDownloadDirectory()
+        } catch {
             throw .ended("\(error)")
         }
     }
@@ -82,6 +95,7 @@ package struct RestorePoint: Sendable {
             let directory = try staged.makeDownloadDirectory()
             defer { try? FileManager.default.removeItem(atPath: directory) }
             var outcome = try await load(into: directory)
+            // The outcome's scratch files delete themselves when they are released.
             defer { withExtendedLifetime(outcome) {} }
             var paths = outcome.files.mapValues(\.path)
             outcome.report.warnings += try MessageRepair.run(on: &paths, scratch: directory)
@@ -90,11 +104,14 @@ package struct RestorePoint: Sendable {
                 try StoreFile.replace(AccessSource.versionFile(in: data), with: Array("\(version)".utf8))
             }
             return outcome.report
-        } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
+        } catch let error as StoreError {
+            throw OperatorFailure.ended("\(error)")
+        }
     }
 
     private func snapshotReport(for partition: PartitionID?) -> RestoreReport {
-        let lacking = (manifest.unavailable ?? []).filter { partition?.rawValue ?? $0 == $0 }.map { Int($0) }
+        let unavailable = manifest.unavailable ?? []
+        let lacking = unavailable.filter { partition == nil || $0 == partition?.rawValue }.map { Int($0) }
         let text = "the backup is partial: it has older data or none for \(RestoreReport.phrase(lacking))"
         return RestoreReport(shortfalls: lacking.isEmpty ? [] : [text])
     }
@@ -117,13 +134,19 @@ package struct RestorePoint: Sendable {
         let pattern = #"(\d{4}-\d\d-\d\d)(?:\#(clock)(?: ?([+-])([01]\d)(?::?([0-5]\d))?)?)? ?(?:Z|UTC)?"#
         let trimmed = text.uppercased().trimmingCharacters(in: .whitespacesAndNewlines)
         guard let match = try? Regex(pattern).asciiOnlyDigits().wholeMatch(in: trimmed) else { return nil }
+        // The groups: 1 date, 2 to 4 time of day, 5 fraction, 6 to 8 sign, hours and minutes of the offset.
         let fields = match.output.map { String($0.substring ?? "00") }
         let plain = "\(fields[1])T\(fields[2]):\(fields[3]):\(fields[4])Z"
-        guard let date = try? Date(plain, strategy: .iso8601), date.formatted(.iso8601) == plain,
-            let fraction = Int((fields[5] + "00000").prefix(6)), let hours = Int(fields[7]),
+        // Formatting the date again rejects days that do not exist, such as February 30.
+        guard let date = try? Date(plain, strategy: .iso8601), date.formatted(.iso8601) == plain else {
+            return nil
+        }
+        guard let fraction = Int((fields[5] + "00000").prefix(6)), let hours = Int(fields[7]),
             let minutes = Int(fields[8])
         else { return nil }
-        let offset: Int = (fields[6] == "-" ? -60 : 60) * (hours * 60 + minutes)
-        return UInt64(exactly: (Int(date.timeIntervalSince1970) - offset) * 1_000_000 + fraction)
+        let sign = fields[6] == "-" ? -1 : 1
+        let offsetSeconds: Int = sign * (hours * 3_600 + minutes * 60)
+        let seconds = Int(date.timeIntervalSince1970) - offsetSeconds
+        return UInt64(exactly: seconds * 1_000_000 + fraction)
     }
 }

@@ -17,10 +17,11 @@ package struct RestoreReport: Sendable {
     /// Returns the error of a restore whose shortfalls were not accepted.
     func failure(of name: String) -> OperatorFailure {
         let earlier = completeUntil.map { ", such as \(Timeline.formattedTime($0))" } ?? ""
-        return .ended(
-            (["backup \(name) is incomplete:"] + (shortfalls + notes).map { "  " + $0 } + [
-                "choose another time with --at\(earlier), or pass --accept-data-loss to restore what exists"
-            ]).joined(separator: "\n"))
+        var lines = ["backup \(name) is incomplete:"]
+        lines += (shortfalls + notes).map { "  " + $0 }
+        lines.append(
+            "choose another time with --at\(earlier), or pass --accept-data-loss to restore what exists")
+        return .ended(lines.joined(separator: "\n"))
     }
 
     static func phrase(_ partitions: [Int]) -> String {

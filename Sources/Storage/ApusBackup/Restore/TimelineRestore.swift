@@ -43,7 +43,9 @@ package struct TimelineRestore: Sendable {
         let partitions = partition.map { [$0] } ?? catalog.partitions
         var chains = [Int: Catalog.Chain]()
         var damagedParts = [String]()
-        for partition in partitions { chains[partition] = catalog.chain(of: partition, at: time) }
+        for partition in partitions {
+            chains[partition] = catalog.chain(of: partition, at: time)
+        }
         while true {
             var cut = ConsistentCut(at: time)
             var files = [PartitionID: ScratchFile]()
@@ -54,26 +56,35 @@ package struct TimelineRestore: Sendable {
                 try start(&cut, chains, files)
                 segments = try await catalog.segments(of: chains)
                 damaged = try await replay(segments, chains, &cut, &files)
-            } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
-            // If a base backup depends on records that another partition never shipped, retry from an older
-            // base backup.
-            var isFinal = true
-            for conflict in cut.conflicts {
-                let limit = cut.logs[conflict.peer]?.time ?? 0
-                while let bases = chains[conflict.partition]?.bases, bases.count > 1,
-                    bases[bases.count - 1].base.time &+ Self.settlingTime > limit
-                {
-                    chains[conflict.partition]?.bases.removeLast()
-                    isFinal = false
-                }
+            } catch let error as StoreError {
+                throw OperatorFailure.ended("\(error)")
             }
-            guard isFinal else { continue }
+            let needsRetry = dropConflictingBases(of: &chains, in: cut)
+            if needsRetry { continue }
             let review = CompletenessReview(
                 catalog: catalog, time: time, chains: chains, segments: segments, cut: cut)
             return Outcome(
                 files: files,
                 report: review.report(on: partitions, damaged: damaged, damagedParts: damagedParts))
         }
+    }
+
+    /// Drops the base backups that may depend on records that another partition never shipped, so that the
+    /// next attempt starts from older ones. Each chain keeps its oldest base backup.
+    /// - Returns: Whether any was dropped.
+    private func dropConflictingBases(of chains: inout [Int: Catalog.Chain], in cut: ConsistentCut) -> Bool {
+        var didDrop = false
+        for conflict in cut.conflicts {
+            guard var bases = chains[conflict.partition]?.bases else { continue }
+            let peerTime = cut.logs[conflict.peer]?.time ?? 0
+            while bases.count > 1, let newest = bases.last?.base, newest.time &+ Self.settlingTime > peerTime
+            {
+                bases.removeLast()
+                didDrop = true
+            }
+            chains[conflict.partition]?.bases = bases
+        }
+        return didDrop
     }
 
     /// Loads the newest intact base backup of each chain (D69). Removes the newer ones from the chain, and
@@ -84,12 +95,18 @@ package struct TimelineRestore: Sendable {
         let loaded = try await Array(chains).mapConcurrently { partition, chain in
             var bases = chain.bases
             var damaged = [String]()
-            var file = ScratchFile?.none
+            var file: ScratchFile?
             while file == nil, let part = bases.last?.base.part {
-                do { file = try await timeline.archive.load(part, into: directory) } catch {
+                do {
+                    file = try await timeline.archive.load(part, into: directory)
+                } catch {
                     guard let path = try await timeline.damagedFile(of: part) else { throw error }
                     damaged.append(path)
-                    bases.removeAll { $0.base.part?.files.contains { path.hasSuffix("/" + $0) } == true }
+                    // Base backups share files, so older ones can have the same damage.
+                    bases.removeAll { candidate in
+                        let files = candidate.base.part?.files ?? []
+                        return files.contains { path.hasSuffix("/" + $0) }
+                    }
                 }
             }
             return (partition: partition, bases: bases, damaged: damaged, file: file)
@@ -104,6 +121,7 @@ package struct TimelineRestore: Sendable {
         return files
     }
 
+    /// Starts each partition's log in `cut` at its base backup, with the marks that the log must reach.
     private func start(
         _ cut: inout ConsistentCut, _ chains: [Int: Catalog.Chain], _ files: [PartitionID: ScratchFile]
     ) throws {
@@ -115,7 +133,9 @@ package struct TimelineRestore: Sendable {
             if base.part != nil { log.provenUntil = base.time }
             // Of the marks after the restore time, the lowest proves as much as all of them.
             let next = chain.marks.filter { $0.completeAt > time }.min { $0.position < $1.position }
-            for mark in chain.marks where mark.completeAt <= time || mark == next { log.expect(mark) }
+            for mark in chain.marks where mark.completeAt <= time || mark == next {
+                log.expect(mark)
+            }
             let counts = try files[PartitionID(partition)].map {
                 try MessageCount.all(in: StateStoreCopy(path: $0.path), of: partition)
             }
@@ -139,6 +159,7 @@ package struct TimelineRestore: Sendable {
             var batch = Array(names.prefix(16))
             names = names.dropFirst(batch.count)
             if batch.isEmpty {
+                // Continue with the next later segment that can concern an undecided partition.
                 undecided = undecided.filter { cut.logs[$0.key]?.isComplete(at: time) == false }
                 later = later.drop { name in
                     !undecided.values.contains { catalog.mayContinue($0, name.generation) }
@@ -146,10 +167,12 @@ package struct TimelineRestore: Sendable {
                 guard let next = later.popFirst() else { break }
                 batch = [next]
             }
-            for segment in try await batch.mapConcurrently(width: 16, { try await download($0, for: chains) })
-            {
+            let downloads = try await batch.mapConcurrently(width: 16) { try await download($0, for: chains) }
+            for segment in downloads {
                 if segment.isDamaged { damaged.append(segment.name) }
-                for run in segment.runs { cut.add(run) }
+                for run in segment.runs {
+                    cut.add(run)
+                }
                 for (partition, mark) in segment.marks {
                     cut.expect(mark, of: partition)
                     if mark.completeAt > time { undecided[partition] = nil }
@@ -168,31 +191,37 @@ package struct TimelineRestore: Sendable {
         var segment = try await timeline.segment(name)
         if segment == nil {
             result.isDamaged = true
-            // The name of a damaged segment still proves that nothing changed since the previous segment.
-            let previous = try await timeline.segments(of: name.generation).last {
-                $0.sequence < name.sequence
-            }
-            guard name.start > time, previous.map({ $0.sequence + 1 }) ?? 0 == name.sequence else {
-                return result
-            }
-            segment = if let previous { try await timeline.segment(previous) } else { Segment() }
-            segment = segment.map { Segment(completeAt: name.start - 1, logEnds: $0.logEnds) }
+            segment = try await substitute(forDamaged: name)
         }
         guard let segment else { return result }
         let chains = chains.filter { catalog.mayContinue($1, name.generation) }
-        result.runs = try segment.batches.filter { chains[Int($0[0].partition.rawValue)] != nil }
-            .map { try $0.map { ($0, try MessageCount.all(in: $0)) } }
+        for batch in segment.batches where chains[Int(batch[0].partition.rawValue)] != nil {
+            result.runs.append(try batch.map { (record: $0, counts: try MessageCount.all(in: $0)) })
+        }
         for (partition, chain) in chains {
             let start = chain.startPositions[name.generation]
             guard let position = segment.logEnds[partition]?.position ?? start else { continue }
             // Without its generation, a segment does not show whether its node still owned the partition.
-            let limit = start == nil ? 0 : chain.trustedUntil[name.generation] ?? .max
+            let limit = start == nil ? 0 : chain.trustedUntil[name.generation, default: .max]
             result.marks[partition] = ShippingMark(
                 position: position, completeAt: min(segment.completeAt, limit))
         }
         return result
     }
 
+    /// Returns an empty segment in place of a damaged one that starts after the restore time. Its name still
+    /// proves that nothing changed since the previous segment, provided that the previous segment is intact.
+    private func substitute(forDamaged name: Segment.Name) async throws -> Segment? {
+        guard name.start > time else { return nil }
+        let completeAt = name.start - 1
+        guard name.sequence > 0 else { return Segment(completeAt: completeAt) }
+        let names = try await timeline.segments(of: name.generation)
+        guard let previousName = names.last(where: { $0.sequence == name.sequence - 1 }) else { return nil }
+        let previous = try await timeline.segment(previousName)
+        return previous.map { Segment(completeAt: completeAt, logEnds: $0.logEnds) }
+    }
+
+    /// Applies records to their partitions' state stores, and creates the stores that do not exist yet.
     private func apply(
         _ records: [Int: [SealedRecord]], _ version: FormatVersion?, _ files: inout [PartitionID: ScratchFile]
     ) async throws {

@@ -77,7 +77,8 @@ package final class BackupRun: Sendable {
             let reminder = repeatRequest("flow", to: nodes, every: .seconds(20))
             defer { reminder.cancel() }
             let outcome = try await copy(snapshot, existing: existing)
-            await releaseLocks(isTemporary || missing > 0 ? "end" : "done")
+            let countsAsBackup = !isTemporary && missing == 0
+            await releaseLocks(countsAsBackup ? "done" : "end")
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
@@ -108,8 +109,10 @@ package final class BackupRun: Sendable {
         _ step: String, to nodes: [any NodeClient], every period: Duration
     ) -> Task<Void, Never> {
         Task {
-            while (try? await Task.sleep(for: period)) != nil {
-                for node in nodes { _ = try? await request(step, from: node) }
+            await Task.repeating(every: period) {
+                for node in nodes {
+                    _ = try? await request(step, from: node)
+                }
             }
         }
     }
@@ -117,7 +120,9 @@ package final class BackupRun: Sendable {
     /// Releases the backup locks on the nodes. `step` is `done` after a complete backup, and `end` otherwise.
     private func releaseLocks(_ step: String = "end") async {
         let held = lockedNodes.withLock { exchange(&$0, with: []) }
-        for index in held { _ = try? await request(step, from: nodes[index]) }
+        for index in held {
+            _ = try? await request(step, from: nodes[index])
+        }
     }
 
     // MARK: Consistent snapshot
@@ -133,9 +138,9 @@ package final class BackupRun: Sendable {
                 try await Task.sleep(for: .seconds(1))
             }
             do {
-                if let snapshot = try await attemptSnapshot(&lastFailure),
-                    snapshot.unavailablePartitions.isEmpty || isLast
-                {
+                let snapshot = try await attemptSnapshot(&lastFailure)
+                // Accept a partial snapshot only when no time remains to wait for a failover.
+                if let snapshot, snapshot.unavailablePartitions.isEmpty || isLast {
                     return snapshot
                 }
             } catch let failure as OperatorFailure {
@@ -148,6 +153,8 @@ package final class BackupRun: Sendable {
         throw OperatorFailure.ended("the backup failed: \(lastFailure)")
     }
 
+    /// Pauses message delivery on all nodes, opens their snapshots, and resumes delivery.
+    /// - Returns: Nil if the snapshots may be inconsistent. `lastFailure` then has the reason.
     private func attemptSnapshot(_ lastFailure: inout String) async throws -> ClusterSnapshot? {
         var description: BackupNode?
         for (index, node) in nodes.enumerated() {
@@ -175,8 +182,10 @@ package final class BackupRun: Sendable {
             lastFailure = "the nodes took too long to take their snapshots"
             return nil
         }
-        let served = marks.flatMap { $0.1.marks.map(\.partition) + $0.1.empty }.sorted()
+        let responses: [BackupMarks] = marks.map { _, response in response }
+        let served = responses.flatMap { $0.marks.map(\.partition) + $0.empty }
         let unavailable = Set(0..<UInt32(description.partitions)).subtracting(served).sorted()
+        // The counts disagree if two nodes have reported the same partition.
         guard !served.isEmpty, served.count + unavailable.count == description.partitions else {
             lastFailure = served.isEmpty ? "no partition is available" : "partitions are changing owners"
             return nil
@@ -184,7 +193,7 @@ package final class BackupRun: Sendable {
         let sources: [Source] = marks.flatMap { node, marks in marks.marks.map { ($0, node) } }
         return ClusterSnapshot(
             description: description, sources: sources.sorted { $0.part.partition < $1.part.partition },
-            chunkBytes: marks.map(\.1.pieceBytes).max() ?? 0, unavailablePartitions: unavailable)
+            chunkBytes: responses.map(\.pieceBytes).max() ?? 0, unavailablePartitions: unavailable)
     }
 
     // MARK: Copying
@@ -193,13 +202,16 @@ package final class BackupRun: Sendable {
     /// export them.
     private func accessTokens() async throws(OperatorFailure) -> Data? {
         for node in nodes {
-            do { return Data(try await node.post("/backup/tokens", body: [])) } catch {
+            do {
+                return Data(try await node.post("/backup/tokens", body: []))
+            } catch {
                 guard case .refused(let refusal) = error, refusal.is(.routeNotFound) else { throw error }
             }
         }
         return nil
     }
 
+    /// Stores the partitions that have changed since the previous backup, and then the manifest.
     private func copy(_ snapshot: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
         let node = snapshot.description
         let tokens = try await accessTokens()
@@ -217,7 +229,9 @@ package final class BackupRun: Sendable {
         // Verify that this backup still holds every node's lock. If another backup has taken over, the
         // downloaded files could mix data from both snapshots.
         for node in nodes {
-            do throws(OperatorFailure) { _ = try await request("flow", from: node) } catch {
+            do throws(OperatorFailure) {
+                _ = try await request("flow", from: node)
+            } catch {
                 if case .refused = error { throw error }
             }
         }
@@ -245,16 +259,16 @@ package final class BackupRun: Sendable {
         let file = try ScratchFile(in: folder.store.scratchDirectory)
         file.makeAnonymous(bytes: source.part.bytes)
         var offset = 0
-        for piece in 0..<((source.part.bytes - 1) / pieceBytes + 1) {
+        let pieceCount = (source.part.bytes - 1) / pieceBytes + 1
+        for piece in 0..<pieceCount {
             try Task.checkCancellation()
             let bytes = try await source.node.get("/backup/\(source.part.partition)/\(piece)")
             try file.write(bytes, at: offset)
             offset += bytes.count
             guard let bytesPerSecondMax else { continue }
-            let due =
-                start
-                + .seconds(
-                    Double(bytesRead.add(bytes.count, ordering: .relaxed).newValue) / bytesPerSecondMax)
+            // All concurrent downloads share the rate limit.
+            let totalBytes = bytesRead.add(bytes.count, ordering: .relaxed).newValue
+            let due = start + .seconds(Double(totalBytes) / bytesPerSecondMax)
             if due > .now { try await Task.sleep(until: due, clock: .continuous) }
         }
         try file.verify(source.part)

@@ -54,10 +54,12 @@ package final class SnapshotServer: Sendable {
         (try? Data(contentsOf: timeFile)).flatMap { Double(String(decoding: $0, as: UTF8.self)) }
     }
 
+    /// Performs a step of the backup `session`, and renews its lease. Older clients send a null session.
     package func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
         try state.withLock { (state) throws(ActorError) in
             guard operation != .hold else { return }
-            guard operation.returnsBytes || state.session ?? .null == session else {
+            let currentSession = state.session ?? .null
+            guard operation.returnsBytes || session == currentSession else {
                 throw Self.backupError("its lease has expired, or another backup has taken over")
             }
             if operation != .tokens { state.lastUsedAt = .now }
@@ -69,8 +71,8 @@ package final class SnapshotServer: Sendable {
         case .flow:
             let since = state.withLock { $0.pausedAt.take() }
             _ = await pauseMessages(.zero)
-            return Payload(
-                encoding: BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
+            let wasHeld = since.map { .now - $0 < Self.deliveryPauseMax } ?? false
+            return Payload(encoding: BackupFlow(held: wasHeld))
         case .end, .done:
             // A failed write only makes the last backup appear older.
             if operation == .done {
@@ -86,9 +88,14 @@ package final class SnapshotServer: Sendable {
         }
     }
 
+    /// Starts a backup and pauses message delivery, unless another backup holds the lease.
     private func pauseDelivery(_ session: Payload) async throws(ActorError) -> Payload {
         let since = ContinuousClock.now
-        endBackup { $0.session != .some(.null) && since - $0.lastUsedAt > Self.leaseTime }
+        endBackup { state in
+            // A client without a session ID renews no lease, so only `idleTimeout` ends its backup.
+            let hasLease = state.session != .some(.null)
+            return hasLease && since - state.lastUsedAt > Self.leaseTime
+        }
         try state.withLock { (state) throws(ActorError) in
             if let other = state.session {
                 let time = other == .null ? "two minutes" : "five seconds"
@@ -104,9 +111,9 @@ package final class SnapshotServer: Sendable {
             state.expiryTask = Task { [weak self] in
                 while !Task.isCancelled {
                     try? await Task.sleep(for: .seconds(10))
-                    guard let self, !self.endBackup(if: { .now - $0.lastUsedAt > Self.idleTimeout }) else {
-                        return
-                    }
+                    guard let self else { return }
+                    let didExpire = self.endBackup { .now - $0.lastUsedAt > Self.idleTimeout }
+                    if didExpire { return }
                 }
             }
         }
@@ -142,8 +149,11 @@ package final class SnapshotServer: Sendable {
                 marks.empty.append(partition.rawValue)
                 continue
             }
-            let (reader, part): (SnapshotReader, BackupManifest.Part)
-            do { (reader, part) = try await store.openSnapshot(of: partition) } catch {
+            let reader: SnapshotReader
+            let part: BackupManifest.Part
+            do {
+                (reader, part) = try await store.openSnapshot(of: partition)
+            } catch {
                 throw Self.backupError("\(error)")
             }
             marks.pieceBytes = reader.header.chunkBytes
@@ -165,25 +175,30 @@ package final class SnapshotServer: Sendable {
         guard let reader = state.withLock({ $0.readers[partition] }) else {
             throw Self.backupError("this node has no replica of partition \(partition.rawValue)")
         }
-        do { return Payload(try await reader.bytes(ofChunk: piece)) } catch {
+        do {
+            return Payload(try await reader.bytes(ofChunk: piece))
+        } catch {
+            guard error == .outgrown else { throw Self.backupError("\(error)") }
             throw Self.backupError(
-                error == .outgrown
-                    ? """
-                    too much data was written during the copy; try again under a lighter load or \
-                    over a faster connection
-                    """ : "\(error)")
+                """
+                too much data was written during the copy; try again under a lighter load or \
+                over a faster connection
+                """)
         }
     }
 
     /// Releases the current backup if the condition holds, and returns whether it did.
     @discardableResult
     private func endBackup(if condition: (State) -> Bool = { _ in true }) -> Bool {
-        let ended = state.withLock {
-            condition($0) ? exchange(&$0, with: State(generation: $0.generation + 1)) : nil
+        let ended: State? = state.withLock { state in
+            guard condition(state) else { return nil }
+            return exchange(&state, with: State(generation: state.generation + 1))
         }
         guard let ended else { return false }
         ended.expiryTask?.cancel()
-        for reader in ended.readers.values { Self.releaseSnapshot(reader) }
+        for reader in ended.readers.values {
+            Self.releaseSnapshot(reader)
+        }
         return true
     }
 

@@ -81,7 +81,9 @@ extension BackupStore {
         for name in names {
             let start = try await files.read(name, range: 0..<16) ?? []
             let found = start.starts(with: EncryptedStore.magic) ? start : nil
-            guard found?.count == 16 || start.first == UInt8(ascii: "{") else { continue }
+            // The first file that has a whole encryption prefix or is plain JSON decides. Others are damaged.
+            let isRecognized = found?.count == 16 || start.first == UInt8(ascii: "{")
+            guard isRecognized else { continue }
             if found == encrypted?.prefix { return }
             let problem =
                 switch (found, encrypted) {

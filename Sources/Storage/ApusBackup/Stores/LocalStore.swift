@@ -20,7 +20,9 @@ package struct LocalStore: BackupStore {
     package func create() throws(OperatorFailure) {
         do {
             try FileManager.default.createDirectory(atPath: path("parts"), withIntermediateDirectories: true)
-        } catch { throw .ended("cannot create \(location): \(error.localizedDescription)") }
+        } catch {
+            throw .ended("cannot create \(location): \(error.localizedDescription)")
+        }
     }
 
     package func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
@@ -31,7 +33,9 @@ package struct LocalStore: BackupStore {
             defer { try? file.close() }
             try file.seek(toOffset: UInt64(range.lowerBound))
             return try file.read(upToCount: range.count)?.withUnsafeBytes { [UInt8]($0) } ?? []
-        } catch { throw .ended("cannot read \(path(name)): \(error.localizedDescription)") }
+        } catch {
+            throw .ended("cannot read \(path(name)): \(error.localizedDescription)")
+        }
     }
 
     package func write(_ bytes: [UInt8], to name: String) throws(OperatorFailure) {
@@ -51,7 +55,9 @@ package struct LocalStore: BackupStore {
     package func list(_ directory: String) throws(OperatorFailure) -> [String: StoredFile] {
         guard directory.isEmpty || StoreFile.exists(path(directory)) else { return [:] }
         let names: [String]
-        do { names = try FileManager.default.contentsOfDirectory(atPath: path(directory)) } catch {
+        do {
+            names = try FileManager.default.contentsOfDirectory(atPath: path(directory))
+        } catch {
             var isFolder: ObjCBool = false
             _ = FileManager.default.fileExists(atPath: location, isDirectory: &isFolder)
             if isFolder.boolValue { throw .ended("cannot read \(location): \(error.localizedDescription)") }
@@ -72,12 +78,18 @@ package struct LocalStore: BackupStore {
         try mappingErrors { try StoreFile.remove(path(name)) }
         // Remove continuous backup directories that are now empty, to match the behavior of object storage.
         var directory = StoreFile.parent(of: name)
-        while directory.hasPrefix(Timeline.root + "/"), rmdir(path(directory)) == 0 {
+        while directory.hasPrefix(Timeline.root + "/") {
+            let wasRemoved = rmdir(path(directory)) == 0
+            guard wasRemoved else { break }
             directory = StoreFile.parent(of: directory)
         }
     }
 
     private func mappingErrors<Value>(_ work: () throws -> Value) throws(OperatorFailure) -> Value {
-        do { return try work() } catch { throw .ended("\(error)") }
+        do {
+            return try work()
+        } catch {
+            throw .ended("\(error)")
+        }
     }
 }

@@ -10,7 +10,9 @@ extension ActorDatabase {
         try withConnection { (connection, access) throws(DatabaseError) in
             var runner = ScriptRunner(on: connection, access: access, isMigration: true)
             for (index, migration) in migrations.enumerated().dropFirst(version) {
-                do throws(DatabaseError) { _ = try runner.run(migration) } catch {
+                do throws(DatabaseError) {
+                    _ = try runner.run(migration)
+                } catch {
                     var failure = error
                     failure.message = "migration \(index + 1) of \(migrations.count): \(error.message)"
                     throw failure

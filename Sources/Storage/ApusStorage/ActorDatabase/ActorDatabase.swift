@@ -122,7 +122,9 @@ package final class ActorDatabase: SQLPerformer {
         guard connection.pages.dirtyPageCount <= max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
             throw DatabaseError(.limit, "the transaction is too large for a single record")
         }
-        do { return try connection.pages.commit() } catch {
+        do {
+            return try connection.pages.commit()
+        } catch {
             let failure = DatabaseError(pageFailure: error)
             connection.failure = failure
             throw failure
@@ -193,7 +195,12 @@ package final class ActorDatabase: SQLPerformer {
     }
 
     func ensureConnection() throws(DatabaseError) -> DatabaseConnection {
-        let connection = if let connection { connection } else { try connect() }
+        let connection =
+            if let connection {
+                connection
+            } else {
+                try connect()
+            }
         self.connection = connection
         connection.transactionContext = transactionContext
         return connection
@@ -272,7 +279,9 @@ package final class ActorDatabase: SQLPerformer {
             connection = try ensureConnection()
             try connection.begin()
         }
-        do throws(DatabaseError) { return try body(connection, access) } catch {
+        do throws(DatabaseError) {
+            return try body(connection, access)
+        } catch {
             // Mark the transaction as aborted if SQLite rolled it back (ON CONFLICT ROLLBACK or an
             // interrupt), or if a page I/O failure may have left SQLite's cache inconsistent.
             if !connection.isInTransaction || connection.failure != nil { phase = .ended(error) }

@@ -26,8 +26,9 @@ package struct OfflineReplica: Sendable {
     package func export(to target: String) throws(StoreError) {
         if StoreFile.exists(path) {
             for suffix in ["", "-wal"] where StoreFile.exists(path + suffix) {
-                do { try FileManager.default.copyItem(atPath: path + suffix, toPath: target + suffix) } catch
-                {
+                do {
+                    try FileManager.default.copyItem(atPath: path + suffix, toPath: target + suffix)
+                } catch {
                     throw .io(operation: "copying", path: path, reason: error.localizedDescription)
                 }
             }

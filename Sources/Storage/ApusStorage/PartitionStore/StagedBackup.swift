@@ -68,10 +68,9 @@ package struct StagedBackup {
         let isUsed = try PartitionStore.containsRecords(in: dataDirectory)
         // Accept a non-empty directory only if it contains an earlier restore that no node has started from.
         let isAttempt = identity.map { $0.role == .member && $0.incarnation.rawValue == 0 } ?? true
-        guard
-            identity == nil && !isUsed
-                || isAttempt && [ringPath, markerPath].contains(where: StoreFile.exists)
-        else {
+        let isEmpty = identity == nil && !isUsed
+        let isEarlierRestore = isAttempt && [ringPath, markerPath].contains(where: StoreFile.exists)
+        guard isEmpty || isEarlierRestore else {
             throw .configuration("\(dataDirectory) is not empty: restore a backup into an empty directory")
         }
         StoreFile.close(try StoreFile.open(markerPath, O_WRONLY | O_CREAT | O_CLOEXEC, operation: "creating"))
@@ -183,7 +182,9 @@ package struct StagedBackup {
     /// the data directory's identity file is written.
     func moveIntoPlace(parts: String) throws(StoreError) {
         for name in try StoreFile.fileNames(in: parts) where Int(name, radix: 16) != nil {
-            do { try FileManager.default.removeItem(atPath: parts + "/" + name) } catch {
+            do {
+                try FileManager.default.removeItem(atPath: parts + "/" + name)
+            } catch {
                 throw .io(operation: "deleting", path: parts, reason: error.localizedDescription)
             }
         }
@@ -205,7 +206,9 @@ package struct StagedBackup {
         guard StoreFile.exists(stagingDirectory) else { return }
         try StoreFile.remove(ringPath)
         try StoreFile.syncDirectory(stagingDirectory)
-        do { try FileManager.default.removeItem(atPath: stagingDirectory) } catch {
+        do {
+            try FileManager.default.removeItem(atPath: stagingDirectory)
+        } catch {
             throw .io(operation: "deleting", path: stagingDirectory, reason: error.localizedDescription)
         }
     }

@@ -82,7 +82,9 @@ package struct StoreExamination: Sendable {
     /// check from running, such as I/O errors.
     private mutating func recordingFaults(_ body: (inout Self) throws(StoreError) -> Void) throws(StoreError)
     {
-        do { try body(&self) } catch {
+        do {
+            try body(&self)
+        } catch {
             switch error {
             case .io, .full, .readOnly, .closed, .locked: throw error
             case .newerFormat, .unknownFormat: hasNewerFormat = true
@@ -157,7 +159,9 @@ package struct StoreExamination: Sendable {
     }
 
     private func copy(_ path: String, to copy: String) throws(StoreError) {
-        do { try FileManager.default.copyItem(atPath: path, toPath: copy) } catch {
+        do {
+            try FileManager.default.copyItem(atPath: path, toPath: copy)
+        } catch {
             throw .io(operation: "copying", path: path, reason: error.localizedDescription)
         }
     }

@@ -16,7 +16,9 @@ struct ActorSelection: ParsableArguments {
 
     func validate() throws {
         let filter = try selection.filter
-        do throws(ActorError) { try filter.validateForCommand() } catch {
+        do throws(ActorError) {
+            try filter.validateForCommand()
+        } catch {
             throw ValidationError(error.message)
         }
         guard actorKind != nil else {
@@ -27,7 +29,11 @@ struct ActorSelection: ParsableArguments {
         guard filter == ActorFilter() else {
             throw ValidationError("specify either one actor or a filter, not both")
         }
-        do throws(AddressError) { _ = try singleAddress } catch { throw ValidationError(error.description) }
+        do throws(AddressError) {
+            _ = try singleAddress
+        } catch {
+            throw ValidationError(error.description)
+        }
     }
 
     /// The actor named by the KIND and KEY arguments, or nil if a filter is used instead.

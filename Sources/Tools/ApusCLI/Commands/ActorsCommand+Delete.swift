@@ -125,7 +125,9 @@ private struct ActorDeletion: Sendable {
     func delete(_ batch: ArraySlice<ActorSelection.Target>, _ report: inout DeletionReport) async throws {
         let tasks = batch.map { target in
             Task { () throws -> Outcome in
-                do { return try await delete(target) } catch OperatorFailure.refused(let error) {
+                do {
+                    return try await delete(target)
+                } catch OperatorFailure.refused(let error) {
                     return error.is(.actorNotFound) ? .changed : .rejected(error.message)
                 }
             }
@@ -133,7 +135,11 @@ private struct ActorDeletion: Sendable {
         // Report the results of all deletions before throwing the first error.
         var failure: (any Error)?
         for (target, task) in zip(batch, tasks) {
-            do { try report.add(await task.value, of: target) } catch { failure = failure ?? error }
+            do {
+                try report.add(await task.value, of: target)
+            } catch {
+                failure = failure ?? error
+            }
         }
         if let failure { throw failure }
     }
@@ -190,6 +196,12 @@ private struct DeletionReport {
         if total > 0 { summary += " (\(statuses.joined(separator: ", ")))" }
         lines.append("\(summary), \(count - total - rejectedCount) skipped, \(rejectedCount) rejected")
         if isPreview, total > 0 { lines.append("nothing was changed; pass --yes to delete") }
-        for line in lines { if isJSON { Console.printError(line) } else { Console.print(line) } }
+        for line in lines {
+            if isJSON {
+                Console.printError(line)
+            } else {
+                Console.print(line)
+            }
+        }
     }
 }

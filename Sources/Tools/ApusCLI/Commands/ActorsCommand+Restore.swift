@@ -55,14 +55,20 @@ extension ActorsCommand {
             let folder = try s3.folder(at: from)
             var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
             let cluster =
-                if let cluster = selection.cluster { cluster } else { try await restore.fetchClusterID() }
+                if let cluster = selection.cluster {
+                    cluster
+                } else {
+                    try await restore.fetchClusterID()
+                }
             var point =
                 undo ? nil : try await folder.restorePoint(at: selection.at, of: cluster, for: address)
             point?.acceptsDataLoss = acceptDataLoss
             if let point { Console.print(point.summary) }
             let name = point?.name
             let image =
-                if let point { try await restore.image(in: point) { $0.print() } } else {
+                if let point {
+                    try await restore.image(in: point) { $0.print() }
+                } else {
                     try await restore.replacedImage()
                 }
             let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"

@@ -119,7 +119,9 @@ struct BackupCommand: AsyncParsableCommand {
                 var unreadable = 0
                 for backup in try await folder.backups() {
                     let manifest: BackupManifest
-                    do { manifest = try backup.manifest.get() } catch {
+                    do {
+                        manifest = try backup.manifest.get()
+                    } catch {
                         Console.printError("apus: \(error)")
                         unreadable += 1
                         continue
@@ -281,7 +283,9 @@ extension RestoreReport {
 extension ParsableCommand {
     /// Runs `work`, and converts an `OperatorFailure` into a message and an exit code.
     static func perform(_ work: () async throws -> Void) async throws {
-        do { try await work() } catch let failure as OperatorFailure {
+        do {
+            try await work()
+        } catch let failure as OperatorFailure {
             Console.printError("apus: \(failure)")
             throw ExitCode(failure.exitCode)
         }

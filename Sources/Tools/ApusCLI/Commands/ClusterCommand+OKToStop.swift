@@ -35,7 +35,9 @@ extension ClusterCommand {
         private func isStopping(_ node: NodesDocument.Node, _ connection: NodeConnection) async -> Bool {
             guard let location = NodeLocation(argument: node.clientAddress) else { return false }
             let peer = NodeConnection(location, like: connection)
-            do { _ = try await peer.send(.GET, "/healthz", [], key: nil, within: .seconds(2)) } catch {
+            do {
+                _ = try await peer.send(.GET, "/healthz", [], key: nil, within: .seconds(2))
+            } catch {
                 if case .refused = error { return true }
             }
             return false

@@ -43,7 +43,9 @@ extension ClusterCommand {
 
         func run() async throws {
             try await Self.perform {
-                do { try recover() } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
+                do {
+                    try recover()
+                } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
             }
         }
 

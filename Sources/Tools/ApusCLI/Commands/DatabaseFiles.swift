@@ -59,7 +59,11 @@ struct DatabaseFileArguments: ParsableArguments {
         guard words.count > (kind.contains("/") ? 0 : 1) else {
             throw ValidationError("specify a key and a file")
         }
-        do throws(AddressError) { _ = try address } catch { throw ValidationError(error.description) }
+        do throws(AddressError) {
+            _ = try address
+        } catch {
+            throw ValidationError(error.description)
+        }
     }
 
     var address: ActorAddress {

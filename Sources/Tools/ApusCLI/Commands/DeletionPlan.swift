@@ -15,7 +15,9 @@ enum DeletionPlan {
         let entries = targets.map {
             Entry(kind: $0.address.kind.name, key: $0.address.key.parts, run: $0.run, status: $0.status)
         }
-        do { try JSONEncoder().encode(entries).write(to: URL(filePath: path), options: .atomic) } catch {
+        do {
+            try JSONEncoder().encode(entries).write(to: URL(filePath: path), options: .atomic)
+        } catch {
             throw .ended("cannot write the plan \"\(path)\": \(error.localizedDescription)")
         }
     }

@@ -13,7 +13,9 @@ struct DoctorCommand: AsyncParsableCommand {
     func run() async throws {
         try await Self.perform {
             let found: StoreExamination
-            do throws(StoreError) { found = try StoreExamination(of: directory) } catch {
+            do throws(StoreError) {
+                found = try StoreExamination(of: directory)
+            } catch {
                 throw OperatorFailure.ended("\(error)")
             }
             Console.print(Self.lines(found))

@@ -76,7 +76,11 @@ extension RunsCommand {
                 }
             }
             let summary = "\(completed) completed, \(others) did not complete"
-            if common.json { Console.printError(summary) } else { Console.print(summary) }
+            if common.json {
+                Console.printError(summary)
+            } else {
+                Console.print(summary)
+            }
             if others > 0 { throw ExitCode(1) }
         }
 

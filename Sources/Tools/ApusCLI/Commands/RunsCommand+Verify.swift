@@ -54,7 +54,9 @@ extension RunsCommand {
             program.standardOutput = output
             program.executableURL = URL(fileURLWithPath: with)
             program.arguments = ["--verify", file]
-            do { try program.run() } catch {
+            do {
+                try program.run()
+            } catch {
                 throw OperatorFailure.ended("cannot start \(with): \(error.localizedDescription)")
             }
             let printed = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)

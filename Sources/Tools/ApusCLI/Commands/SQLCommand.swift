@@ -35,7 +35,11 @@ struct SQLCommand: NodeCommand {
 
     func validate() throws {
         if csv, common.json { throw ValidationError("--json and --csv cannot be combined") }
-        do throws(AddressError) { _ = try address } catch { throw ValidationError(error.description) }
+        do throws(AddressError) {
+            _ = try address
+        } catch {
+            throw ValidationError(error.description)
+        }
     }
 
     /// Whether the first argument has the form `KIND/KEY`.

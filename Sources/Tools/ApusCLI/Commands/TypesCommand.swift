@@ -15,7 +15,14 @@ struct TypesCommand: AsyncParsableCommand {
 
     func run() async throws {
         if python, common.json { throw ValidationError("specify either --python or --json, not both") }
-        let file: String = python ? "actors.py" : common.json ? "openapi.json" : "actors.d.ts"
+        let file: String =
+            if python {
+                "actors.py"
+            } else if common.json {
+                "openapi.json"
+            } else {
+                "actors.d.ts"
+            }
         try await common.perform { node in
             Console.print(String(decoding: try await node.get("/api/" + file), as: UTF8.self))
         }

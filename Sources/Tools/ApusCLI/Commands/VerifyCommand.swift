@@ -65,7 +65,8 @@ struct VerifyCommand: NodeCommand {
         defer { try? FileManager.default.removeItem(atPath: scratch) }
         // Run the program on an empty batch first, to detect an unusable program before any data is copied.
         var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
-        (check.isRollback, check.accepted) = (rollback, accept)
+        check.isRollback = rollback
+        check.accepted = accept
         try perform(&check, on: [], in: scratch)
         if rollback, check.isRollback == nil {
             Console.printError(
@@ -115,7 +116,9 @@ struct VerifyCommand: NodeCommand {
         program.executableURL = URL(filePath: with)
         program.arguments = ["--deploy-check", request.path]
         program.standardOutput = FileHandle.nullDevice
-        do { try program.run() } catch {
+        do {
+            try program.run()
+        } catch {
             throw OperatorFailure.ended("cannot start \(with): \(error.localizedDescription)")
         }
         program.waitUntilExit()

@@ -62,7 +62,9 @@ extension RunsCommand {
                 switch updates {
                 case .event(let event):
                     isUnreachable = false
-                    do { try actor.applyChange(event) } catch {
+                    do {
+                        try actor.applyChange(event)
+                    } catch {
                         throw OperatorFailure.foreign(node.location, "cannot decode an event (\(error))")
                     }
                     guard !actor.isPartial else { continue }

@@ -48,7 +48,8 @@ final class ImportSource {
             bytes = try file?.read(upToCount: count) ?? Data()
         } catch { throw .ended("cannot read \(name): \(error.localizedDescription)") }
         let isLast = offset + count >= size
-        guard bytes.count == count, !isLast || modificationDate == initialModificationDate && !hasLog else {
+        let hasChanged = isLast && (modificationDate != initialModificationDate || hasLog)
+        guard bytes.count == count, !hasChanged else {
             throw .ended("\(name) changed during the import; nothing was imported")
         }
         // Switch the header from WAL mode to rollback journal mode. This is safe because the file has no

@@ -41,8 +41,11 @@ enum SQLScriptText {
             statement += text
             start = end
             let mayEnd = text.utf8.contains(UInt8(ascii: ";"))
-            guard end == data.endIndex || mayEnd && Connection.isComplete(statement) else { continue }
-            do { try connection.execute(statement) } catch {
+            let isComplete = mayEnd && Connection.isComplete(statement)
+            guard isComplete || end == data.endIndex else { continue }
+            do {
+                try connection.execute(statement)
+            } catch {
                 throw .ended(
                     "\(path) is neither an SQLite database nor a valid SQL script: line \(firstLine): "
                         + error.message)

@@ -42,7 +42,9 @@ extension NodeConnection {
         var unindexed = 0
         repeat {
             let page: RunsDocument<RunDocument> = try decode(from: await sendWithRetries(.GET, search.path))
-            do { try page.checkApplied(search, checksAge: false) } catch {
+            do {
+                try page.checkApplied(search, checksAge: false)
+            } catch {
                 throw OperatorFailure.refused(error)
             }
             unindexed = max(unindexed, page.unindexed ?? 0)

@@ -12,7 +12,8 @@ package struct StuckRuns {
     private static let defaultThreshold = 3_600.0
     /// Lower bounds, in seconds, on the age threshold for stuck runs. `waitThresholdMin` applies to waits for
     /// external input, and `thresholdMin` to other operations.
-    private static let (thresholdMin, waitThresholdMin) = (60.0, 3_600.0)
+    private static let thresholdMin: Double = 60
+    private static let waitThresholdMin: Double = 3_600
 
     private struct OperationKey: Hashable {
         var kind: ActorKind

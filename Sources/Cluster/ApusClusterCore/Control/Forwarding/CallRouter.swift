@@ -210,7 +210,11 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         }
         call.activeAttempt = nil
         calls[id] = call
-        if call.isSubscription { waitingSubscriptions.append(id) } else { waitingCalls.append(id) }
+        if call.isSubscription {
+            waitingSubscriptions.append(id)
+        } else {
+            waitingCalls.append(id)
+        }
     }
 
     // MARK: Owners that do not respond
@@ -233,7 +237,12 @@ package struct CallRouter<Caller: Sendable>: Sendable {
             {
                 failed.append(id)
             } else {
-                let rank = if case .awaitRun = call.request.operation { 0 } else { 1 }
+                let rank =
+                    if case .awaitRun = call.request.operation {
+                        0
+                    } else {
+                        1
+                    }
                 if probed[route].map({ ($0.rank, $0.id) < (rank, id) }) ?? true { probed[route] = (rank, id) }
             }
         }

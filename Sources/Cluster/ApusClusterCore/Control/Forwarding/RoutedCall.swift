@@ -28,7 +28,9 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     var route: CallRoute? { activeAttempt.map { CallRoute(partition: partition, node: $0.node) } }
 
     func canAwaitOwner(at now: Duration) -> Bool {
-        isSubscription || now < routingDeadline && deadline.map { now < $0 } ?? true
+        if isSubscription { return true }
+        if let deadline, now >= deadline { return false }
+        return now < routingDeadline
     }
 
     /// Returns the request with its timeout reduced to the time remaining until the deadline.
@@ -81,7 +83,13 @@ package enum CallOutcome: Sendable {
     /// The connection ended, and the outcome is unknown.
     case lost
 
-    package var isSuccess: Bool { if case .answered(.success) = self { true } else { false } }
+    package var isSuccess: Bool {
+        if case .answered(.success) = self {
+            true
+        } else {
+            false
+        }
+    }
 }
 
 extension ActorError {

@@ -83,7 +83,11 @@ final class CapturedPages {
         if dirtyPages.count >= Self.dirtyPagesInMemoryMax, let spillDirectory {
             try spill(in: spillDirectory)
         }
-        if let spool { try spool.write(page, bytes) } else { dirtyPages[page] = [UInt8](bytes) }
+        if let spool {
+            try spool.write(page, bytes)
+        } else {
+            dirtyPages[page] = [UInt8](bytes)
+        }
         pendingPageCount = max(pendingPageCount, page)
     }
 

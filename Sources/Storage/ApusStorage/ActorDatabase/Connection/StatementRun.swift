@@ -27,8 +27,18 @@ struct StatementRun {
         self.sql = sql
         self.connection = connection
         self.access = access
-        isQuery = if case .query = mode { true } else { false }
-        script = if case .script(let session) = mode { session } else { nil }
+        isQuery =
+            if case .query = mode {
+                true
+            } else {
+                false
+            }
+        script =
+            if case .script(let session) = mode {
+                session
+            } else {
+                nil
+            }
         parameters = sql.parameters[...]
     }
 
@@ -44,7 +54,11 @@ struct StatementRun {
         }
         var place = 0
         while place < sql.text.utf8.count {
-            do { place = try performStatement(at: place, row) } catch { throw addingOffset(error, at: place) }
+            do {
+                place = try performStatement(at: place, row)
+            } catch {
+                throw addingOffset(error, at: place)
+            }
         }
         // Allow scripts without statements, because migration tools generate files that contain only a
         // comment.

@@ -37,7 +37,10 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
         let worker = Thread { [self] in
             lock.withLock { threadID = apus_thread_identifier() }
             let result = read(sql, limits, moment)
-            lock.withLock { (outcome, threadID) = (result, nil) }
+            lock.withLock {
+                outcome = result
+                threadID = nil
+            }
             finishSignal.signal()
             Self.threadSlots.signal()
         }

@@ -25,7 +25,8 @@ enum StatementIntent: Equatable {
             guard let value = second?.lowercased() else { return nil }
             switch name {
             case "foreign_keys":
-                self = .foreignKeys(isOn: ["on", "true", "yes"].contains(value) || Int(value) ?? 0 != 0)
+                let number = Int(value) ?? 0
+                self = .foreignKeys(isOn: number != 0 || ["on", "true", "yes"].contains(value))
             case "defer_foreign_keys", "legacy_alter_table": self = .temporarySetting
             case _ where Self.tuningPragmas.contains(name): self = .tuning
             default: return nil

@@ -23,7 +23,9 @@ extension ActorDatabase {
     package func page(_ number: UInt32) throws(DatabaseError) -> [UInt8] {
         let pages = try loadedPages()
         var bytes = PageChange.zeros
-        do { try bytes.withUnsafeMutableBytes { try pages.read(number, into: $0) } } catch {
+        do {
+            try bytes.withUnsafeMutableBytes { try pages.read(number, into: $0) }
+        } catch {
             throw DatabaseError(pageFailure: error)
         }
         return bytes
@@ -88,7 +90,9 @@ extension ActorDatabase {
             throw DatabaseUpload.outOfOrderError(piece.offset, expected: 0)
         }
         upload.lastUse = transactionContext.nowMicros
-        do { try upload.add([UInt8](piece.bytes), at: piece.offset) } catch {
+        do {
+            try upload.add([UInt8](piece.bytes), at: piece.offset)
+        } catch {
             if piece.offset == 0 { self.upload = nil }
             throw error
         }
@@ -118,7 +122,9 @@ extension ActorDatabase {
 
     private func migrateImported(_ migrations: [SQL]) throws(DatabaseError) {
         let version = try first(Int.self, "PRAGMA user_version") ?? 0
-        do { try migrate(migrations) } catch {
+        do {
+            try migrate(migrations)
+        } catch {
             var failure = error
             failure.message += """
                  (the file's PRAGMA user_version is \(version); it must be the number of migrations that the \

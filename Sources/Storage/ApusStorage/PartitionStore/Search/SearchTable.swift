@@ -67,9 +67,13 @@ struct SearchTable {
     }
 
     func row(of actor: ActorID, withRun: Bool, withAttributes: Bool) throws(SQLiteError) -> Row? {
-        let row = try connection.statement(
-            !withAttributes
-                ? Self.entryWithoutAttributes : withRun ? Self.entryWithAttributes : Self.entryWithoutRun)
+        let sql =
+            switch (withAttributes, withRun) {
+            case (false, _): Self.entryWithoutAttributes
+            case (true, true): Self.entryWithAttributes
+            case (true, false): Self.entryWithoutRun
+            }
+        let row = try connection.statement(sql)
         defer { row.reset() }
         try row.bind(Int64(bitPattern: actor.rawValue), at: 1)
         guard try row.step() else { return nil }

@@ -22,7 +22,13 @@ struct ItemWrites {
         var earlierDeletionCount: Int = 0
 
         /// Whether `body` is nil. A comparison with nil would copy the slice.
-        var isDeletion: Bool { if case .none = body { true } else { false } }
+        var isDeletion: Bool {
+            if case .none = body {
+                true
+            } else {
+                false
+            }
+        }
     }
 
     /// The writes in arrival order. After `compact()`, they are in key order, with only the last write to

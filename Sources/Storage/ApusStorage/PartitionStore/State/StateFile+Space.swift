@@ -24,7 +24,8 @@ extension StateFile {
     /// Returns whether the file has any free pages. Faster than `usage()`, because its statement is cached.
     func hasFreePages() throws(StoreError) -> Bool {
         try mappingErrors { () throws(SQLiteError) in
-            try connection.integer("PRAGMA freelist_count") ?? 0 > 0
+            let freePages = try connection.integer("PRAGMA freelist_count") ?? 0
+            return freePages > 0
         }
     }
 
