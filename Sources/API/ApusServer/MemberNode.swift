@@ -243,7 +243,7 @@ package final class MemberNode: Sendable {
         }
         await gateway.stop(within: settings.configuration.stopTimeout)
         await backup?.flush(within: settings.configuration.backupTimeout)
-        await endMembership()?.stop { backup?.finish(within: settings.configuration.backupTimeout) }
+        await endMembership()?.stop()
         backup?.stop()
     }
 

@@ -283,8 +283,11 @@ package final class ActorHost: ActorService {
         }
         defer { for shard in shards { shard.executor.stop() } }
         shards[0].settings.exits?.close()
-        try store.close()
+        try closeStore()
     }
+
+    /// Closes the store. Call it directly only after `abandon`.
+    package func closeStore() throws { try store.close() }
 }
 
 extension ActorHost {

@@ -98,6 +98,8 @@ package protocol PartitionHost: Sendable {
     var stopDelay: Duration { get }
     /// Discards all in-memory state, as a crash would.
     func abandon()
+    /// Closes the store after `abandon`. As in `stop`, a continuous backup first ships its last records.
+    func closeStore() throws
 }
 
 extension ActorHost: PartitionHost {
@@ -274,19 +276,18 @@ package final class ClusterMember: Sendable {
 
     /// Stops gracefully: completes the requests in progress within the stop timeout, announces the shutdown,
     /// and closes the mesh.
-    /// - Parameter onTimeout: Called if the host does not stop in time, such as when its last records cannot
-    ///   commit. The host then acknowledges nothing more, and the store is still open.
-    package func stop(onTimeout: () -> Void = {}) async {
+    package func stop() async {
         _ = await control.beginLeaving()
         let isStopped = await host.tryStop(within: stopTimeout)
         if !isStopped {
             host.abandon()
-            onTimeout()
+            // Close the store before announcing the shutdown, as `host.stop` does. A continuous backup ships
+            // only the partitions that the node still owns.
+            try? host.closeStore()
         }
         await announceShutdown()
         await gossip.stop(announcingShutdown: true)
         await stopDrivers()
-        if !isStopped { try? store.close() }
     }
 
     /// Stops without notifying other nodes. Tests use it to simulate a crash.
