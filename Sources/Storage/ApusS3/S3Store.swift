@@ -115,7 +115,7 @@ struct S3Store: BackupStore {
             } catch {
                 throw .ended("the request for \(location) was cancelled")
             }
-            waited = waited + pause
+            waited += pause
             backoff = min(backoff * 2, .seconds(15))
         }
     }

@@ -135,10 +135,9 @@ package struct TrustedIssuers: JWTVerifier {
     /// Returns the configured algorithms that are compatible with the issuer's key type.
     private static func algorithms(of issuer: JWTIssuer) throws(SetupError) -> [String] {
         let isSecret =
-            if case .secret = issuer.keys {
-                true
-            } else {
-                false
+            switch issuer.keys {
+            case .secret: true
+            default: false
             }
         guard !issuer.algorithms.isEmpty else { return isSecret ? ["HS256"] : ["RS256", "ES256", "EdDSA"] }
         let known = SigningKey.secretAlgorithms + SigningKey.publicAlgorithms

@@ -45,7 +45,9 @@ extension ClusterCommand {
             try await Self.perform {
                 do {
                     try recover()
-                } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
+                } catch let error as StoreError {
+                    throw OperatorFailure.ended("\(error)")
+                }
             }
         }
 

@@ -84,11 +84,8 @@ package enum CallOutcome: Sendable {
     case lost
 
     package var isSuccess: Bool {
-        if case .answered(.success) = self {
-            true
-        } else {
-            false
-        }
+        guard case .answered(.success) = self else { return false }
+        return true
     }
 }
 

@@ -27,18 +27,17 @@ struct StatementRun {
         self.sql = sql
         self.connection = connection
         self.access = access
-        isQuery =
-            if case .query = mode {
-                true
-            } else {
-                false
-            }
-        script =
-            if case .script(let session) = mode {
-                session
-            } else {
-                nil
-            }
+        switch mode {
+        case .query:
+            isQuery = true
+            script = nil
+        case .script(let session):
+            isQuery = false
+            script = session
+        default:
+            isQuery = false
+            script = nil
+        }
         parameters = sql.parameters[...]
     }
 

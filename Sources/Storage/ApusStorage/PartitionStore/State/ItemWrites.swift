@@ -23,11 +23,8 @@ struct ItemWrites {
 
         /// Whether `body` is nil. A comparison with nil would copy the slice.
         var isDeletion: Bool {
-            if case .none = body {
-                true
-            } else {
-                false
-            }
+            guard case .none = body else { return false }
+            return true
         }
     }
 
