@@ -47,6 +47,7 @@ package struct LogTail: Hashable, Sendable {
 
     /// Removes the records after `position`, which must not precede `base`.
     mutating func truncate(after position: LogPosition) {
+        assert(position >= base.position, "a record that was trimmed is committed, and is never truncated")
         while let last = records.last, last.mark.position > position {
             byteCount -= last.bytes.count
             records.removeLast()
@@ -57,6 +58,7 @@ package struct LogTail: Hashable, Sendable {
 
     /// Removes the records up to and including `position` from memory. They must be committed.
     mutating func trim(through position: LogPosition) {
+        assert(position <= end.position, "only records that the log contains are trimmed")
         while base.position < position, let first = records.popFirst() {
             byteCount -= first.bytes.count
             base = first.mark
@@ -89,5 +91,21 @@ package struct LogTail: Hashable, Sendable {
     /// Returns the epoch in which the record at `position` was written. `position` may precede `base`.
     func epoch(at position: LogPosition) -> Epoch {
         epochs.last { $0.firstPosition <= position }?.epoch ?? Epoch(rawValue: 0)
+    }
+
+    /// Checks the cached values against the records in memory. Only tests call it, because it scans them.
+    package func assertInvariants() {
+        var previous = base
+        var bytes = 0
+        for record in records {
+            assert(record.mark.position == previous.position.next, "positions are consecutive")
+            previous = record.mark
+            bytes += record.bytes.count
+        }
+        assert(end == previous, "the log ends at its last record")
+        assert(byteCount == bytes, "the byte count is the size of the records in memory")
+        for (earlier, later) in zip(epochs, epochs.dropFirst()) {
+            assert(earlier.epoch < later.epoch, "epochs increase along the log")
+        }
     }
 }

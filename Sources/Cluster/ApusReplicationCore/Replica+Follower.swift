@@ -130,6 +130,7 @@ extension Replica {
 
     mutating func commit(through position: LogPosition, _ effects: inout [ReplicaEffect]) {
         guard position > commitPosition else { return }
+        assert(position <= log.end.position, "only records in the log are committed")
         commitPosition = position
         effects.append(.committed(position))
         trim()

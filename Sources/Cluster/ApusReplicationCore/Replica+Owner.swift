@@ -7,6 +7,8 @@ extension Replica {
     mutating func activate(
         _ configuration: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
+        assert(configuration.epoch > lastOwnedEpoch, "a process starts each epoch at most once (R5)")
+        assert(!isDamaged, "a damaged log starts no epoch (R13)")
         endOwnership(&effects)
         if configuration.epoch > promisedEpoch { adopt(configuration.epoch, &effects) }
         lastOwnedEpoch = configuration.epoch

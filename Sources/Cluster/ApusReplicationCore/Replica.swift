@@ -139,6 +139,33 @@ package struct Replica: Sendable {
         case .tick: tick(now, &effects)
         case .flush: flush(now, &effects)
         }
+        assert(durablePosition <= log.end.position, "only records in the log count as synced (R6)")
+        assert(durableEpoch <= promisedEpoch, "only an adopted epoch counts as synced (R18)")
+        assert(owner == nil || owner?.epoch == promisedEpoch, "a later epoch ends the ownership (R18)")
+    }
+
+    /// Checks the log, the pending writes and the owner's view of its peers. Only tests call it, because it
+    /// scans them. A replica with disabled rules is exempt.
+    package func assertInvariants() {
+        guard rules == .all else { return }
+        log.assertInvariants()
+        assert(log.base.position <= commitPosition, "only committed records leave memory")
+        assert(commitPosition <= log.end.position, "the log contains every committed record (R7)")
+        for write in pendingWrites {
+            assert(write.position <= log.end.position, "no write makes a truncated record durable (R6)")
+        }
+        guard let owner else { return }
+        assert(owner.epoch == lastOwnedEpoch, "a process never returns to an earlier epoch (R5)")
+        if owner.hasStartedEpoch {
+            assert(durableEpoch == owner.epoch, "an owner stores its epoch before it acts in it (R18)")
+        }
+        if owner.isServing {
+            assert(commitPosition > owner.start, "an owner serves only after its first record commits")
+        }
+        for peer in owner.peers {
+            assert(peer.replica != localInstance.replica, "an owner is not its own follower (R1)")
+            assert(peer.match <= log.end.position, "a peer matches only records that the owner has")
+        }
     }
 
     // MARK: Configuration changes
@@ -193,6 +220,8 @@ package struct Replica: Sendable {
     /// The replica does not act in the epoch until this write is durable (R18). Journal writes are ordered,
     /// so all earlier records are then durable too (R10).
     mutating func adopt(_ epoch: Epoch, _ effects: inout [ReplicaEffect]) {
+        assert(epoch > promisedEpoch, "the adopted epoch only increases (R18)")
+        assert(owner == nil, "an owner stands down before it adopts another epoch")
         promisedEpoch = epoch
         leader = nil
         deferredMismatch = nil
@@ -224,6 +253,8 @@ package struct Replica: Sendable {
     }
 
     mutating func truncate(after position: LogPosition, _ effects: inout [ReplicaEffect]) {
+        assert(position >= commitPosition, "a committed record is never truncated (R7)")
+        assert(owner == nil, "an owner never truncates its log")
         log.truncate(after: position)
         matchPosition = min(matchPosition, position)
         durablePosition = min(durablePosition, position)

@@ -225,6 +225,8 @@ struct ReplicaWorld {
     mutating func perform(_ event: ReplicaEvent, at index: Int) {
         guard var process = nodes[index].process else { return }
         let effects = process.replica.handle(event, now: now)
+        // Scanning the log after every event would slow down the randomized tests.
+        if case .configured = event { process.replica.assertInvariants() }
         nodes[index].process = process
         for effect in effects { perform(effect, at: index) }
     }

@@ -17,6 +17,7 @@ extension Simulation {
         {
             return checker.fail("I19: m\(index) runs as \(instance), although its map says \(node.instance)")
         }
+        assertCoreInvariants(of: process)
         if !settings.isBootstrapped { inspectCluster(index, process) }
         guard let replication = process.replication else { return }
         for number in 0..<settings.partitionCount {
@@ -38,6 +39,18 @@ extension Simulation {
         }
     }
 
+    /// Runs the cores' own checks on a sample of the events, because they scan whole logs and maps. With a
+    /// disabled rule, the checker must report the violation instead.
+    private func assertCoreInvariants(of process: SimulatedProcess) {
+        guard report.events.isMultiple(of: Self.eventsPerScan), settings.disabledRule == nil else { return }
+        process.server.raft.assertInvariants()
+        process.server.state.assertInvariants()
+        for number in 0..<settings.partitionCount {
+            process.replication?.replicas[PartitionID(number)]?.assertInvariants()
+        }
+    }
+
+    private static let eventsPerScan: Int = 128
     private static let pendingMax = 16
     private static let readsMax = 64
 

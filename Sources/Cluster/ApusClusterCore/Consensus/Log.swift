@@ -72,12 +72,14 @@ struct Log: Sendable {
     }
 
     mutating func append(_ entry: Raft.Entry) {
+        assert(entry.index == last.index + 1, "indices are consecutive")
         entries.append(entry)
         trackConfiguration(entry)
     }
 
     /// Removes the entries starting at `index`, which must be after the snapshot.
     mutating func truncate(from index: Raft.Index) {
+        assert(index > base.index && index <= last.index, "only retained entries are truncated")
         entries.removeLast(Int(last.index - index) + 1)
         while configurations.count > 1, configurationIndex >= index { configurations.removeLast() }
     }
@@ -91,6 +93,20 @@ struct Log: Sendable {
         }
         configurations.removeAll { $0.index <= snapshot.position.index }
         configurations.insert((snapshot.position.index, snapshot.configuration), at: 0)
+    }
+
+    /// Checks the order of the entries, and that the latest configuration is the one in the log.
+    func assertInvariants() {
+        var previous = base
+        for entry in entries {
+            assert(entry.index == previous.index + 1, "indices are consecutive")
+            assert(entry.term >= previous.term, "terms never decrease along the log")
+            if case .configuration = entry.payload {
+                assert(entry.index <= configurationIndex, "a configuration takes effect when it is appended")
+            }
+            previous = entry.position
+        }
+        assert(configurationIndex <= last.index, "a truncated configuration has no effect")
     }
 
     private mutating func trackConfiguration(_ entry: Raft.Entry) {

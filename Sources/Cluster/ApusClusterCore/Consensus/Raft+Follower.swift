@@ -47,6 +47,8 @@ extension Raft {
         else { return }
         let first = entries[place].index
         if first <= log.last.index {
+            assert(first > commitIndex, "a committed entry is never replaced")
+            assert(role != .leader, "a leader never truncates its log")
             log.truncate(from: first)
             persistence.truncate(from: first)
         }

@@ -108,10 +108,30 @@ package struct Raft: Sendable {
         return finishEvent()
     }
 
+    /// Checks the log and the indices into it. Only tests call it, because it scans the log. A replica that
+    /// has a fault or mutations is exempt.
+    package func assertInvariants() {
+        guard fault == nil, mutations.isEmpty else { return }
+        log.assertInvariants()
+        assert(log.last.term <= term, "no entry is from a future term")
+        assert(log.base.index <= snapshot.position.index, "the snapshot covers every discarded entry")
+        assert(commitIndex <= log.last.index, "the log contains every committed entry")
+        if pendingRestore == nil {
+            assert(appliedIndex <= persistence.durableIndex, "only durable entries are applied")
+        }
+        guard role == .leader else { return }
+        for follower in leadership.followers {
+            assert(follower.member != id, "a leader counts itself only once toward a majority")
+        }
+    }
+
     private mutating func finishEvent() -> Output {
         if role == .leader, fault == nil { advanceLeader() }
         emitCommitted()
         if fault != nil { return faultOutput() }
+        assert(appliedIndex <= commitIndex, "only committed entries are applied")
+        assert(snapshot.position.index <= commitIndex, "a snapshot contains only committed entries")
+        assert(persistence.durableIndex <= log.last.index, "only entries in the log count as synced")
         output.write = persistence.takeWrite(hardState: hardState, snapshot: snapshot, log: log)
         output.messages += persistence.releaseMessages(heldMax: settings.heldMessagesMax)
         defer { output = Output() }

@@ -55,6 +55,15 @@ package struct ClusterState: Hashable, Sendable {
         return ApplyResult(outcomes: outcomes, update: update)
     }
 
+    /// Checks the whole map. Only tests call it, because it scans all nodes and partitions. A state with
+    /// disabled rules is exempt.
+    package func assertInvariants() {
+        guard let map, disabledRules.isEmpty else { return }
+        if let violation = map.firstViolation() { assertionFailure(violation) }
+        assert(map.version.rawValue <= appliedIndex, "a map's version is the index of an applied entry")
+        assert(map.nodes.allSatisfy { $0.id.rawValue <= lastNodeID }, "a node ID is never assigned twice")
+    }
+
     private var version: MapVersion { map?.version ?? MapVersion(rawValue: 0) }
 
     private static func outcome(_ body: () throws(CommandRejection) -> Outcome) -> Outcome {

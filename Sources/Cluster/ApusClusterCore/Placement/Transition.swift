@@ -27,7 +27,14 @@ struct Transition {
     mutating func record(_ event: AuditEntry.Event) { events.append(event) }
 
     mutating func changePartition(_ number: Int, _ change: (inout PartitionState) -> Void) {
+        let oldEpoch = map.partitions[number].epoch
+        let oldOwner = map.partitions[number].owner
         change(&map.partitions[number])
+        assert(map.partitions[number].epoch >= oldEpoch, "an epoch never decreases")
+        if let owner = map.partitions[number].owner, owner != oldOwner, disabledRules.isEmpty {
+            assert(map.partitions[number].epoch > oldEpoch, "each grant starts a new epoch (R5)")
+            assert(map.partitions[number].inSync.contains(owner.replica), "a new owner is in sync (R4)")
+        }
         map.partitions[number].revision.rawValue += 1
         changedPartitions.append(number)
     }

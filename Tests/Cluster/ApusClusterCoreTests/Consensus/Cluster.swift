@@ -127,6 +127,10 @@ struct Cluster {
             let commit = self[number].raft?.commitIndex,
             let output = self[number].raft?.handle(event)
         else { return }
+        // Scanning the log after every event would slow down the simulations.
+        if self[number].raft?.term != term || self[number].raft?.role != role {
+            self[number].raft?.assertInvariants()
+        }
         perform(output, at: number, role: role, term: term, commit: commit)
         while !self[number].holdsWrites, !self[number].pendingWrites.isEmpty { completeWrite(number) }
     }

@@ -109,6 +109,7 @@ struct RandomCommandTests {
                 accepted.insert(Self.kind(of: command))
             }
             if step % 40 == 0 {
+                plane.state.assertInvariants()
                 #expect(try ClusterState.decode(plane.state.encoded()) == plane.state)
                 for update in plane.log.updates(after: stale.version, of: plane.map) {
                     #expect(stale.applyUpdate(try MapUpdate.decode(update.encoded())) == .followed)
