@@ -187,7 +187,7 @@ private struct Limit {
     @Test("A claim backlog returns each claim by actor and by queue (W113)", arguments: UInt64(1)...3)
     func aClaimBacklogReturnsEachClaimByActorAndByQueue(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
-        var store = LaggingStore()
+        let store = LaggingStore()
         var backlog = ClaimBacklog(store.view(of: .claimBacklog))
         var model: [UInt64: ClaimBacklog.Entry] = [:]
         let address = try #require(ActorAddress(path: "job/a"))
