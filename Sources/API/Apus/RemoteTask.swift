@@ -62,9 +62,11 @@ package final class RemoteJob: Sendable {
         self.progress = progress
         encodeInput = {
             let json: [UInt8] = try PayloadCoding.encode(input)
-            guard json.count > JobRequest.inputBytesMax else { return json }
-            let error: ActorError = .tooLarge("the input", limit: JobRequest.inputBytesMax)
-            throw Unretryable(error.message + "; pass large data as a blob")
+            guard json.count <= JobRequest.inputBytesMax else {
+                let error: ActorError = .tooLarge("the input", limit: JobRequest.inputBytesMax)
+                throw Unretryable(error.message + "; pass large data as a blob")
+            }
+            return json
         }
         decodeOutput = { try RecordedValue(encoding: PayloadCoding.decodeInput(Output.self, from: $0)) }
     }
@@ -111,7 +113,7 @@ extension Workflow {
         let normalize: @Sendable ([UInt8]) throws -> [UInt8] = {
             try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))
         }
-        let job: RemoteJob = RemoteJob(task, input, (progress.settings, normalize))
+        let job = RemoteJob(task, input, (progress.settings, normalize))
         return try await step(name, formerly, job, retry, retryIf, timeout, commit, rollback)
     }
 
@@ -121,15 +123,21 @@ extension Workflow {
         _ commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?,
         _ rollback: (@Sendable (Output) async throws -> Void)?
     ) async throws -> Output {
+        // A test can replace the task with a closure. The step is then local, and runs `effect`.
         let replacement: RemoteJob.Replacement? = job.queue.task.flatMap(driver.replacement)
         let effect: @Sendable () async throws -> RecordedValue = {
             guard let replacement else { throw Unretryable("a remote step runs only on workers") }
             return try job.decodeOutput(await replacement(job.encodeInput(), .requiredCurrent))
         }
+        let allowsRetry: @Sendable (any Error) -> Bool = { error in
+            guard let retryIf else { return true }
+            // A worker's error arrives as a `StepFailure`, but a replacement throws its own type.
+            return retryIf((error as? StepFailure)?.type ?? "\(type(of: error))")
+        }
         let result: OperationResult = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry,
-                retryIf: { retryIf?(($0 as? StepFailure)?.type ?? "\(type(of: $0))") ?? true },
+                retryIf: allowsRetry,
                 timeout: timeout, ephemeral: false, effect: effect,
                 commit: commit.map { erasedCommit($0, of: name) },
                 rollback: compensation(rollback, of: name), formerName: formerly,

@@ -31,6 +31,8 @@ public struct ModelError: RetryAdvising, Hashable, Sendable, CustomStringConvert
     public var status: Int?
     /// Whether and when to retry the model call.
     public var retryAdvice: RetryAdvice
+    /// Whether the output violates its schema, which the model can correct in a retry.
+    package var isSchemaMismatch: Bool = false
 
     /// Creates an error. Without `retryAdvice`, the code determines whether the step retries.
     public init(_ code: Code, _ message: String, status: Int? = nil, retryAdvice: RetryAdvice? = nil) {
@@ -43,6 +45,18 @@ public struct ModelError: RetryAdvising, Hashable, Sendable, CustomStringConvert
         case .contextTooLong, .quotaExceeded, .unauthorized, .invalidRequest:
             self.retryAdvice = retryAdvice ?? .never
         }
+    }
+
+    /// Compares the public properties of two errors.
+    public static func == (first: ModelError, second: ModelError) -> Bool {
+        first.code == second.code && first.message == second.message && first.status == second.status
+            && first.retryAdvice == second.retryAdvice
+    }
+
+    /// Hashes the code and the message.
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(code)
+        hasher.combine(message)
     }
 
     public var description: String {

@@ -39,12 +39,13 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     public func output<Value>(_ schema: TypedSchema<Value>) throws(ModelError) -> Value {
         if let failure { throw failure }
         do { return try schema.decode(message.text) } catch {
-            throw ModelError(.invalidResponse, "\(Self.mismatchPrefix) \(Value.self): \(error)")
+            var mismatch = ModelError(.invalidResponse, "\(Self.mismatchPrefix) \(Value.self): \(error)")
+            mismatch.isSchemaMismatch = true
+            throw mismatch
         }
     }
 
-    /// The prefix that identifies the error message of a schema mismatch, which the model can correct in a
-    /// retry.
+    /// The start of a schema mismatch's message. Do not change it: it marks a mismatch in stored histories.
     package static let mismatchPrefix: String = "the output is not a valid"
 
     /// The error for a response that did not end normally.

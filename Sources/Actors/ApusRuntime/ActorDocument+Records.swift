@@ -82,13 +82,18 @@ extension RunDocument {
         failedBranches = diagnosis.failedBranches.nonEmpty?.map { $0.failure.document(path: $0.path) }
         (output, steering) = (run.output.map(JSONValue.encoded), run.commandDocuments)
         open = run.displayedOperations.nonEmpty?.map { operation in
-            let (kind, count) = (operation.kind, operation.count)
-            let attempt: JSONMembers = ["attempts": count, "attemptStartedAt": operation.startedAt.instant]
             let common: JSONMembers = [
-                "path": operation.path.description, "segments": operation.path.segments, "kind": "\(kind)",
-                "status": "\(operation.status)", "branchCount": kind == .join || kind == .race ? count : nil,
+                "path": operation.path.description, "segments": operation.path.segments,
+                "kind": "\(operation.kind)",
+                "status": "\(operation.status)",
             ]
-            return .ordered(kind == .step || kind == .rollback ? common + attempt : common)
+            let detail: JSONMembers =
+                switch operation.detail {
+                case .branches(let count): ["branchCount": count]
+                case .attempt(let number, let start): ["attempts": number, "attemptStartedAt": start.instant]
+                case .terms, nil: [:]
+                }
+            return .ordered(common + detail)
         }
         previous = run.lineage.previous.map {
             .ordered([
@@ -124,18 +129,15 @@ extension EntryDocument {
         (sequence, path, segments) = (entry.sequence, entry.path.description, entry.path.segments)
         (kind, at, status) = ("\(entry.operation.kind)", entry.recordedAt.instant, "completed")
         switch entry.operation {
-        case .step(let state, let count, let failed, let start),
-            .rollback(let state, let count, let failed, let start):
+        case .step(let state, let count, let log, let start),
+            .rollback(let state, let count, let log, let start):
             // Include the idempotency key, so that operators can find the step's request in an external
             // service.
             idempotencyKey = entry.idempotencyKey(run: run)
             outcome = entry.operation.isOutcomeUnknown ? "unknown" : nil
             (startedAt, attempts) = (start.instant, Int(clamping: count))
-            failures = failed.filter { !$0.isLeased }.nonEmpty?.map { $0.failure.document(of: $0) }
-            let isLeased: Bool = failed.last?.isLeased == true && entry.operation.isOpen
-            // A run that stops revokes its leases without changing their entries.
-            let hasJobs: Bool = !runStatus.hasEnded && !runStatus.isSuspended && runStatus != .rollingBack
-            if isLeased, hasJobs { (status, outcome) = ("running", nil) } else { add(state) }
+            failures = log.failures.nonEmpty?.map { $0.failure.document(of: $0) }
+            add(state, runStatus: runStatus)
         case .turn(.completed(let result)): value = .encoded(result)
         case .turn(.failed(let error)), .attempt(let error?): setFailure(error)
         case .sleep(let end, let done): (status, until) = (done ? status : "sleeping", end.instant)
@@ -181,12 +183,20 @@ extension EntryDocument {
         (status, retryAt) = (entry.operation.kind == .loop && !isCancelled ? "failed" : "cancelled", nil)
     }
 
-    private mutating func add(_ state: StepState) {
+    private mutating func add(_ state: StepState, runStatus: StoredRunStatus) {
         switch state {
         case .started: status = "running"
         case .completed(let result): value = .encoded(result)
         case .retrying(let time, _):
             (status, retryAt) = (attempts == 0 ? "due" : "retrying", time > 0 ? time.instant : nil)
+        case .leased(let lease, _):
+            // A run that stops revokes its leases without changing their entries.
+            if runStatus.hasEnded || runStatus.isSuspended || runStatus == .rollingBack {
+                add(.retrying(at: lease.updatedAt), runStatus: runStatus)
+            } else {
+                status = "running"
+                outcome = nil
+            }
         case .failed(let error, let timedOut): setFailure(error, as: timedOut ? "timedOut" : "failed")
         case .uncommitted(let result, let error):
             value = .encoded(result)

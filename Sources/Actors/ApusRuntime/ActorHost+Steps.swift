@@ -38,6 +38,9 @@ extension ActorHost {
     /// Checks the outbox of every partition. Call it between rounds.
     package func assertInvariants() {
         for shard in shards {
+            for actor in shard.liveActors.values where actor.isAwake {
+                actor.run.assertInvariants()
+            }
             for partition in shard.partitions.values {
                 partition.outbox.assertInvariants()
             }

@@ -29,8 +29,6 @@ extension FailureRecord {
 
     /// The lease of a remote step's attempt expired.
     package static let workerLost: String = "WorkerLost"
-    /// Not a failure: marks the attempt that a worker is running. See `RunCore.lease`.
-    package static let leased: String = "leased to a worker"
 
     /// Whether the step's commit turn has yet to run.
     package var isCommitPending: Bool { type == Self.commitPending }
@@ -38,7 +36,6 @@ extension FailureRecord {
     var leavesOutcomeUnknown: Bool {
         [
             Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.crashFailureType, Self.workerLost,
-            Self.leased,
         ].contains(type)
     }
 }
@@ -63,8 +60,6 @@ package struct AttemptRecord: Hashable, Sendable {
     package var startedAt: UInt64
     package var endedAt: UInt64
     package var failure: FailureRecord
-    /// The JSON with which a worker can resume a remote step. Only the step's last record has one.
-    package var checkpoint: [UInt8]?
 
     package init(startedAt: UInt64, endedAt: UInt64, failure: FailureRecord) {
         self.startedAt = startedAt
@@ -72,20 +67,16 @@ package struct AttemptRecord: Hashable, Sendable {
         self.failure = failure
     }
 
-    package var isLeased: Bool { failure.type == FailureRecord.leased }
-
-    func write(to writer: inout ByteWriter, _ version: UInt8) {
+    func write(to writer: inout ByteWriter) {
         writer.varint(startedAt)
         writer.varint(endedAt)
         failure.write(to: &writer)
-        if version > 12 { writer.optional(checkpoint) { $0.blob($1) } }
     }
 
-    init(from reader: inout ByteReader, _ version: UInt8) throws(WireError) {
+    init(from reader: inout ByteReader) throws(WireError) {
         startedAt = try reader.varint()
         endedAt = try reader.varint()
         failure = try .read(&reader)
-        if version > 12 { checkpoint = try reader.optional { reader throws(WireError) in try reader.blob() } }
     }
 }
 

@@ -4,9 +4,8 @@ import ApusBase
 ///
 /// Large and rare cases are indirect, because each entry in memory is as large as the largest case.
 package enum HistoryOperation: Hashable, Sendable {
-    /// A step. `attempts` includes attempts interrupted by a crash, and `failures` holds only the most recent
-    /// failures.
-    case step(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
+    /// A step. `attempts` includes attempts interrupted by a crash.
+    case step(StepState, attempts: UInt64, log: AttemptLog, startedAt: UInt64)
     case turn(TurnState)
     case sleep(until: UInt64, done: Bool)
     /// A wait for messages. `taken` is nil while the wait is pending, and empty if it timed out.
@@ -22,7 +21,7 @@ package enum HistoryOperation: Hashable, Sendable {
     /// A finished race, in which at most one branch completed.
     case race([BranchRecord])
     /// A step's compensation. It is recorded like a step, and is pending until it has run.
-    case rollback(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
+    case rollback(StepState, attempts: UInt64, log: AttemptLog, startedAt: UInt64)
     /// A checkpoint, which discards the compensations of earlier steps.
     case checkpoint
     /// A finished `attempt` scope, with its failure or nil if it succeeded.
@@ -61,7 +60,8 @@ package enum HistoryOperation: Hashable, Sendable {
         case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
         case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
         case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.deliveryCount != 1 } ? 2 : 1
-        case .step(_, _, let failures, _) where failures.last?.checkpoint != nil: 13
+        case .step(_, _, let log, _) where log.checkpoint != nil: 13
+        case .step(.leased, _, _, _): 4
         case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
         case .step(.uncommitted, _, _, _), .rollback(.uncommitted, _, _, _): 6
         case .step(.failed(let failure, _), _, _, _), .rollback(.failed(let failure, _), _, _, _),
@@ -73,12 +73,11 @@ package enum HistoryOperation: Hashable, Sendable {
 
     func write(to writer: inout ByteWriter, _ version: UInt8) {
         switch self {
-        case .step(let state, let attempts, let failures, let startedAt),
-            .rollback(let state, let attempts, let failures, let startedAt):
+        case .step(let state, let attempts, let log, let startedAt),
+            .rollback(let state, let attempts, let log, let startedAt):
             writer.varint(attempts)
             writer.varint(startedAt)
-            writer.varint(failures.count)
-            for failure in failures { failure.write(to: &writer, version) }
+            Self.write(log, of: state, to: &writer, version)
             state.write(to: &writer, version)
         case .turn(.completed(let value)):
             writer.byte(0)
@@ -180,36 +179,83 @@ package enum HistoryOperation: Hashable, Sendable {
         }
     }
 
+    /// The format has no fields for leases and checkpoints. It stores a lease as a retry after an interrupted
+    /// attempt, whose failure has this type and the worker as its message. The last attempt carries the
+    /// checkpoint.
+    private static let leaseMarker: String = "leased to a worker"
+
+    private static func write(
+        _ log: AttemptLog, of state: StepState, to writer: inout ByteWriter, _ version: UInt8
+    ) {
+        var records = log.failures
+        if case .leased(let lease, _) = state {
+            let marker = FailureRecord(type: leaseMarker, message: lease.worker)
+            records.append(
+                AttemptRecord(startedAt: lease.startedAt, endedAt: lease.startedAt, failure: marker))
+        }
+        var remaining = records.count
+        writer.varint(remaining)
+        for record in records {
+            record.write(to: &writer)
+            remaining -= 1
+            if version > 12 { writer.optional(remaining == 0 ? log.checkpoint : nil) { $0.blob($1) } }
+        }
+    }
+
     private static func readStep(
         _ kind: OperationKind, _ reader: inout ByteReader, _ version: UInt8
     ) throws(WireError) -> HistoryOperation {
         let attempts = try reader.varint().validatedCounter("a step's attempts")
         let startedAt = try reader.varint()
         let count = try reader.count("failed attempts", limit: HistoryEntry.failuresMax)
-        var failures: [AttemptRecord] = []
-        for _ in 0..<count { failures.append(try AttemptRecord(from: &reader, version)) }
-        let state: StepState
+        var records: [AttemptRecord] = []
+        var checkpoint: [UInt8]?
+        for _ in 0..<count {
+            records.append(try AttemptRecord(from: &reader))
+            if version > 12 {
+                checkpoint = try reader.optional { reader throws(WireError) in try reader.blob() }
+            }
+        }
+        var state = try readStepState(&reader, version)
+        let failures = records.filter { $0.failure.type != leaseMarker }
+        guard kind == .step else {
+            return .rollback(
+                state, attempts: attempts, log: AttemptLog(failures: failures), startedAt: startedAt)
+        }
+        if case .retrying(let time, let interruptions) = state, let last = records.last,
+            last.failure.type == leaseMarker
+        {
+            let lease = AttemptLease(worker: last.failure.message, startedAt: last.startedAt, updatedAt: time)
+            state = .leased(lease, interruptions: interruptions - min(1, interruptions))
+        } else if failures.isEmpty {
+            // Any marker is outdated: a deploy made the leased step local, or its input invalid.
+            checkpoint = nil
+        }
+        let log = AttemptLog(failures: failures, checkpoint: checkpoint)
+        return .step(state, attempts: attempts, log: log, startedAt: startedAt)
+    }
+
+    private static func readStepState(
+        _ reader: inout ByteReader, _ version: UInt8
+    ) throws(WireError) -> StepState {
         switch try reader.byte() {
-        case 0: state = .completed(value: try reader.blob())
+        case 0: return .completed(value: try reader.blob())
         case 1:
             let at = try reader.varint()
             let interruptions =
                 version > 3 ? try reader.varint().validatedCounter("a step's interruptions") : 0
-            state = .retrying(at: at, interruptions: interruptions)
+            return .retrying(at: at, interruptions: interruptions)
         case 2:
             let failure = try FailureRecord.read(&reader)
-            state = .failed(failure, timedOut: try reader.bool())
-        case 3: state = .started
+            return .failed(failure, timedOut: try reader.bool())
+        case 3: return .started
         case 5 where version > 7:
             let failure = try FailureRecord.readWithValue(&reader)
-            state = .failed(failure, timedOut: try reader.bool())
+            return .failed(failure, timedOut: try reader.bool())
         case 4 where version > 5:
             let value = try reader.blob()
-            state = .uncommitted(value: value, try FailureRecord.read(&reader))
+            return .uncommitted(value: value, try FailureRecord.read(&reader))
         case let tag: throw .unknown(what: "step state", value: UInt64(tag))
         }
-        return kind == .step
-            ? .step(state, attempts: attempts, failures: failures, startedAt: startedAt)
-            : .rollback(state, attempts: attempts, failures: failures, startedAt: startedAt)
     }
 }

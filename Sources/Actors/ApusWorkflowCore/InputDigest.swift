@@ -79,6 +79,10 @@ extension WorkflowCore {
 
     private mutating func setInputDigest(_ digest: InputDigest, at index: Int32) {
         let branch = items[Int(index)].branch
-        if branch == 0 { rootProgress.inputDigest = digest } else { branches[branch]?.inputDigest = digest }
+        if branch == 0 {
+            rootProgress.inputDigest = digest
+        } else {
+            branches[branch]?.inputDigest = digest
+        }
     }
 }

@@ -17,8 +17,8 @@ package struct ReopenedMessages {
         var last: [UInt64: (message: TakenMessage, sequence: UInt64, node: Int, index: Int)] = [:]
         for (node, item) in history.items.enumerated() {
             guard let entry = item.entry, case .next(_, let messages?) = entry.operation else { continue }
-            for (index, message) in messages.enumerated()
-            where isIncluded(message) && last[message.firstNumber]?.sequence ?? 0 <= entry.sequence {
+            for (index, message) in messages.enumerated() where isIncluded(message) {
+                if let known = last[message.firstNumber], known.sequence > entry.sequence { continue }
                 last[message.firstNumber] = (message, entry.sequence, node, index)
             }
         }
@@ -41,7 +41,11 @@ package struct ReopenedMessages {
         }
         if case .iteration(let number) = item.component {
             let current: UInt64 =
-                if case .loop(let iteration, _, _) = operation(of: item.parent) { iteration } else { 0 }
+                if case .loop(let iteration, _, _) = operation(of: item.parent) {
+                    iteration
+                } else {
+                    0
+                }
             return number == current && continues(in: item.parent)
         }
         return (history.isFork(item.parent) || isLastOperation(scope)) && continues(in: item.parent)

@@ -8,6 +8,11 @@ package enum StepState: Hashable, Sendable {
     /// The step is retried at this time. `interruptions` counts the attempts cut short by a process exit or
     /// an ownership change. They may have had their effect, and do not count against the retry limit.
     case retrying(at: UInt64, interruptions: UInt64 = 0)
+    /// A worker is running the latest attempt. `interruptions` counts only earlier attempts.
+    ///
+    /// A run that stops revokes its leases without changing their entries. The next replay finds no job for
+    /// the lease, and records the attempt as interrupted.
+    indirect case leased(AttemptLease, interruptions: UInt64)
     /// The step failed permanently. `timedOut` is true if its last attempt timed out.
     indirect case failed(FailureRecord, timedOut: Bool)
     /// The step's body succeeded, but the turn that commits its result threw. If the failure's
@@ -25,6 +30,10 @@ package enum StepState: Hashable, Sendable {
             writer.byte(1)
             writer.varint(at)
             if version > 3 { writer.varint(interruptions) }
+        case .leased(let lease, let interruptions):
+            // See `HistoryOperation.leaseMarker`.
+            StepState.retrying(at: lease.updatedAt, interruptions: interruptions + 1).write(
+                to: &writer, version)
         case .failed(let failure, let timedOut):
             writer.byte(failure.value == nil ? 2 : 5)
             failure.writeWithValue(to: &writer)
@@ -34,6 +43,21 @@ package enum StepState: Hashable, Sendable {
             writer.blob(value)
             failure.write(to: &writer)
         }
+    }
+}
+
+/// The assignment of a remote step's attempt to a worker.
+package struct AttemptLease: Hashable, Sendable {
+    package let worker: String
+    /// When the worker started the attempt, in microseconds since 1970.
+    package let startedAt: UInt64
+    /// When the worker last stored a checkpoint, or `startedAt` if it has stored none.
+    package var updatedAt: UInt64
+
+    package init(worker: String, startedAt: UInt64, updatedAt: UInt64) {
+        self.worker = worker
+        self.startedAt = startedAt
+        self.updatedAt = updatedAt
     }
 }
 

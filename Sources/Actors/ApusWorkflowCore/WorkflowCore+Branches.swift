@@ -103,7 +103,8 @@ extension WorkflowCore {
     package func mayVisit(_ node: Node, _ recorded: HistoryOperation?) -> Bool {
         guard isReplayOnly(node) else { return true }
         return switch recorded {
-        case .step(.started, _, _, _), .step(.retrying, _, _, _), .sleep(_, done: false),
+        case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
+            .sleep(_, done: false),
             .next(_, taken: nil), .call(_, _, .waiting):
             false
         case .step(.uncommitted(_, let failure), _, _, _): !failure.isCommitPending
@@ -141,7 +142,8 @@ extension WorkflowCore {
         items.contains { item in
             guard let entry = item.entry, entry.recordedAt > time else { return false }
             return switch entry.operation {
-            case .step(.started, _, _, _), .step(.retrying, _, _, _), .rollback(.started, _, _, _),
+            case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
+                .rollback(.started, _, _, _),
                 .rollback(.retrying, _, _, _):
                 false
             default: true

@@ -55,7 +55,9 @@ extension WorkflowCore {
         }
         let entry = items[Int(child)].entry
         let recorded = entry?.operation.kind ?? inferScopeKind(child)
-        guard recorded == kind || entry == nil && recorded == .join && [.race, .attempt].contains(kind) else {
+        // Without an entry, a race and an `attempt` scope look like a join.
+        let isAmbiguous = entry == nil && recorded == .join && [.race, .attempt].contains(kind)
+        guard recorded == kind || isAmbiguous else {
             throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
         }
         items[Int(scope.index)].unvisitedChildCount -= 1

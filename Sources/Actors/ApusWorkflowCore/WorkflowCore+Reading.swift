@@ -41,7 +41,8 @@ extension HistoryOperation {
     /// Whether the operation has no recorded outcome yet. An operation in a cancelled branch remains open.
     package var isOpen: Bool {
         switch self {
-        case .step(.started, _, _, _), .step(.retrying, _, _, _), .rollback(.started, _, _, _),
+        case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
+            .rollback(.started, _, _, _),
             .rollback(.retrying, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
             .loop(_, _, result: nil), .call(_, _, .waiting):
             true
@@ -54,11 +55,12 @@ extension HistoryOperation {
     /// stored.
     package var isOutcomeUnknown: Bool {
         switch self {
-        case .step(let state, _, let failures, _), .rollback(let state, _, let failures, _):
+        case .step(let state, _, let log, _), .rollback(let state, _, let log, _):
             switch state {
             case .completed, .uncommitted: false
             case .failed(let failure, _): failure.leavesOutcomeUnknown
-            case .started, .retrying: failures.last?.failure.leavesOutcomeUnknown ?? false
+            case .leased: true
+            case .started, .retrying: log.lastFailure?.leavesOutcomeUnknown ?? false
             }
         default: false
         }

@@ -96,15 +96,12 @@ extension WorkflowCore {
     {
         var recovery = RunRecovery()
         let resetMarker = AttemptRecord(startedAt: time, endedAt: time, failure: resetMarker)
-        func addingResetMarker(_ failures: [AttemptRecord]) -> [AttemptRecord]? {
-            guard failures.last?.failure.type == type else { return nil }
-            return Array(failures.suffix(HistoryEntry.failuresMax - 1)) + [resetMarker]
-        }
         for entry in entries {
             switch entry.operation {
-            case .step(.retrying, _, let failures, _), .rollback(.retrying, _, let failures, _):
-                guard let failures = addingResetMarker(failures) else { continue }
-                recovery.retry(entry, at: time, failures)
+            case .step(.retrying, _, var log, _), .rollback(.retrying, _, var log, _):
+                guard log.lastFailure?.type == type else { continue }
+                log.append(resetMarker)
+                recovery.retry(entry, at: time, log)
                 recovery.reopenedPaths.append(entry.path)
             default: continue
             }
@@ -127,11 +124,11 @@ extension WorkflowCore {
             return try reopen(lastIn: first ?? last, &search, isFailure)
         }
         switch entry.operation {
-        case .step(.failed(let failure, _), _, let failures, _):
+        case .step(.failed(let failure, _), _, let log, _):
             // If the step's error differs from that of its last failed attempt, the body succeeded and the
             // commit turn failed.
-            guard failures.last?.failure == failure.withoutValue else { throw .effectSucceeded(entry.path) }
-            search.recovery.retry(entry, at: search.time, failures)
+            guard log.lastFailure == failure.withoutValue else { throw .effectSucceeded(entry.path) }
+            search.recovery.retry(entry, at: search.time, log)
             search.recovery.reopenedPaths.append(entry.path)
             deleteAll(under: last, &search)
         case .step(.uncommitted, _, _, _): throw .effectSucceeded(entry.path)
@@ -188,16 +185,16 @@ extension WorkflowCore {
         var undone: [HistoryPath] = []
         for (index, item) in items.enumerated() {
             guard let entry = item.entry,
-                case .rollback(let state, _, let failures, _) = entry.operation,
+                case .rollback(let state, _, let log, _) = entry.operation,
                 !isCaught(Int32(index), besides: search.recovery.deletedSequences)
             else { continue }
             let step = HistoryPath(entry.path.components.dropLast())
             switch state {
             case .completed, .uncommitted: undone.append(step)
             case .failed:
-                again.retry(entry, at: search.time, failures)
+                again.retry(entry, at: search.time, log)
                 again.reopenedPaths.append(step)
-            case .started, .retrying: break
+            case .started, .retrying, .leased: break
             }
         }
         if !again.reopenedPaths.isEmpty { return again }
@@ -270,17 +267,17 @@ extension RunRecovery {
     /// Schedules an immediate retry of a step or compensation. Its earlier attempts no longer count against
     /// the retry limit.
     fileprivate mutating func retry(
-        _ entry: HistoryEntry, at time: UInt64, _ failures: [AttemptRecord]
+        _ entry: HistoryEntry, at time: UInt64, _ log: AttemptLog
     ) {
         let operation: HistoryOperation
         switch entry.operation {
         case .step(_, let attempts, _, let startedAt):
             operation = .step(
-                .retrying(at: 0, interruptions: attempts), attempts: attempts, failures: failures,
+                .retrying(at: 0, interruptions: attempts), attempts: attempts, log: log,
                 startedAt: startedAt)
         case .rollback(_, let attempts, _, let startedAt):
             operation = .rollback(
-                .retrying(at: 0, interruptions: attempts), attempts: attempts, failures: failures,
+                .retrying(at: 0, interruptions: attempts), attempts: attempts, log: log,
                 startedAt: startedAt)
         default: return
         }

@@ -102,7 +102,7 @@ extension WorkflowCore {
         guard case .rollback(let state, _, _, _) = entry.operation else { return }
         switch state {
         case .completed, .failed, .uncommitted: dueRollbacks[entry.sequence] = nil
-        case .started, .retrying: dueRollbacks[entry.sequence] = index
+        case .started, .retrying, .leased: dueRollbacks[entry.sequence] = index
         }
     }
 

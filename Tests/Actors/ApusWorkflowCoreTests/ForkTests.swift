@@ -54,7 +54,7 @@ struct ForkTests {
     }
 
     private static let step = HistoryOperation.step(
-        .completed(value: []), attempts: 1, failures: [], startedAt: 1)
+        .completed(value: []), attempts: 1, log: AttemptLog(), startedAt: 1)
 
     @Test("W1 W8: each branch has its own operation order and time")
     func branchesHaveOwnOrderAndTime() throws {

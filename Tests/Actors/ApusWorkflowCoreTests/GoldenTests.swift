@@ -11,14 +11,16 @@ struct GoldenTests {
     static let headerBytes: [UInt8] = [1, 2, 3, 0, 1, 0x6C, 1, 0xAC, 0x02, 0, 1, 0x73, 5]
 
     static let operations: [(operation: HistoryOperation, bytes: [UInt8])] = [
-        (.step(.started, attempts: 1, failures: [], startedAt: 9), [1, 1, 9, 0, 3]),
+        (.step(.started, attempts: 1, log: AttemptLog(), startedAt: 9), [1, 1, 9, 0, 3]),
         (
-            .step(.completed(value: [0x37]), attempts: 2, failures: [failedAttempt], startedAt: 9),
+            .step(
+                .completed(value: [0x37]), attempts: 2, log: AttemptLog(failures: [failedAttempt]),
+                startedAt: 9),
             [1, 2, 9] + attemptBytes + [0, 1, 0x37]
         ),
-        (.step(.retrying(at: 128), attempts: 1, failures: [], startedAt: 9), [1, 1, 9, 0, 1, 0x80, 1]),
+        (.step(.retrying(at: 128), attempts: 1, log: AttemptLog(), startedAt: 9), [1, 1, 9, 0, 1, 0x80, 1]),
         (
-            .step(.failed(failure, timedOut: true), attempts: 1, failures: [], startedAt: 0),
+            .step(.failed(failure, timedOut: true), attempts: 1, log: AttemptLog(), startedAt: 0),
             [1, 1, 0, 0, 2, 1, 0x45, 2, 0x6E, 0x6F, 1]
         ),
         (.turn(.completed(value: [])), [2, 0, 0]),
@@ -53,9 +55,11 @@ struct GoldenTests {
             ]), [9, 2, 1, 0x61, 0, 1, 0x31, 1, 0x62, 1, 1, 0x45, 2, 0x6E, 0x6F]
         ),
         (.race([BranchRecord(name: "a", outcome: .cancelled)]), [10, 1, 1, 0x61, 2]),
-        (.rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0), [11, 0, 0, 0, 1, 0, 0]),
+        (.rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0), [11, 0, 0, 0, 1, 0, 0]),
         (
-            .rollback(.completed(value: [0x37]), attempts: 2, failures: [failedAttempt], startedAt: 9),
+            .rollback(
+                .completed(value: [0x37]), attempts: 2, log: AttemptLog(failures: [failedAttempt]),
+                startedAt: 9),
             [11, 2, 9] + attemptBytes + [0, 1, 0x37]
         ), (.checkpoint, [12]), (.attempt(nil), [13, 0]),
         (.attempt(failure), [13, 1, 1, 0x45, 2, 0x6E, 0x6F]),
@@ -102,7 +106,7 @@ struct GoldenTests {
         let entry = HistoryEntry(
             sequence: 2, path: Self.path, recordedAt: 5,
             operation: .step(
-                .retrying(at: 128, interruptions: 300), attempts: 301, failures: [], startedAt: 9))
+                .retrying(at: 128, interruptions: 300), attempts: 301, log: AttemptLog(), startedAt: 9))
         let whole = [4] + Self.headerBytes.dropFirst() + [1, 0xAD, 2, 9, 0, 1, 0x80, 1, 0xAC, 2]
         #expect(entry.encoded() == whole)
         #expect(try HistoryEntry.decode(whole) == entry)
@@ -115,7 +119,7 @@ struct GoldenTests {
         let entry = HistoryEntry(
             sequence: 2, path: Self.path, recordedAt: 5,
             operation: .step(
-                .uncommitted(value: [0x37], Self.failure), attempts: 1, failures: [], startedAt: 9))
+                .uncommitted(value: [0x37], Self.failure), attempts: 1, log: AttemptLog(), startedAt: 9))
         let bytes = [6] + Self.headerBytes.dropFirst() + [1, 1, 9, 0, 4, 1, 0x37, 1, 0x45, 2, 0x6E, 0x6F]
         #expect(entry.encoded() == bytes)
         #expect(try HistoryEntry.decode(bytes) == entry)
@@ -131,7 +135,7 @@ struct GoldenTests {
         let failure = FailureRecord(type: "E", message: "no", value: value)
         let cases: [(HistoryOperation, [UInt8])] = [
             (
-                .step(.failed(failure, timedOut: true), attempts: 1, failures: [], startedAt: 9),
+                .step(.failed(failure, timedOut: true), attempts: 1, log: AttemptLog(), startedAt: 9),
                 [1, 1, 9, 0, 5, 1, 0x45, 2, 0x6E, 0x6F, 3, 0x4D, 0x2E, 0x45, 1, 0x37, 1]
             ),
             (.turn(.failed(failure)), [2, 2, 1, 0x45, 2, 0x6E, 0x6F, 3, 0x4D, 0x2E, 0x45, 1, 0x37]),
@@ -177,7 +181,7 @@ struct GoldenTests {
     @Test("Huge counters are rejected")
     func hugeCountersAreRejected() {
         let loop = HistoryOperation.loop(iteration: .max, state: [], result: nil)
-        let step = HistoryOperation.step(.started, attempts: .max, failures: [], startedAt: 0)
+        let step = HistoryOperation.step(.started, attempts: .max, log: AttemptLog(), startedAt: 0)
         for (sequence, operation) in [
             (UInt64.max, HistoryOperation.sleep(until: 0, done: true)), (1, loop), (1, step),
         ] {
@@ -202,7 +206,9 @@ struct GoldenTests {
     func openOperationsEncodingIsStable() throws {
         var record = RunRecord(status: .waiting, since: 2, startedAt: 3)
         record.inputDigest = InputDigest(rawValue: 5)
-        record.openOperations = [ActiveOperation(.race, at: HistoryPath([.name("r")]), .running, count: 2)]
+        record.openOperations = [
+            ActiveOperation(.race, at: HistoryPath([.name("r")]), .running, detail: .branches(count: 2))
+        ]
         let head: [UInt8] = [8, 4, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0]
         let digest: [UInt8] = [5, 0, 0, 0, 0, 0, 0, 0]
         let open: [UInt8] = [0, 0, 0, 1, 1, 0, 1, 0x72, 2, 1, 2, 0]
@@ -265,15 +271,30 @@ struct GoldenTests {
 
     @Test("A step with a checkpoint has golden bytes")
     func checkpointHasGoldenBytes() throws {
-        var attempt = AttemptRecord(startedAt: 3, endedAt: 4, failure: FailureRecord(type: "T", message: "m"))
-        attempt.checkpoint = [55]
+        let attempt = AttemptRecord(startedAt: 3, endedAt: 4, failure: FailureRecord(type: "T", message: "m"))
         let entry = HistoryEntry(
             sequence: 2, path: Self.path, recordedAt: 5,
             operation: .step(
-                .retrying(at: 9, interruptions: 1), attempts: 1, failures: [attempt], startedAt: 3))
+                .retrying(at: 9, interruptions: 1), attempts: 1,
+                log: AttemptLog(failures: [attempt], checkpoint: [55]), startedAt: 3))
         let tail: [UInt8] = [1, 1, 3, 1, 3, 4, 1, 84, 1, 109, 1, 1, 55, 1, 9, 1]
         #expect(entry.encoded().first == 13 && Array(entry.encoded().suffix(tail.count)) == tail)
         #expect(try HistoryEntry.decode(entry.encoded()) == entry)
+    }
+
+    @Test("Each detail of an open operation is stored as a number and a time")
+    func operationDetailsHaveGoldenBytes() throws {
+        func check(_ kind: ActiveOperation.Kind, _ detail: ActiveOperation.Detail?, _ tail: [UInt8]) throws {
+            var record = RunRecord(status: .waiting, since: 2, startedAt: 3)
+            record.openOperations = [ActiveOperation(kind, at: Self.path, .running, detail: detail)]
+            #expect(Array(record.encoded().suffix(tail.count)) == tail)
+            #expect(try RunRecord.decode(record.encoded()) == record)
+        }
+        try check(.join, .branches(count: 3), [1, 1, 3, 0])
+        try check(.branch, nil, [3, 1, 0, 0])
+        try check(.step, .attempt(number: 2, startedAt: 9), [4, 1, 2, 9])
+        try check(.wait, .terms(ActiveOperation.Terms(retries: 16_385)), [7, 1, 5, 0])
+        try check(.wait, nil, [7, 1, 0, 0])
     }
 
     @Test("Unknown versions and tags are rejected")

@@ -21,7 +21,7 @@ struct WorkflowCoreTests {
     }
 
     static let completedStep = HistoryOperation.step(
-        .completed(value: []), attempts: 1, failures: [], startedAt: 1)
+        .completed(value: []), attempts: 1, log: AttemptLog(), startedAt: 1)
     static let completedTurn = HistoryOperation.turn(.completed(value: []))
 
     static let rows: [Row] = [

@@ -35,16 +35,25 @@ extension FuzzTarget {
         signed.sender = [0, 2]
         let operations: [HistoryOperation] = [
             .next(deadline: nil, taken: [signed, taken]),
-            .step(.started, attempts: 1, failures: [], startedAt: 5),
-            .step(.completed(value: Array("42".utf8)), attempts: 2, failures: [attempt], startedAt: 5),
-            .step(.retrying(at: 99), attempts: 1, failures: [attempt], startedAt: 5),
-            .step(.retrying(at: 99, interruptions: 1), attempts: 1, failures: [attempt], startedAt: 5),
-            .step(.failed(failure, timedOut: true), attempts: 4, failures: [attempt], startedAt: 5),
-            .step(.uncommitted(value: [0x31], failure), attempts: 1, failures: [], startedAt: 5),
+            .step(.started, attempts: 1, log: AttemptLog(), startedAt: 5),
+            .step(
+                .completed(value: Array("42".utf8)), attempts: 2, log: AttemptLog(failures: [attempt]),
+                startedAt: 5),
+            .step(
+                .leased(AttemptLease(worker: "w", startedAt: 5, updatedAt: 6), interruptions: 0), attempts: 2,
+                log: AttemptLog(failures: [attempt], checkpoint: [0x31]), startedAt: 5),
+            .step(.retrying(at: 99), attempts: 1, log: AttemptLog(failures: [attempt]), startedAt: 5),
+            .step(
+                .retrying(at: 99, interruptions: 1), attempts: 1, log: AttemptLog(failures: [attempt]),
+                startedAt: 5),
+            .step(
+                .failed(failure, timedOut: true), attempts: 4, log: AttemptLog(failures: [attempt]),
+                startedAt: 5),
+            .step(.uncommitted(value: [0x31], failure), attempts: 1, log: AttemptLog(), startedAt: 5),
             .step(
                 .failed(
                     typedFailure, timedOut: false),
-                attempts: 1, failures: [], startedAt: 5),
+                attempts: 1, log: AttemptLog(), startedAt: 5),
             .turn(.failed(typedFailure)),
             .turn(.completed(value: Array("null".utf8))), .turn(.failed(failure)),
             .sleep(until: .max, done: false), .next(deadline: nil, taken: nil),
@@ -56,7 +65,8 @@ extension FuzzTarget {
                 BranchRecord(name: "a", outcome: .completed(value: [0x31])),
                 BranchRecord(name: "b", outcome: .failed(failure)),
             ]), .race([BranchRecord(name: "a", outcome: .cancelled)]),
-            .rollback(.completed(value: [1]), attempts: 2, failures: [attempt], startedAt: 5),
+            .rollback(
+                .completed(value: [1]), attempts: 2, log: AttemptLog(failures: [attempt]), startedAt: 5),
             .items(FanOutItems([Array(#"{"a":[1]}"#.utf8)])),
             .checkpoint, .attempt(nil), .attempt(failure), .iteration(startedAt: 9, state: [1]),
             .loop(iteration: .max, state: [], result: nil), .sleep(until: 0, done: true),
@@ -92,7 +102,8 @@ extension FuzzTarget {
         run.pendingCommand = PendingCommand(.restart(input: [0x31]), after: [3, 4])
         run.links = RunLinks(parent: "order/a", callers: ["cart/b", "cart/c"])
         run.openOperations = [
-            ActiveOperation(.step, at: HistoryPath([.name("a")]), .running, count: 2, startedAt: 9)
+            ActiveOperation(
+                .step, at: HistoryPath([.name("a")]), .running, detail: .attempt(number: 2, startedAt: 9))
         ]
         (run.diagnosis.step, run.diagnosis.waits, run.diagnosis.awaitedRuns) = ("a", ["w"], ["child/a"])
         run.diagnosis.failedBranches = [.init(path: "r/b", failure: FailureRecord(type: "E", message: "m"))]

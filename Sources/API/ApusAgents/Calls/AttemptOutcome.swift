@@ -25,10 +25,30 @@ struct AttemptCost: Codable, Sendable {
     var isFinal = false
 }
 
+/// The message of a failed model attempt.
+struct FailureMessage: Sendable {
+    var text: String
+    /// Whether the text explains how the output violates its schema, so that the model can correct it.
+    var isSchemaMismatch: Bool = false
+}
+
+/// The stored form is only the text, in which a prefix marks a schema mismatch.
+extension FailureMessage: Codable {
+    init(from decoder: any Decoder) throws {
+        text = try decoder.singleValueContainer().decode(String.self)
+        isSchemaMismatch = text.hasPrefix(ModelResponse.mismatchPrefix)
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        var container = encoder.singleValueContainer()
+        try container.encode(text)
+    }
+}
+
 /// The recorded cause of a failed model attempt, which determines whether and how the call is retried.
 struct AttemptFailureReason: Codable, Sendable {
     var code: ModelError.Code
-    var message: String
+    var message: FailureMessage
     var isRetryable = true
     /// The delay that the provider asked for.
     var retryAfter: Duration?
@@ -51,21 +71,26 @@ struct AttemptFailureReason: Codable, Sendable {
     var isReasoningRejected: Bool {
         blamesContent == true
             && ["signature", "thinking", "reasoning", "encrypted"].contains {
-                message.lowercased().contains($0)
+                message.text.lowercased().contains($0)
             }
     }
 
     static let interruption = AttemptFailureReason(
-        code: .interrupted, message: "the run was interrupted during the attempt", isInterruption: true)
+        code: .interrupted, message: FailureMessage(text: "the run was interrupted during the attempt"),
+        isInterruption: true)
 }
 
 extension AttemptFailureReason {
     init(_ error: any Error) {
         let known = error as? ModelError
+        let text = (known?.message ?? "\(error)").truncated(to: 2_000)
         self.init(
-            code: known?.code ?? .unavailable, message: (known?.message ?? "\(error)").truncated(to: 2_000),
+            code: known?.code ?? .unavailable,
+            message: FailureMessage(text: text, isSchemaMismatch: known?.isSchemaMismatch == true),
             isRejection: known?.status != nil)
-        if code == .invalidRequest, [400, 422].contains(known?.status) || message.contains("image input") {
+        if code == .invalidRequest,
+            [400, 422].contains(known?.status) || message.text.contains("image input")
+        {
             blamesContent = true
         }
         if known?.status == 413 { isBodyTooLarge = true }
@@ -114,7 +139,7 @@ struct RetryState: Codable, Sendable {
     ) throws(ModelCallFailed) -> Duration {
         var reason = reason
         let chance = reason.jitter ?? chance
-        if reason.message.hasPrefix(ModelResponse.mismatchPrefix) { correction = reason.message }
+        if reason.message.isSchemaMismatch { correction = reason.message.text }
         if reason.isInterruption {
             interruptions += 1
             if interruptions < Self.interruptionsMax { return .zero }
@@ -137,6 +162,6 @@ struct RetryState: Codable, Sendable {
                 return reason.retryAfter ?? policy.delay(after: UInt64(failures), chance: chance)
             }
         }
-        throw ModelCallFailed(code: reason.code, message: reason.message, attempts: attemptCount)
+        throw ModelCallFailed(code: reason.code, message: reason.message.text, attempts: attemptCount)
     }
 }

@@ -211,7 +211,7 @@ struct UsageLedger {
                 if reason.isInterruption { .interrupted } else if reason.code == .unreachable {
                     .unsent
                 } else if reason.isRejection { .rejected } else { .failed }
-            try settle(attempt, as: result, outcome.cost, error: reason.message)
+            try settle(attempt, as: result, outcome.cost, error: reason.message.text)
         }
     }
 

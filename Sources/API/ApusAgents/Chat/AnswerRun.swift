@@ -207,7 +207,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         let seconds = "+\(min(delay, .days(36_500)) / .seconds(1)) seconds"
         let time = try turn.db.first(String.self, "SELECT strftime('%Y-%m-%dT%H:%M:%SZ', 'now', \(seconds))")
         try AnswerNotes.update(of: exchange, in: turn.db) {
-            $0.wait = time.map { Answer.Wait(code: reason.code, message: reason.message, until: $0) }
+            $0.wait = time.map { Answer.Wait(code: reason.code, message: reason.message.text, until: $0) }
         }
         turn.publish(.changed, in: row.step)
     }

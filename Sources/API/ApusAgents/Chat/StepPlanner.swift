@@ -110,7 +110,7 @@ struct StepPlanner: Sendable {
                 after: reason, from: candidates, in: whole)
             guard repair != nil else {
                 let error = ModelCallFailed(
-                    code: reason.code, message: reason.message, attempts: progress.retries.attemptCount)
+                    code: reason.code, message: reason.message.text, attempts: progress.retries.attemptCount)
                 return try fail(row, error.description, &turn)
             }
         }

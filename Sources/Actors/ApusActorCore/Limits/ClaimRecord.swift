@@ -45,7 +45,10 @@ package struct ClaimRecord: Hashable, Sendable {
 
     /// The job, if the step is remote.
     package var job: JobRecord? {
-        get { if case .job(let job)? = jobBox { job } else { nil } }
+        get {
+            guard case .job(let job)? = jobBox else { return nil }
+            return job
+        }
         set { jobBox = newValue.map(JobBox.job) }
     }
 
@@ -75,10 +78,15 @@ package struct ClaimRecord: Hashable, Sendable {
         return remainingLimits.removeFirst().demand
     }
 
+    /// The oldest encoding that can represent the claim.
+    private var version: UInt8 {
+        if jobBox != nil { return 3 }
+        return heldSlots.isEmpty && remainingLimits.isEmpty ? 1 : 2
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
-        let hasSeveralLimits = !heldSlots.isEmpty || !remainingLimits.isEmpty
-        writer.byte(jobBox != nil ? 3 : hasSeveralLimits ? 2 : 1)
+        writer.byte(version)
         writer.byte(stage.rawValue)
         writer.varint(actor.rawValue)
         writer.address(address)
@@ -86,7 +94,7 @@ package struct ClaimRecord: Hashable, Sendable {
         writer.optional(limitKey) { $0.string($1) }
         writer.varint(number)
         job?.write(to: &writer)
-        guard hasSeveralLimits || jobBox != nil else { return writer.bytes }
+        guard version > 1 else { return writer.bytes }
         writer.varint(heldSlots.count)
         for slot in heldSlots {
             writer.string(slot.key)

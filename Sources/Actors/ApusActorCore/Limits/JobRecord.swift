@@ -26,7 +26,9 @@ package struct JobRecord: Hashable, Sendable {
     package static func blobHolder(_ idempotencyKey: String) -> String { blobHolderPrefix + idempotencyKey }
 
     func write(to writer: inout ByteWriter) {
-        for text in [secret, worker, idempotencyKey, attempt.step] { writer.string(text) }
+        for text in [secret, worker, idempotencyKey, attempt.step] {
+            writer.string(text)
+        }
         for number in [UInt64(attempt.number), leaseMillis, timeoutMillis, valueCount] {
             writer.varint(number)
         }

@@ -63,8 +63,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         var kept: Set<String> = []
         if unheld.contains(where: { $0.holder?.hasPrefix(JobRecord.blobHolderPrefix) == true }) {
             for entry in try (host as? any BlobHost)?.storedHistory() ?? [] {
-                guard case .step(_, _, let failures, _) = entry.operation else { continue }
-                kept.formUnion(Self.blobIDs(in: failures.last?.checkpoint))
+                guard case .step(_, _, let log, _) = entry.operation else { continue }
+                kept.formUnion(Self.blobIDs(in: log.checkpoint))
             }
         }
         for record in unheld {

@@ -42,24 +42,36 @@ final class Leases {
 
     // MARK: Requests
 
+    /// Renews the lease of a worker's request, and queues the request for its step. A beat without changes is
+    /// answered here, without waking the actor.
     func receive(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
         guard let lease = job.lease else { throw .wrongJobTarget }
         guard !partition.isMessagingDamaged else { throw .internalError }
         let claims: [StepClaim]
-        do { claims = try lease.actor.map(partition.claims.pager.load) ?? [] } catch {
+        do {
+            claims = try lease.actor.map(partition.claims.pager.load) ?? []
+        } catch {
             throw .hostFailure(error)
         }
         guard let claim = claims.first(where: { $0.accepts(job) }),
             claim.record.address == request.request.target
-        else { return reject(request) }
-        let state: JobState = claim.jobState ?? JobState()
-        (claim.jobState, state.renewedAt) = (state, now)
+        else {
+            reject(request)
+            return
+        }
+        let state = ensureState(of: claim)
+        state.renewedAt = now
         switch job {
         case .beat(_, let beat):
-            if beat.isProgress || beat.checkpoint != nil || !beat.values.isEmpty { state.progressedAt = now }
-            guard beat.hasChanges else { return partition.shard.replyToRead(request, with: .success(.done)) }
+            let showsProgress = beat.isProgress || beat.checkpoint != nil || !beat.values.isEmpty
+            if showsProgress { state.progressedAt = now }
+            guard beat.hasChanges else {
+                partition.shard.replyToRead(request, with: .success(.done))
+                return
+            }
         default: state.progressedAt = now
         }
+        // A claim that needs its step is already being delivered.
         if !claim.needsStep { partition.claims.wakeStep(of: claim) }
         state.requests.append(request)
     }
@@ -71,14 +83,19 @@ final class Leases {
 
     /// Starts to watch a lease, or applies its changed period.
     func add(_ claim: StepClaim) {
-        if leased.updateValue(claim, forKey: claim.sequence) == nil { renew(claim) }
+        let isNew = leased[claim.sequence] == nil
+        leased[claim.sequence] = claim
+        if isNew { renew(claim) }
         schedule(at: deadline(of: claim).time)
     }
 
+    /// Stops watching a lease, and rejects the requests that wait for its step.
     func remove(_ claim: StepClaim) {
         leased[claim.sequence] = nil
-        claim.jobState?.span?.end(error: "cancelled")
-        for request in claim.jobState.take()?.requests ?? [] { reject(request) }
+        guard let state = claim.jobState else { return }
+        claim.jobState = nil
+        state.span?.end(error: "cancelled")
+        for request in state.requests { reject(request) }
     }
 
     /// Grants every lease a full period, because workers could not reach the partition until now.
@@ -90,12 +107,21 @@ final class Leases {
     func end() { leased = [:] }
 
     private func renew(_ claim: StepClaim) {
-        let state: JobState = claim.jobState ?? JobState()
-        (claim.jobState, state.renewedAt, state.progressedAt) = (state, now, now)
+        let state = ensureState(of: claim)
+        state.renewedAt = now
+        state.progressedAt = now
     }
 
+    private func ensureState(of claim: StepClaim) -> JobState {
+        let state = claim.jobState ?? JobState()
+        claim.jobState = state
+        return state
+    }
+
+    /// Returns when an attempt ends unless its worker reports again, and for which reason.
     private func deadline(of claim: StepClaim) -> (time: UInt64, expiry: JobEnd) {
         guard let job = claim.record.job, let state = claim.jobState else { return (.max, .workerLost) }
+        // The cap of about 550 years prevents an overflow.
         func time(_ millis: UInt64, after start: UInt64) -> UInt64 { start + min(millis, 1 << 44) * 1_000 }
         let lost: UInt64 = time(job.leaseMillis, after: state.renewedAt)
         let timeout: UInt64 =
@@ -116,13 +142,18 @@ final class Leases {
         return nil
     }
 
+    /// Wakes the steps whose deadlines have passed, and schedules the next scan.
     func timerFired() {
         nextScan = .max
         let now: UInt64 = now
         var overdue: [StepClaim] = []
         for claim in leased.values {
             let time: UInt64 = deadline(of: claim).time
-            if time > now { schedule(at: max(time, now + Self.scanMicros)) } else { overdue.append(claim) }
+            if time > now {
+                schedule(at: max(time, now + Self.scanMicros))
+            } else {
+                overdue.append(claim)
+            }
         }
         for claim in overdue.sorted(by: { $0.sequence < $1.sequence }) {
             if !claim.needsStep { partition.claims.wakeStep(of: claim) }

@@ -14,26 +14,28 @@ final class WorkerStream: @unchecked Sendable {
     init(_ request: ShardRequest) { self.request = request }
 
     func send(_ event: WorkerPool.Event, to worker: String) {
-        func add(_ type: String, _ entry: LimitEntry, reason: String? = nil) {
-            let task: String = request.request.target.taskName ?? ""
-            let lease: Lease = Lease(task: task, secret: entry.secret ?? "", worker: worker)
-            let value: WorkEvent = WorkEvent {
-                $0.type = type
-                $0.lease = lease.description
-                $0.reason = reason
-                $0.kind = entry.address.kind.name
-                $0.key = entry.address.key.parts
-            }
-            backlog.append(Payload(encoding: value))
-            flush()
-        }
         switch event {
-        case .offer(let entry): add("offer", entry)
-        case .cancel(let entry, let end): add("cancel", entry, reason: "\(end)")
+        case .offer(let entry): enqueue("offer", entry, for: worker)
+        case .cancel(let entry, let end): enqueue("cancel", entry, for: worker, reason: "\(end)")
         case .disconnect: request.reply(.success(.output(.null)))
         }
     }
 
+    private func enqueue(_ type: String, _ entry: LimitEntry, for worker: String, reason: String? = nil) {
+        let task = request.request.target.taskName ?? ""
+        let lease = Lease(task: task, secret: entry.secret ?? "", worker: worker)
+        let event = WorkEvent {
+            $0.type = type
+            $0.lease = lease.description
+            $0.reason = reason
+            $0.kind = entry.address.kind.name
+            $0.key = entry.address.key.parts
+        }
+        backlog.append(Payload(encoding: event))
+        flush()
+    }
+
+    /// Sends waiting events as far as the stream's credit allows.
     func flush() {
         while request.request.stream?.hasCredit == true, let value = backlog.popFirst() {
             // The position has no meaning. It lets nodes and clients repeat the request after a failover.

@@ -89,9 +89,7 @@ final class StepClaims {
     func add(step: String, _ limit: StepLimit?, of actor: ActorID, at address: ActorAddress) -> StepClaim? {
         let requests = limit?.requests ?? []
         let targets = requests.compactMap { ActorAddress(limit: $0.key) }
-        do { try partition.outbox.checkRoom(for: targets.map { ($0, 1_024) }) } catch {
-            return nil
-        }
+        guard hasOutboxRoom(for: targets) else { return nil }
         // If the pending changes already fill a record, write them now. The new claim must fit in the record
         // that clears the actor's wake time.
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
@@ -102,13 +100,11 @@ final class StepClaims {
         claim.record.remainingLimits = Array(requests.dropFirst())
         if let limit { claim.group = limit.group }
         if limit?.task != nil { claim.record.job = JobRecord(secret: Lease.makeSecret(for: actor)) }
-        let message: LimitMessage? = requests.first.map {
-            if let job = claim.record.job { return .queueJob(step: step, $0.demand, secret: job.secret) }
-            return shard.store.formatVersion >= .v4
-                ? .demand(step: step, $0.demand)
-                : .acquire(step: step, rule: $0.demand.rule, cost: $0.demand.costs.first ?? 1)
+        if let first = requests.first {
+            addChange(.acquire(slotRequest(for: claim, first.demand)), of: claim)
+        } else {
+            addChange(.store, of: claim)
         }
-        addChange(message.map { .acquire($0) } ?? .store, of: claim)
         // The new claim is already counted.
         let count: Int = capacity.limitWaiterCount + capacity.nodeWaiterCount - 1
         if shard.pagesWaiters(beyond: count), !partition.isMessagingDamaged {
@@ -120,6 +116,20 @@ final class StepClaims {
         return claim
     }
 
+    /// Whether the outbox can accept a small message to each of the limits.
+    private func hasOutboxRoom(for limits: [ActorAddress]) -> Bool {
+        (try? partition.outbox.checkRoom(for: limits.map { ($0, 1_024) })) != nil
+    }
+
+    /// Returns the message that queues a claim at its first limit, in a format that every node can read.
+    private func slotRequest(for claim: StepClaim, _ demand: LimitDemand) -> LimitMessage {
+        let step = claim.record.step
+        if let job = claim.record.job { return .queueJob(step: step, demand, secret: job.secret) }
+        if shard.store.formatVersion >= .v4 { return .demand(step: step, demand) }
+        return .acquire(step: step, rule: demand.rule, cost: demand.costs.first ?? 1)
+    }
+
+    /// Adds a claim to memory without storing it. Pass `sequence` for a claim that was loaded.
     func insert(_ record: ClaimRecord, sequence: UInt64? = nil) -> StepClaim {
         let claim = StepClaim(record, sequence: sequence ?? capacity.nextSequence, in: partition)
         capacity.nextSequence = max(capacity.nextSequence, claim.sequence + 1)
@@ -130,9 +140,14 @@ final class StepClaims {
 
     /// Resends an inherited claim's limit declaration, which the deployed code may have changed.
     func redeclare(_ claim: StepClaim, _ limit: StepLimit) {
-        guard exchange(&claim.isInherited, with: false), claim.phase == .waitingForLimit else { return }
+        guard claim.isInherited else { return }
+        claim.isInherited = false
+        guard claim.phase == .waitingForLimit else { return }
         claim.group = limit.group
-        guard shard.store.formatVersion < .v4 else { return addChange(.redeclare(limit.requests), of: claim) }
+        guard shard.store.formatVersion < .v4 else {
+            addChange(.redeclare(limit.requests), of: claim)
+            return
+        }
         shard.upgradeWaitlist.add(until: .v4) {
             if claim.phase == .waitingForLimit {
                 claim.partition.claims.addChange(.redeclare(limit.requests), of: claim)
@@ -140,8 +155,10 @@ final class StepClaims {
         }
     }
 
+    /// Resumes the run's steps that were deferred behind a claim, which has now left the backlog.
     private func resumeFollowers(of claim: StepClaim) {
-        guard exchange(&claim.hasFollowers, with: false) else { return }
+        guard claim.hasFollowers else { return }
+        claim.hasFollowers = false
         shard.post {
             guard let actor = claim.partition.actors[claim.record.actor] else { return }
             actor.afterTurnOrUnload { if actor.lifecycle.isActive { actor.run.permits.resumeDeferred() } }
@@ -150,7 +167,10 @@ final class StepClaims {
 
     /// Marks an offered claim as running. A claim without a limit is no longer needed, and is removed.
     func start(_ claim: StepClaim) {
-        guard claim.record.limitKey != nil else { return remove(claim) }
+        guard claim.record.limitKey != nil else {
+            remove(claim)
+            return
+        }
         capacity.move(claim, to: .running)
         resumeFollowers(of: claim)
         claim.record.stage = .running
@@ -186,7 +206,9 @@ final class StepClaims {
     func removeIfStopped(_ actor: ActorID, _ run: RunRecord) {
         let isStopped: Bool = run.status.hasEnded || run.status.isSuspended || run.parking != nil
         guard isStopped || run.status == .rollingBack else { return }
-        for claim in self[actor] where isStopped || claim.record.job != nil { remove(claim) }
+        for claim in self[actor] where isStopped || claim.record.job != nil {
+            remove(claim)
+        }
     }
 
     private func addChange(_ change: ClaimChanges.Change, of claim: StepClaim) {
@@ -194,15 +216,20 @@ final class StepClaims {
         changes.add(change, of: claim)
     }
 
+    /// Adds pending claim changes to a record that the partition is about to append.
     func attachChanges(to body: inout TurnBody) {
         guard changes.count > 0 else { return }
         changes.write(to: &body, partition.outbox)
-        for operation in exchange(&pager.backlog.items.operations, with: []) { body.append(operation) }
+        for operation in exchange(&pager.backlog.items.operations, with: []) {
+            body.append(operation)
+        }
     }
 
     /// Writes all pending claim changes by appending empty records, to which the changes are added.
     func recordChanges() {
-        while changes.count > 0, partition.isServing, !shard.isStopping { partition.record([]) }
+        while changes.count > 0, partition.isServing, !shard.isStopping {
+            partition.record([])
+        }
     }
 
     // MARK: Grants
@@ -210,29 +237,44 @@ final class StepClaims {
     /// Handles a limiter's response to a slot request, and records the result with the new inbox position.
     /// If the claims cannot be read, the position does not advance, and the limiter repeats the response.
     func receive(_ grant: ActorMessage, at place: InboxPosition) {
-        do { try pager.load(grant.actorID) } catch { return partition.logReadFailure(error) }
+        do {
+            try pager.load(grant.actorID)
+        } catch {
+
+            partition.logReadFailure(error)
+            return
+        }
         // If the pending changes already fill a record, write them now. The request for the step's next limit
         // must fit in the same record as this grant.
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
-        defer { partition.record([partition.inbox.markApplied(place)]) }
-        guard case .answer(let number, let reply) = grant.content else { return }
-        let isLost = reply == LimitMessage.unknownStepReply
-        let key = grant.sender.limitKey
-        guard
-            let claim = self[grant.actorID].first(where: {
-                $0.record.number == number && $0.record.limitKey?.exact == key.exact
-            }
-            )
-        else {
-            let isHeld = self[grant.actorID].contains {
-                $0.record.heldSlots.contains { $0.number == number && $0.key == key }
-            }
-            if isLost || isHeld { return }
-            // The claim was released while the grant was in flight, or was lost. Return the slot.
-            let unknown = ClaimRecord(
-                .ready, actor: grant.actorID, address: grant.target, step: "", limit: key, number: number)
-            return remove(insert(unknown))
+        if case .answer(let number, let reply) = grant.content {
+            apply(grant, toRequest: number, isLost: reply == LimitMessage.unknownStepReply)
         }
+        partition.record([partition.inbox.markApplied(place)])
+    }
+
+    /// Passes a response to the claim that requested it. `isLost` means that the limiter has no such request.
+    private func apply(_ grant: ActorMessage, toRequest number: UInt64, isLost: Bool) {
+        let key = grant.sender.limitKey
+        let claims = self[grant.actorID]
+        let requester = claims.first { $0.record.number == number && $0.record.limitKey?.exact == key.exact }
+        if let requester {
+            advance(requester, pastLimit: key, isLost: isLost)
+            return
+        }
+        let isHeld = claims.contains { claim in
+            claim.record.heldSlots.contains { $0.number == number && $0.key == key }
+        }
+        if isLost || isHeld { return }
+        // The claim was released while the grant was in flight, or was lost. Removing a placeholder claim
+        // returns the slot.
+        let placeholder = ClaimRecord(
+            .ready, actor: grant.actorID, address: grant.target, step: "", limit: key, number: number)
+        remove(insert(placeholder))
+    }
+
+    /// Moves a waiting claim on to its next limit, or to the queue for node capacity.
+    private func advance(_ claim: StepClaim, pastLimit key: String, isLost: Bool) {
         guard claim.phase == .waitingForLimit else { return }
         if isLost {
             // The limiter lost the request. Clear the key and wake the step, so that it requests a new slot.
@@ -243,7 +285,8 @@ final class StepClaims {
             // A task sends grants only as an audit. Its steps start when a worker asks.
             return
         } else if !claim.record.remainingLimits.isEmpty {
-            return addChange(.acquireNext(heldCount: claim.record.heldSlots.count), of: claim)
+            addChange(.acquireNext(heldCount: claim.record.heldSlots.count), of: claim)
+            return
         }
         claim.record.stage = .ready
         claim.isPaged = false
@@ -291,20 +334,35 @@ final class StepClaims {
         partition.actors[claim.record.actor]?.runState.permits.wasWokenForStep = true
     }
 
+    /// Wakes a claim's actor, and passes the offer or the worker's request to the step. If the replay has not
+    /// reached the step yet, a later delivery tries again.
     private func deliver(_ claim: StepClaim) {
         guard isDeliverable(claim) else { return }
         wake(for: claim)
+        // Waking runs user code, which may have used or removed the claim.
         guard isDeliverable(claim) else { return }
-        guard let actor = partition.actors[claim.record.actor] else { return removeOrphan(claim) }
+        guard let actor = partition.actors[claim.record.actor] else {
+            removeOrphan(claim)
+            return
+        }
         guard actor.lifecycle.isActive, actor.turnSite == nil else {
-            return actor.afterTurnOrUnload { claim.partition.claims.deliverSoon(claim) }
+            actor.afterTurnOrUnload { claim.partition.claims.deliverSoon(claim) }
+            return
         }
         // Skip an actor that was loaded only for a management command, because it cannot run steps.
         guard !actor.lifecycle.isCommandOnly else { return }
         if let ticket = claim.ticket {
-            return claim.phase == .offered ? actor.run.permits.resume(ticket) : actor.run.jobs.serve(claim)
+            if claim.phase == .offered {
+                actor.run.permits.resume(ticket)
+            } else {
+                actor.run.jobs.serve(claim)
+            }
+            return
         }
-        guard actor.run.isStopped || isExpired(claim) else { return actor.run.permits.removeUnreached() }
+        guard actor.run.isStopped || isExpired(claim) else {
+            actor.run.permits.removeUnreached()
+            return
+        }
         remove(claim)
         // This process cannot run the actor. Store a wake time, so that the run is retried after a restart.
         if actor.isParked { actor.recordWake() }
@@ -345,11 +403,15 @@ final class StepClaims {
         isAuditScheduled = false
         for claim in audit.nextBatch(of: claimsByActor.values.joined(), pager) {
             guard let limit = claim.record.limitKey.flatMap(ActorAddress.init(limit:)),
-                (try? partition.outbox.checkRoom(for: [(limit, 1_024)])) != nil
+                hasOutboxRoom(for: [limit])
             else { continue }
             addChange(.check, of: claim)
         }
-        if isEmpty { audit = ClaimAudit() } else { scheduleAudit() }
+        if isEmpty {
+            audit = ClaimAudit()
+        } else {
+            scheduleAudit()
+        }
     }
 
     // MARK: Descriptions

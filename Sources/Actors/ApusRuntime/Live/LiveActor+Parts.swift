@@ -153,7 +153,13 @@ extension LiveActor: ScheduleHost {
         work.workID = workID
         work.begin(in: partition)
         return { [self] in
-            whenOutsideTurn { if self.lifecycle.isActive { self.perform(work) } else { work.abandon() } }
+            whenOutsideTurn {
+                if self.lifecycle.isActive {
+                    self.perform(work)
+                } else {
+                    work.abandon()
+                }
+            }
         }
     }
 }

@@ -32,7 +32,11 @@ extension LiveActor {
         let admission = admission
         guard admission.version < .current else { return }
         let status: [TurnOperation] = run.isChanged ? [.set(.run, run.record.encoded())] : []
-        do { try admission.check(commit.operations + status) } catch { record([]) {} }
+        do {
+            try admission.check(commit.operations + status)
+        } catch {
+            record([]) {}
+        }
     }
 
     var admission: RecordAdmission {
@@ -50,7 +54,9 @@ extension LiveActor {
 
     private func appendOrDiscard(_ operations: [TurnOperation], _ entry: HistoryEntry?, wake: WakeTime?) {
         guard !commit.isDiscarded else { return revertMessaging(operations) }
-        do { try append(operations, entry, of: id, wake: wake) } catch {
+        do {
+            try append(operations, entry, of: id, wake: wake)
+        } catch {
             revertMessaging(operations)
             deactivation.discard(because: error)
         }

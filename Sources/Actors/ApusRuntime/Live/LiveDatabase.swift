@@ -272,7 +272,9 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
                 return nil
             }
             let committed: DatabaseChange?
-            do throws(DatabaseError) { committed = try database.commit() } catch {
+            do throws(DatabaseError) {
+                committed = try database.commit()
+            } catch {
                 if lacksStaging, error.reason == .limit { throw Self.stagingUnavailable }
                 throw error
             }
@@ -303,7 +305,10 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// Counts the database commits among a record's operations.
     func commitCount(in operations: @autoclosure () -> [TurnOperation]) -> Int {
         guard hasRunStatement.load(ordering: .relaxed) else { return 0 }
-        return operations().count { if case .changeDatabase = $0 { true } else { false } }
+        return operations().count { operation in
+            guard case .changeDatabase = operation else { return false }
+            return true
+        }
     }
 
     /// Assigns a log position to the oldest `count` commits that have none.

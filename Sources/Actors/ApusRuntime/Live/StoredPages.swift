@@ -81,7 +81,11 @@ final class StoredPages: PageSource {
             var found: [UInt8]?
             for item in items {
                 let number = UInt32(clamping: try TurnOperation.itemNumber(item.id))
-                if number == page { found = item.body } else { readAhead.pages[number] = item.body }
+                if number == page {
+                    found = item.body
+                } else {
+                    readAhead.pages[number] = item.body
+                }
             }
             return found
         }

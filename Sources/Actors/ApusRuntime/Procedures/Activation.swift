@@ -28,7 +28,8 @@ struct Activation: ActorProcedure {
     /// Creates the actor, writing its input, its run and the effects of `onCreate` and `onWake` in one
     /// record. `tombstone` belongs to the previous actor at this address, if there was one.
     func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
-        let caller: ShardRequest? = if case .request(let request) = shard.caller { request } else { nil }
+        var caller: ShardRequest?
+        if case .request(let request) = shard.caller { caller = request }
         let time = actor.now
         let input = run.input
         let trace = shard.caller?.trace
@@ -91,7 +92,9 @@ struct Activation: ActorProcedure {
         operations.append(.create(address, time: time.rawValue))
         operations += fitting
         operations += remaining
-        do { try actor.append(operations, of: tombstone?.id, wake: wake) } catch {
+        do {
+            try actor.append(operations, of: tombstone?.id, wake: wake)
+        } catch {
             actor.revertMessaging()
             throw error
         }

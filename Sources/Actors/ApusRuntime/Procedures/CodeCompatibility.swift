@@ -51,16 +51,22 @@ enum PendingWork {
         if let missing = missingDeclaration(in: kind) { return missing.reason }
         switch self {
         case .action(let name, let input):
-            do { try kind.validate(input: input, of: kind.storedNames.action(name)) } catch {
+            do {
+                try kind.validate(input: input, of: kind.storedNames.action(name))
+            } catch {
                 return "the input of action \"\(name)\" cannot be decoded: \(error.message)"
             }
         case .creation(let input):
             guard Payload(input) != .null else { return nil }
-            do { try kind.validate(input: input) } catch {
+            do {
+                try kind.validate(input: input)
+            } catch {
                 return "the actor's input cannot be decoded: \(error.message)"
             }
         case .message(let name, let body):
-            do { try kind.queues[kind.storedNames.queue(name)]?.validate(body: body) } catch {
+            do {
+                try kind.queues[kind.storedNames.queue(name)]?.validate(body: body)
+            } catch {
                 return "the body for queue \"\(name)\" cannot be decoded: \(error.message)"
             }
         }

@@ -97,7 +97,8 @@ struct CodeFaults: ActorProcedure {
     private func countStrike(_ reason: String) -> Bool {
         guard !actor.admission.allows(.runs) else { return run.addStrike(reason) }
         shard.upgradeWaitlist.add(actor.timerKey, address, until: .v2) { $0.crashCount += 1 }
-        return shard.upgradeWaitlist.actors[actor.timerKey]?.crashCount ?? 0 >= RunCore.strikesMax
+        let crashCount = shard.upgradeWaitlist.actors[actor.timerKey]?.crashCount ?? 0
+        return crashCount >= RunCore.strikesMax
     }
 
     func quarantine(_ reason: String) {

@@ -156,7 +156,11 @@ struct Deactivation: ActorProcedure {
         }
         parts.stop(with: rejection, actor)
         rejectSenders(rejection)
-        if isByHand { run.close() } else { run.abandonWithoutCancelling() }
+        if isByHand {
+            run.close()
+        } else {
+            run.abandonWithoutCancelling()
+        }
         unloadWhenCommitted()
     }
 
@@ -191,7 +195,8 @@ struct Deactivation: ActorProcedure {
         else { return }
         let mailbox = parts.queues.mailbox
         let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
-        if actor.kind.expiryOfWebhookEvents(in: messages) ?? .max <= actor.now.rawValue { destroyExpired() }
+        guard let expiry = actor.kind.expiryOfWebhookEvents(in: messages) else { return }
+        if expiry <= actor.now.rawValue { destroyExpired() }
     }
 
     private func destroyExpired() {

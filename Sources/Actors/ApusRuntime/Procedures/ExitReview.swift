@@ -25,7 +25,8 @@ struct ExitReview: ActorProcedure {
     /// Whether there are strikes to record. Format version 1 cannot store a strike, only a quarantine.
     private var hasNewStrikes: Bool {
         let count = newStrikes.count
-        return count >= ExitSuspects.strikesMax || count > 0 && actor.admission.allows(.runs)
+        if count >= ExitSuspects.strikesMax { return true }
+        return count > 0 && actor.admission.allows(.runs)
     }
 
     /// Returns whether the actor must be loaded without its code, and arranges its next attempt.

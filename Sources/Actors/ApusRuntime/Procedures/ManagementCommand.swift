@@ -49,10 +49,10 @@ struct ManagementCommand {
     /// if the command's handler is responsible for the reply.
     private func dispatch() throws -> String? {
         let status = parking?.statusName ?? actor.run.record.status.name
-        guard
-            steering.ifStatus.isEmpty || steering.ifStatus.contains(status)
-                || unreadableError != nil && steering.ifStatus.contains("parked")
-        else { return "skipped: the run is now \(status)" }
+        let matchesAsParked = unreadableError != nil && steering.ifStatus.contains("parked")
+        guard steering.ifStatus.isEmpty || steering.ifStatus.contains(status) || matchesAsParked else {
+            return "skipped: the run is now \(status)"
+        }
         let commands = actor.run.commands(
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
@@ -147,7 +147,11 @@ struct ManagementCommand {
         }
         let change =
             recordCommand(details.joined(separator: "; ")) + RunChange(operations: recovery?.operations ?? [])
-        if actor.isParked { unpark(with: change) } else { actor.run.recordAndReplay(change) }
+        if actor.isParked {
+            unpark(with: change)
+        } else {
+            actor.run.recordAndReplay(change)
+        }
         return nil
     }
 

@@ -36,7 +36,7 @@ struct MessageCommands {
     /// nil, moves as many of the oldest messages as fit in the queue and in one batch.
     func redeliver(_ number: UInt64?, from queue: String, to named: String?) throws(ActorError) -> String? {
         let (target, rules) = try source(of: queue, named: named)
-        let letters = queues.mailbox.messages(in: queue).filter { number ?? $0.number == $0.number }
+        let letters = queues.mailbox.messages(in: queue).filter { number == nil || $0.number == number }
         guard !letters.isEmpty else {
             return number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty"
         }
@@ -73,7 +73,7 @@ struct MessageCommands {
         guard !sources.isEmpty else {
             throw .validation("queue \"\(queue)\" is not the dead-letter queue of any queue", field: "queue")
         }
-        let matches = sources.filter { named ?? $0.key == $0.key }
+        let matches = sources.filter { named == nil || $0.key == named }
         guard matches.count == 1, let match = matches.first else {
             let names = sources.keys.sorted().map { "\"\($0)\"" }.joined(separator: " or ")
             throw .validation(

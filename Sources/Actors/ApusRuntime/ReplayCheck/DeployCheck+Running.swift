@@ -60,7 +60,9 @@ extension DeployCheck {
     }
 
     private mutating func add(_ findings: [DeployFinding], of actor: ActorAddress) {
-        var (problems, undecided, warnings): ([String], [String], [String]) = ([], [], [])
+        var problems: [String] = []
+        var undecided: [String] = []
+        var warnings: [String] = []
         let remedy: String = "; to avoid this, let the work end first, or fix the later release instead"
         for finding in isRollback == true ? findings.map(\.inRollback) : findings {
             switch finding.severity {

@@ -19,7 +19,7 @@ struct ReplayReview {
 
     private func listing(_ name: String, in scope: Node) -> ActiveOperation? {
         let path: HistoryPath = history.path(of: name, in: scope)
-        return position.operations.first { $0.path == path && $0.count > 0 }
+        return position.operations.first { $0.path == path && $0.detail != nil }
     }
 
     private func doubt(_ name: String, _ change: String, advice: String? = "guard the change with `version`")
@@ -53,7 +53,7 @@ struct ReplayReview {
         default: if hasTimeout { requireKnownWaits(at: name, in: scope) }
         }
         let isListed = listing(name, in: scope).map {
-            $0.count == ActiveOperation.terms(queues: request.queues)
+            $0.detail == .terms(ActiveOperation.Terms(queues: request.queues))
         }
         if isListed == false || !queues.allSatisfy(request.queues.contains) {
             doubt(name, "reads other queues")
@@ -74,21 +74,28 @@ struct ReplayReview {
         let name = run.steps.name(of: request)
         let scope = request.scope
         guard run.state.core.rollbackCause == nil,
-            case .step(.retrying(_, let uncounted), let attempts, let failures, _) = entry(name, in: scope)
+            case .step(let state, let attempts, _, _) = entry(name, in: scope)
         else { return }
-        let terms: UInt64 = ActiveOperation.terms(retries: request.retry.retries)
+        let uncounted: UInt64
+        switch state {
+        case .retrying(_, let interruptions): uncounted = interruptions
+        // A leased attempt counts only once it has an outcome.
+        case .leased(_, let interruptions): uncounted = interruptions + 1
+        case .started, .completed, .failed, .uncommitted: return
+        }
+        let terms = ActiveOperation.Terms(retries: request.retry.retries)
         if request.retry.isExhausted(after: attempts - min(attempts, uncounted)) {
             let fate: String = request.retry.retries == 0 ? "without another attempt" : "at its next error"
             doubt(name, "has used up its changed retry limit, and fails \(fate)")
-        } else if listing(name, in: scope).map({ $0.status == .waiting && $0.count != terms }) == true {
+        } else if let old = listing(name, in: scope), old.status == .waiting, old.detail != .terms(terms) {
             doubt(name, "is between attempts, and gives up earlier or later under its changed retry limit")
         }
-        if failures.last?.isLeased == true, request.job == nil { doubt(name, "is running on a worker") }
+        if case .leased = state, request.job == nil { doubt(name, "is running on a worker") }
     }
 
     func fork(_ request: ForkRequest, isRace: Bool) {
         guard let old = listing(request.name, in: request.scope),
-            old.count != request.branches.count || isRace != (old.kind == .race)
+            old.detail != .branches(count: UInt64(request.branches.count)) || isRace != (old.kind == .race)
         else { return }
         doubt(request.name, "is in progress, and changes its branches or kind when its actor next wakes")
     }
@@ -114,7 +121,11 @@ struct ReplayReview {
         if history.endOfReplay != nil { check.markOperationReached() }
         // The replay of a rollback only registers compensations, and stops at the failure.
         let isRollingBack: Bool = run.state.core.rollbackCause != nil
-        do throws(Divergence) { if !isRollingBack { try run.state.core.history.leaveRun() } } catch {
+        do throws(Divergence) {
+            if !isRollingBack {
+                try run.state.core.history.leaveRun()
+            }
+        } catch {
             return check.finish(error.mismatch, advice: error.advice)
         }
         // An error at the end of the history is expected: the code may have wrapped `RunClosed`.

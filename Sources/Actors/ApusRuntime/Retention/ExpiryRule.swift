@@ -113,7 +113,9 @@ extension HistoryEntry {
     /// Whether the entry is a pending call or step, which makes progress without client activity.
     fileprivate var awaitsResult: Bool {
         switch operation {
-        case .call(_, _, .waiting), .step(.started, _, _, _), .step(.retrying, _, _, _): true
+        case .call(_, _, .waiting), .step(.started, _, _, _), .step(.retrying, _, _, _),
+            .step(.leased, _, _, _):
+            true
         default: false
         }
     }

@@ -34,6 +34,8 @@ struct ActorRun {
     var handoverDelay: Duration { runningSteps.map(\.handoverDelay).max() ?? .zero }
     var tasks: [Task<Void, Never>] { run.execution.tasks }
 
+    func assertInvariants() { run.state.core.assertInvariants() }
+
     // MARK: Lifecycle
 
     /// Prepares the run of a new actor.
@@ -46,7 +48,11 @@ struct ActorRun {
 
     func loadHistory() throws { try run.execution.loadHistory() }
     /// Starts the workflow code, unless it has already started in this activation.
-    func start() { if run.execution.tasks.isEmpty { run.execution.start() } }
+    func start() {
+        if run.execution.tasks.isEmpty {
+            run.execution.start()
+        }
+    }
 
     /// Continues a run that was loaded from storage.
     /// - Parameter hasStalledHere: Whether the run has already stalled in this process. If so, replaying it
@@ -59,7 +65,7 @@ struct ActorRun {
     /// Interrupts the running steps. The change is written with the next record.
     func interruptSteps() { run.steps.interrupt() }
     func recordAttempts() { run.attempts.record(olderThan: .zero) }
-    func beginHeldSteps() { run.steps.beginHeld() }
+    func beginHeldSteps() { run.steps.releaseHeld() }
     /// Closes the current execution, so that pending waits and later operations throw (W45).
     /// - Parameter isCancelled: Whether to cancel its tasks too, which is unnecessary if they are all
     ///   waiting.

@@ -20,10 +20,12 @@ struct AttemptRecorder {
 
     /// Sets the recording deadline when a step's body suspends. The caller must arm the actor's timer.
     func stepDidSuspend() {
+        // Keep a deadline that another step has set, which is earlier.
         guard run.state.core.steps.count == 1 || deadline == .max else { return }
         run.state.attempts.deadline = (run.now + Self.delay).rawValue
     }
 
+    /// Stores the running attempts of at least this age, and sets the deadline for the younger ones.
     func record(olderThan age: Duration = delay) {
         let (entries, hasMore) = run.state.core.recordAttempts(olderThan: age, at: run.now)
         run.state.attempts.deadline = hasMore ? (run.now + Self.delay).rawValue : .max

@@ -15,8 +15,8 @@ struct BatchWindow {
         self.queue = queue
         // Cap the size and the window, so that the batch ends before the queue overflows or messages expire.
         self.size = max(1, min(size, rules?.capacity ?? size))
-        windowMicros = UInt64(
-            clamping: min(window, rules?.retention.map { $0 / 2 } ?? window).wholeMicroseconds)
+        let windowMax = rules?.retention.map { $0 / 2 } ?? window
+        windowMicros = UInt64(clamping: min(window, windowMax).wholeMicroseconds)
     }
 
     /// Returns when the batch is due: the time at which it became full or its window ends, whichever is

@@ -38,7 +38,8 @@ struct CatchUp {
         switch run.host.durability.wake {
         case .never: break
         case .at(let time):
-            if time < run.now.rawValue - min(run.now.rawValue, Self.thresholdMicros) { begin() }
+            let lateness = run.now.rawValue - min(run.now.rawValue, time)
+            if lateness > Self.thresholdMicros { begin() }
         case .interrupted, .atOnce, .nextStart: begin()
         }
     }
@@ -46,8 +47,10 @@ struct CatchUp {
     /// Whether an overdue sleep or receive may complete immediately, because no other branch or schedule can
     /// have an earlier event.
     var isAheadOfOtherEvents: Bool {
-        run.state.catchUp == nil
-            || run.forks.isEmpty && run.host.nextScheduleTime.map { $0 > run.now } ?? true
+        guard run.state.catchUp != nil else { return true }
+        guard run.forks.isEmpty else { return false }
+        guard let nextSchedule = run.host.nextScheduleTime else { return true }
+        return nextSchedule > run.now
     }
 
     /// Whether the replay may still reach a step that the last crash interrupted. Such a step's attempt is
@@ -56,6 +59,8 @@ struct CatchUp {
         run.state.catchUp != nil && !run.state.core.isClosed && run.state.core.hasUnreachedCrashSite
     }
 
+    /// Returns whether a command must wait for the interrupted steps to be recorded. If so, the host later
+    /// receives `RunEvent.commandsReady`.
     func delayCommand() -> Bool {
         guard hasUnrecordedSteps else { return false }
         run.state.catchUp?.hasWaitingCommands = true
@@ -66,9 +71,15 @@ struct CatchUp {
     /// Calls `end` to complete a branch. During a catch-up, the call is deferred until the steps that a crash
     /// interrupted are recorded, because completing the branch could end a race and cancel those steps.
     func delayEnd(of branch: WorkflowCore.Node, _ end: @escaping () -> Void) {
-        guard let catchUp = run.state.catchUp, run.isOpen(branch) else { return end() }
+        guard let catchUp = run.state.catchUp, run.isOpen(branch) else {
+            end()
+            return
+        }
         run.state.core.history.recordEnd(of: branch)
-        guard hasUnrecordedSteps || !catchUp.branchEnds.isEmpty else { return end() }
+        guard hasUnrecordedSteps || !catchUp.branchEnds.isEmpty else {
+            end()
+            return
+        }
         run.state.catchUp?.branchEnds.append(end)
         run.host.armTimer()
     }
@@ -77,10 +88,8 @@ struct CatchUp {
     func continueIfReady() {
         guard let catchUp = run.state.catchUp, !catchUp.isCheckQueued else { return }
         let hasWaiters = catchUp.hasWaitingCommands || !catchUp.branchEnds.isEmpty
-        guard run.state.core.isClosed || run.state.core.isQuiescent || hasWaiters && !hasUnrecordedSteps
-        else {
-            return
-        }
+        let canReleaseWaiters = hasWaiters && !hasUnrecordedSteps
+        guard run.state.core.isClosed || run.state.core.isQuiescent || canReleaseWaiters else { return }
         run.state.catchUp?.isCheckQueued = true
         run.host.executor.performNext {
             run.host.whenOutsideTurn {
@@ -90,6 +99,14 @@ struct CatchUp {
         }
     }
 
+    /// Continues the branch completions and commands that waited for the interrupted steps.
+    private func releaseWaiters(of catchUp: State) {
+        run.state.catchUp?.branchEnds = []
+        run.state.catchUp?.hasWaitingCommands = false
+        for end in catchUp.branchEnds { end() }
+        if catchUp.hasWaitingCommands { run.host.report(.commandsReady) }
+    }
+
     /// Advances the catch-up to its next overdue event, or ends the catch-up if none remains.
     /// - Returns: The time up to which due events may be handled, or nil if the workflow has not yet reached
     ///   its next step or wait.
@@ -97,12 +114,7 @@ struct CatchUp {
         guard let catchUp = run.state.catchUp else { return time }
         let isOver = run.state.core.isClosed || time.rawValue >= catchUp.deadline
         if isOver { run.state.catchUp = nil }
-        if !hasUnrecordedSteps {
-            run.state.catchUp?.branchEnds = []
-            run.state.catchUp?.hasWaitingCommands = false
-            for end in catchUp.branchEnds { end() }
-            if catchUp.hasWaitingCommands { run.host.report(.commandsReady) }
-        }
+        if !hasUnrecordedSteps { releaseWaiters(of: catchUp) }
         if isOver { return time }
         guard run.state.core.isQuiescent else { return nil }
         let due = min(run.waits.nextEventTime ?? .max, run.messages.firstArrival ?? .max)

@@ -12,6 +12,7 @@ struct ChildRuns {
 
     let run: RunContext
 
+    /// Starts a child run, and waits until it exists. At the limit on children, first removes ended ones.
     @concurrent func start(
         _ name: String, in scope: WorkflowCore.Node, _ start: OutgoingCall, endsWithParent: Bool
     ) async throws {
@@ -24,8 +25,9 @@ struct ChildRuns {
         guard let (call, progress) = prepared else { return }
         let isOwn: Bool
         do {
-            isOwn =
-                try await RunCalls(run: run).call(name, in: scope, call, within: nil) == Array("true".utf8)
+            // The child responds whether this run has started it.
+            let response = try await RunCalls(run: run).call(name, in: scope, call, within: nil)
+            isOwn = response == Array("true".utf8)
         } catch let error as ActorError {
             try await performIfOpen(scope) { run.state.core.stopExpecting(child: child) }
             throw error
@@ -35,11 +37,15 @@ struct ChildRuns {
         // found by replay or in `startingChildren`.
         try await performIfOpen(scope) {
             // The actor already existed and is not this run's child, so stop tracking it.
-            guard isOwn else { return run.state.core.stopExpecting(child: child) }
+            guard isOwn else {
+                run.state.core.stopExpecting(child: child)
+                return
+            }
             // At the child limit, stall the run only for a new child. A replay also reaches children that
             // have already ended and been pruned.
             let isLinked = progress == .answered && run.host.formatVersion >= .v3
-            if !run.state.core.adopt(child: child, isKnownLinked: isLinked), progress == .new {
+            let isAdopted = run.state.core.adopt(child: child, isKnownLinked: isLinked)
+            if !isAdopted, progress == .new {
                 run.stall(Self.tooManyChildren)
             }
         }
@@ -57,6 +63,7 @@ struct ChildRuns {
         }
         if run.state.core.history.isReplayOnly(scope) { return (start, .sent) }
         guard !endsWithParent || run.state.core.hasRoom(for: start.target.description) else { return nil }
+        // Older formats cannot link a child to its parent, and use a plain call.
         guard run.host.formatVersion >= .v3 else { return (start, .new) }
         if endsWithParent { run.state.core.expect(child: start.target.description) }
         var call = start
@@ -70,20 +77,24 @@ struct ChildRuns {
         let children = run.state.core.takeChildren()
         if children.unlinked.isEmpty, children.linked.isEmpty { return [] }
         let steering = Steering(.cancel(rollback: true), by: run.host.address.description)
-        var calls = children.unlinked.map { ($0, steering.action, steering.document.bytes) }
-        calls += children.linked.map {
-            ($0, ChildCall.action, ChildCall(.cancel, from: link("", in: .root)).encoded())
-        }
-        return calls.compactMap { child, action, input in
-            ActorAddress(path: child).map {
-                let content = ActorMessage.Content.call(action: action, input: input)
-                return run.host.post(run.host.message(content, to: $0, in: run.traces.trace(at: .root)))
-                    .operation
+        var operations: [TurnOperation] = []
+        func post(_ content: ActorMessage.Content, to children: [String]) {
+            for child in children {
+                guard let target = ActorAddress(path: child) else { continue }
+                let message = run.host.message(content, to: target, in: run.traces.trace(at: .root))
+                operations.append(run.host.post(message).operation)
             }
         }
+        post(.call(action: steering.action, input: steering.document.bytes), to: children.unlinked)
+        // A linked child checks that the cancellation comes from its own parent.
+        let cancellation = ChildCall(.cancel, from: link("", in: .root))
+        post(.call(action: ChildCall.action, input: cancellation.encoded()), to: children.linked)
+        return operations
     }
 
+    /// Identifies the operation `name` of this run to a child.
     private func link(_ name: String, in scope: WorkflowCore.Node) -> ParentLink {
+        // Omit the restarts, so that a child still recognizes its parent after one.
         var actor = RunLineage()
         actor.origin = run.state.core.record.lineage.origin
         return ParentLink(
@@ -122,11 +133,13 @@ struct ChildRuns {
             let ended: [String] = try await run.performOperation { findEnded(batch, $0) }
             try await performIfOpen(scope) { for child in ended { run.state.core.remove(child: child) } }
             hasFreed = hasFreed || !ended.isEmpty
+            // Stop once there is room, unless probing still finds mostly ended children.
             if hasFreed, ended.count < batch.count / 2 { break }
         }
         if !hasFreed { throw try await performIfOpen(scope) { run.stall(Self.tooManyChildren) } }
     }
 
+    /// Asks each child for its status, and resumes `call` with those that have ended.
     private func findEnded(_ children: [String], _ call: OpenOperation<[String]>) {
         let probe = ChildProbe(count: children.count) { [executor = run.host.executor] ended in
             executor.perform { call.resume(.success(ended)) }

@@ -9,7 +9,12 @@ import Logging
 /// The history stores which compensations are pending. Closures cannot be stored, so each execution registers
 /// them again as it reaches their steps.
 struct Compensations {
-    fileprivate typealias Handler = (step: String, limit: StepLimit?, body: @Sendable () async throws -> Void)
+    /// The code that compensates a step, and the limit under which it runs.
+    fileprivate struct Handler {
+        let step: String
+        let limit: StepLimit?
+        let body: @Sendable () async throws -> Void
+    }
 
     struct State {
         /// The code of each compensation, by its node in the history.
@@ -31,7 +36,7 @@ struct Compensations {
         let operations = run.state.core.history.rollback(of: step.node).map(remove) ?? []
         let node = run.state.core.history.addRollback(to: step.node)
         register(step.request, at: step.node, result)
-        let due = HistoryOperation.rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0)
+        let due = HistoryOperation.rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0)
         return operations + [run.addEntry(due, at: node)]
     }
 
@@ -49,20 +54,25 @@ struct Compensations {
         guard let body = request.rollback, let node = run.state.core.history.rollback(of: step) else {
             return
         }
-        guard result == nil, !request.rollsBackFailure,
-            case .step(.failed(let failure, _), let attempts, _, _)? = run.state.core.history
-                .recordedOperation(
-                    at: step),
-            failure.type == FailureRecord.unstorableResult
-        else {
-            run.state.compensations.handlers[node] = (request.name, request.limit, { try await body(result) })
-            return
+        let handler: Handler
+        if result == nil, !request.rollsBackFailure, let attempt = attemptToFetchResult(of: step) {
+            handler = Handler(step: request.name, limit: request.limit) {
+                let value = try await request.fetchUnstoredResult(as: attempt)
+                try await body(.fresh(value))
+            }
+        } else {
+            handler = Handler(step: request.name, limit: request.limit) { try await body(result) }
         }
-        let attempt = run.steps.attempt(attempts + 1, at: step)
-        run.state.compensations.handlers[node] = (
-            request.name, request.limit,
-            { try await body(.fresh(try await request.fetchUnstoredResult(as: attempt))) }
-        )
+        run.state.compensations.handlers[node] = handler
+    }
+
+    /// Returns the next attempt of a step that failed only because its result could not be stored.
+    private func attemptToFetchResult(of step: WorkflowCore.Node) -> StepAttempt? {
+        let recorded = run.state.core.history.recordedOperation(at: step)
+        guard case .step(.failed(let failure, _), let attempts, _, _)? = recorded,
+            failure.type == FailureRecord.unstorableResult
+        else { return nil }
+        return run.steps.attempt(attempts + 1, at: step)
     }
 
     /// Registers the compensation closure of an unfinished step at which the replay stops.
@@ -89,10 +99,13 @@ struct Compensations {
     /// Drops the compensations of all earlier steps (W50).
     func checkpoint(_ name: String, in scope: WorkflowCore.Node, _ call: OpenOperation<Void>) throws {
         let (node, recorded) = try run.visit(name, .checkpoint, in: scope)
-        guard recorded == nil else { return call.succeed() }
+        guard recorded == nil else {
+            call.succeed()
+            return
+        }
         let entry = run.addEntry(.checkpoint, at: node)
-        run.host.record(
-            [entry] + run.state.core.history.rollbacks(before: node).flatMap(remove), then: call.succeed)
+        let deletions = run.state.core.history.rollbacks(before: node).flatMap(remove)
+        run.host.record([entry] + deletions, then: call.succeed)
     }
 
     private func remove(_ node: WorkflowCore.Node) -> [TurnOperation] {
@@ -122,12 +135,17 @@ struct Compensations {
     @concurrent func compensate(
         _ scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil, inCode: Bool
     ) async throws {
-        while try await run.performImmediately({ try hasNext(under: scope, among: selection, inCode: inCode) }
-        ) {
+        while true {
+            let hasMore = try await run.performImmediately {
+                try hasNext(under: scope, among: selection, inCode: inCode)
+            }
+            guard hasMore else { return }
             do {
                 _ = try await withUnsafeThrowingContinuation { continuation in
                     run.host.onShard {
-                        do { try compensateLast(under: scope, among: selection, continuation) } catch {
+                        do {
+                            try compensateLast(under: scope, among: selection, continuation)
+                        } catch {
                             continuation.resume(throwing: error)
                         }
                     }
@@ -147,6 +165,7 @@ struct Compensations {
         return true
     }
 
+    /// Runs the newest pending compensation as a step, whose outcome resumes `continuation`.
     private func compensateLast(
         under scope: WorkflowCore.Node, among selection: Set<UInt64>?, _ continuation: StepContinuation
     ) throws {
@@ -155,19 +174,21 @@ struct Compensations {
         else {
             throw RunClosed()
         }
-        guard let (step, limit, body) = run.state.compensations.handlers[node] else {
+        guard let handler = run.state.compensations.handlers[node] else {
             guard run.state.compensations.isIncomplete else {
                 let path = run.state.core.history.path(of: node)
                 throw run.stall("the history has a rollback at \"\(path)\", but the code has none there")
             }
+            // A race ended before its loser registered this closure. A replay registers it.
             run.steps.interrupt()
             run.execution.replay()
             throw RunClosed()
         }
-        var urgent = limit
+        var urgent = handler.limit
         urgent?.group.isCompensation = true
-        let request = StepRequest(compensating: step, in: scope, limit: urgent, body)
-        run.steps.start(request, at: node, run.state.core.history.recordedOperation(at: node), continuation)
+        let request = StepRequest(compensating: handler.step, in: scope, limit: urgent, handler.body)
+        let recorded = run.state.core.history.recordedOperation(at: node)
+        run.steps.replayOrOpen(request, at: node, recorded, continuation)
     }
 }
 
@@ -184,6 +205,8 @@ extension StepRequest {
         }
         do {
             return try await StepAttempt.$current.withValue(attempt) { try await effect() }.value
-        } catch let unstored as UnstorableResult { return unstored.value }
+        } catch let unstored as UnstorableResult {
+            return unstored.value
+        }
     }
 }

@@ -54,10 +54,8 @@ struct ForkRunner {
 
     /// The scopes that the workflow is currently executing, excluding those in finished branches.
     var activeScopes: [Node] {
-        let ended = Set(
-            run.state.forks.activeForks.values.flatMap { scopes(of: $0, ended: true) }.flatMap {
-                run.state.core.history.openScopes(in: $0)
-            })
+        let endedBranches = run.state.forks.activeForks.values.flatMap { scopes(of: $0, ended: true) }
+        let ended = Set(endedBranches.flatMap { run.state.core.history.openScopes(in: $0) })
         return run.state.core.history.openScopes(in: .root).filter { !ended.contains($0) }
     }
 
@@ -67,11 +65,13 @@ struct ForkRunner {
         run.state.forks.activeForks.values.first { $0.scopes[0] == scope }?.node
     }
 
+    /// Returns the scopes of the branches that have ended, or of those that are still running.
     private func scopes(of fork: Execution, ended: Bool) -> [Node] {
         let outcomes = run.state.core.forks[fork.node]?.outcomes ?? []
         return outcomes.indices.filter { (outcomes[$0] != nil) == ended }.compactMap { fork.scopes[$0] }
     }
 
+    /// Starts or replays a join or race. Stalls the run if its branches differ from the recorded ones.
     func start(_ request: ForkRequest, _ call: OpenOperation<ForkResult>) throws {
         run.review?.fork(request, isRace: request.rule.isRace)
         let (node, recorded) = try run.visit(
@@ -82,7 +82,7 @@ struct ForkRunner {
             return run.stall(Divergence(path: path, reason: .branches(recorded: found, asked: asked)))
         }
         var request = request
-        var results = [BranchResult]?.none
+        var results: [BranchResult]?
         switch recorded {
         case .join(let branches), .race(let branches):
             guard branches.map(\.name) == asked else { throw diverge(from: branches.map(\.name)) }
@@ -100,11 +100,10 @@ struct ForkRunner {
             }
             let found = run.state.core.history.recordedBranches(of: node)
             guard Set(asked).isSuperset(of: found) else { throw diverge(from: found) }
-            if let items = request.items, run.host.formatVersion >= .v4,
-                let entry = run.state.core.history.record(items, of: node)
-            {
+            if let items = request.items, run.host.formatVersion >= .v4 {
                 // Record the item order before any step runs, so that items keep their idempotency keys.
-                run.host.record([TurnOperation(entry)])
+                let entry = run.state.core.history.record(items, of: node)
+                if let entry { run.host.record([TurnOperation(entry)]) }
             }
         }
         let execution = Execution(
@@ -124,6 +123,7 @@ struct ForkRunner {
         }
     }
 
+    /// Runs the branch at `index` in a new task.
     private func begin(_ index: Int, of fork: Execution) {
         let branch = fork.request.branches[index]
         let node = fork.node
@@ -131,7 +131,10 @@ struct ForkRunner {
         do throws(Divergence) {
             scope = try run.state.core.history.enter(
                 branch: branch.name, of: node, isReplayOnly: fork.recordedResults != nil)
-        } catch { return run.execution.stall(error.description) }
+        } catch {
+            run.execution.stall(error.description)
+            return
+        }
         fork.scopes[index] = scope
         run.publishPosition(at: scope)
         let ticket = run.state.core.newTicket()
@@ -144,7 +147,9 @@ struct ForkRunner {
                             try await branch.body(scope)
                         }
                     })
-            } catch { result = .failure(error) }
+            } catch {
+                result = .failure(error)
+            }
             run.host.onShard {
                 run.state.forks.branches[ticket] = nil
                 run.catchUp.delayEnd(of: scope) { branchReturned(index, of: node, at: scope, result) }
@@ -153,14 +158,21 @@ struct ForkRunner {
         run.state.forks.branches[ticket] = (scope, task)
     }
 
+    /// Passes a branch's outcome to its fork, which then starts another branch, waits or ends.
     private func branchReturned(
         _ index: Int, of node: Node, at scope: Node, _ result: Result<RecordedValue, any Error>
     ) {
         guard run.isOpen(scope), let fork = run.state.forks.activeForks[node] else { return }
         run.host.touch()
-        do { try run.leave(scope) } catch { return }
+        do {
+            try run.leave(scope)
+        } catch {
+            return
+        }
+        // A branch that only replayed has no new outcome.
         guard !run.state.core.history.isReplayOnly(scope) else {
-            return perform(run.state.core.finishBranch(index, of: node, .cancelled), of: fork)
+            perform(run.state.core.finishBranch(index, of: node, .cancelled), of: fork)
+            return
         }
         let outcome: BranchOutcome
         do {
@@ -188,13 +200,15 @@ struct ForkRunner {
         guard fork.recordedResults == nil, !run.state.core.history.isReplayOnly(node) else {
             closeBranches(of: node)
             run.leaveRecordedScope(node)
-            return fork.recordedResults.map { resume(fork, with: $0) } ?? fork.call.failAtEpochEnd()
+            if let results = fork.recordedResults {
+                resume(fork, with: results)
+            } else {
+                // The replay stops here, because the fork has no recorded outcome.
+                fork.call.failAtEpochEnd()
+            }
+            return
         }
-        let unfinished = scopes(of: fork, ended: false).flatMap { run.state.core.history.openScopes(in: $0) }
-        var operations = run.messages.requeue(from: unfinished)
-        operations += run.state.core.interruptSteps(under: node, at: run.now, isFinal: true).map(
-            TurnOperation.init)
-        operations += run.state.core.removeUnusedRollbacks(under: node).map(TurnOperation.deleteEntry)
+        var operations = interruptUnfinishedBranches(of: fork)
         let ended = scopes(of: fork, ended: true)
         run.state.core.history.addToDigest(branches: ended, at: node)
         let messageBytes = max(64, Self.failureBytesMax / max(1, outcomes.count))
@@ -211,13 +225,24 @@ struct ForkRunner {
         run.messages.offer()
     }
 
+    /// Returns the messages of running branches to their queues, and records their steps as interrupted.
+    private func interruptUnfinishedBranches(of fork: Execution) -> [TurnOperation] {
+        let unfinished = scopes(of: fork, ended: false).flatMap { run.state.core.history.openScopes(in: $0) }
+        let requeued = run.messages.requeue(from: unfinished)
+        let interrupted = run.state.core.interruptSteps(under: fork.node, at: run.now, isFinal: true)
+        let unused = run.state.core.removeUnusedRollbacks(under: fork.node)
+        return requeued + interrupted.map(TurnOperation.init) + unused.map(TurnOperation.deleteEntry)
+    }
+
     private func resume(_ fork: Execution, with results: [BranchResult]) {
         // Look up the node again, because a management command may have replaced the history during the
         // commit.
         guard let node = run.state.core.history.node(named: fork.request.name, in: fork.request.scope) else {
-            return fork.call.failAtEpochEnd()
+            fork.call.failAtEpochEnd()
+            return
         }
-        fork.call.resume(.success((results, node, run.state.core.history.rollbacksOfOpenSteps(under: node))))
+        let interrupted = run.state.core.history.rollbacksOfOpenSteps(under: node)
+        fork.call.resume(.success((results, node, interrupted)))
     }
 
     /// Cancels the tasks of a fork's branches, and makes their operations throw (W45).
@@ -243,7 +268,10 @@ struct ForkRunner {
 }
 
 extension Fork.Rule {
-    fileprivate var isRace: Bool { if case .all = self { false } else { true } }
+    fileprivate var isRace: Bool {
+        if case .all = self { return false }
+        return true
+    }
 }
 
 extension BranchOutcome {

@@ -20,12 +20,19 @@ struct LeftoverMessages {
         _ name: String, in scope: WorkflowCore.Node, output: [UInt8], _ call: OpenOperation<Void>
     ) throws {
         let (node, recorded) = try run.visit(name, .turn, in: scope)
-        guard recorded == nil else { return call.succeed() }
+        // A run that replays this entry did not end here, so its queues were not empty.
+        guard recorded == nil else {
+            call.succeed()
+            return
+        }
         guard run.forks.isEmpty else {
             throw run.stall("\"\(name)\" cannot end the run inside a branch; move it after the join or race")
         }
         run.host.queues.expire(in: counts.map(\.queue), run.host)
-        guard counts.isEmpty else { return run.host.record([addEntry(at: node)], then: call.succeed) }
+        guard counts.isEmpty else {
+            run.host.record([addEntry(at: node)], then: call.succeed)
+            return
+        }
         run.execution.complete(with: output, at: node)
         throw RunClosed()
     }
@@ -58,9 +65,8 @@ struct LeftoverMessages {
         guard turn != nil else { return nil }
         if !taken.isEmpty { queues.remove(numbers: taken) }
         for message in messages where taken.contains(message.number) {
-            turn?.operations +=
-                [.deleteMessage(message.number)]
-                + queues.storeReply(message.requester, .failure(.runEnded), host)
+            let reply = queues.storeReply(message.requester, .failure(.runEnded), host)
+            turn?.operations += [.deleteMessage(message.number)] + reply
         }
         return turn
     }

@@ -4,6 +4,8 @@ import ApusBase
 
 /// Finds the first queued message that matches a wait's filter. The filter runs only once for each message.
 final class MessageSelector {
+    private enum Verdict { case match, mismatch, undecodable }
+
     private let filter: MessageFilter
     private let queue: String
     private var rejectedNumbers: Set<UInt64> = []
@@ -22,6 +24,13 @@ final class MessageSelector {
         mailbox.readyMessages(in: queue).first { !rejectedNumbers.contains($0.number) }?.enqueuedAt
     }
 
+    private func evaluate(_ message: QueuedMessage, _ host: any RunHost) -> Verdict {
+        guard let matches = filter.matches else { return .match }
+        let isMatch: Bool? = host.runUserCode(.value) { matches(message.body) }
+        guard let isMatch else { return .undecodable }
+        return isMatch ? .match : .mismatch
+    }
+
     /// Returns the first matching message without removing it, and discards outdated stop messages.
     /// Stalls the run at a message that cannot be decoded, because it may be the one that the run awaits.
     func select(at time: Timestamp, _ run: RunContext) -> QueuedMessage? {
@@ -31,18 +40,16 @@ final class MessageSelector {
         // Prune the numbers of messages that are no longer queued.
         if rejectedNumbers.count > 2 * ready.count { rejectedNumbers.formIntersection(ready.map(\.number)) }
         for message in ready where !rejectedNumbers.contains(message.number) {
-            var isMatch: Bool? = true
-            if let matches = filter.matches { isMatch = host.runUserCode(.value) { matches(message.body) } }
-            if isMatch == nil, message.number > filter.staleMessageNumberMax ?? 0 {
+            let isStale = message.number <= (filter.staleMessageNumberMax ?? 0)
+            switch evaluate(message, host) {
+            case .undecodable where !isStale:
                 run.stall("message \(message.number) of queue \"\(queue)\" cannot be decoded for a condition")
                 return nil
-            } else if isMatch != true {
-                rejectedNumbers.insert(message.number)
-            } else if message.number <= filter.staleMessageNumberMax ?? 0 {
+            case .undecodable, .mismatch: rejectedNumbers.insert(message.number)
+            case .match where isStale:
                 host.queues.remove(message)
                 host.addToCommit([.deleteMessage(message.number)])
-            } else {
-                return message
+            case .match: return message
             }
         }
         return nil

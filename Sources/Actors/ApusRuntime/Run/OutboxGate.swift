@@ -39,16 +39,18 @@ struct OutboxGate {
     @concurrent func waitUntilOpen(_ name: String, in scope: WorkflowCore.Node) async throws {
         try await run.performOperation { call in
             try run.requireOpen(scope)
-            guard !run.state.core.history.isReplayOnly(scope),
-                run.state.core.history.node(named: name, in: scope) == nil
-            else { return call.succeed() }
+            guard run.isNewOperation(name, in: scope) else {
+                call.succeed()
+                return
+            }
             wait(in: scope, call)
         }
     }
 
     private func wait(in scope: WorkflowCore.Node, _ call: OpenOperation<Void>) {
         if let target = run.host.overflowTarget {
-            return run.waits.waitForOutboxSpace(to: "\(target)", at: scope, call) { wait(in: scope, call) }
+            run.waits.waitForOutboxSpace(to: "\(target)", at: scope, call) { wait(in: scope, call) }
+            return
         }
         refresh()
         call.succeed()

@@ -33,15 +33,16 @@ struct ReplayAudit {
     private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe) throws
     {
         try run.requireOpen(scope)
-        guard !run.state.core.history.isReplayOnly(scope), !run.state.core.history.hasPassed(name, in: scope),
-            run.state.core.history.node(named: name, in: scope) == nil
-        else { return }
+        guard run.isNewOperation(name, in: scope), !run.state.core.history.hasPassed(name, in: scope) else {
+            return
+        }
         let state = run.state.audit ?? State()
         run.state.audit = state
         let parent = run.state.core.history.path(of: scope)
         let path = run.state.core.history.path(of: name, in: scope)
         guard !state.hasFinding, !state.checkedPaths.contains(path) else { return }
-        if let first = state.expectedOperations.removeValue(forKey: parent) {
+        if let first = state.expectedOperations[parent] {
+            state.expectedOperations[parent] = nil
             state.checkedPaths.insert(path)
             let found = first.name == name ? difference(first.probe, probe) : "was \"\(first.name)\""
             guard let found else { return }
@@ -49,6 +50,7 @@ struct ReplayAudit {
             run.host.settings.replayAudit?(
                 "\(run.host.address): \"\(path)\" \(found) before a replay; \(Divergence.determinismAdvice)")
         } else if run.state.core.hasOneBusyBranch {
+            // The other branches are waiting, so a replay interrupts no step.
             state.expectedOperations[parent] = (name, probe)
             run.execution.replay()
             throw RunClosed()
@@ -65,14 +67,15 @@ struct ReplayAudit {
         guard let before = try? first(), let after = try? second(),
             let index = before.indices.first(where: { !same(before[$0], after[$0]) })
         else { return nil }
+        // Repeat the first probe, to find out whether the value varies even without a replay.
         for _ in 0..<16 {
             guard let again = try? first(), same(again[index], before[index]) else { return nil }
         }
-        let start = max(0, zip(before[index], after[index]).prefix { $0 == $1 }.count - 40)
-        let texts = [after, before].map {
-            String(decoding: $0[index].dropFirst(start).prefix(120), as: UTF8.self)
+        let commonLength = zip(before[index], after[index]).prefix { $0 == $1 }.count
+        func excerpt(_ json: [UInt8]) -> String {
+            String(decoding: json.dropFirst(max(0, commonLength - 40)).prefix(120), as: UTF8.self)
         }
-        return "has the value \(texts[0]), but had \(texts[1])"
+        return "has the value \(excerpt(after[index])), but had \(excerpt(before[index]))"
     }
 
     /// Returns a probe that runs a turn, captures its result, state and messages, and then rolls it back.

@@ -10,10 +10,14 @@ struct RunCalls {
 
     let run: RunContext
 
+    /// Sends a message to another actor's queue, unless the history shows that it was sent.
     func send(_ name: String, in scope: Node, _ post: OutgoingPost, _ call: OpenOperation<Void>) throws {
         run.review?.call(name, in: scope, to: post.target, hasTimeout: false)
         let (node, recorded) = try run.visit(name, .send, in: scope)
-        guard recorded == nil else { return call.succeed() }
+        guard recorded == nil else {
+            call.succeed()
+            return
+        }
         var post = post
         post.trace = run.traces.trace(at: node)
         self.post(run.host.message(post), at: node, call) { sent, operation in
@@ -35,15 +39,14 @@ struct RunCalls {
         return output.bytes
     }
 
+    /// Returns the recorded response to a call, continues to wait for it, or sends a new call.
     private func start(
         _ name: String, in scope: Node, _ outgoing: OutgoingCall, _ within: Duration?,
         _ call: OpenOperation<[UInt8]?>
     ) throws {
         run.review?.call(name, in: scope, to: outgoing.target, hasTimeout: within != nil)
         let (node, recorded) = try run.visit(name, .call, in: scope)
-        let needsRun =
-            outgoing.action == OperationDefinition.awaitRun.action
-            || OutgoingCall.queue(requestedBy: outgoing.action) != nil
+        let needsRun = outgoing.needsRun
         switch recorded {
         case .call(_, _, .answered(let reply)): call.resume(.success(reply))
         case .call(_, _, .timedOut):
@@ -56,20 +59,7 @@ struct RunCalls {
             }
             awaitResponse(to: sent, needsRun: needsRun, within == nil ? nil : deadline, at: node, call)
         default:
-            if let options = OutgoingCall.request(in: outgoing.action)?.options,
-                case let needed = options == MessageOptions() ? FormatVersion.v3 : .v4,
-                run.host.formatVersion < needed
-            {
-                let error = ActorError.upgradePending("a request to another actor's queue", needs: needed)
-                throw run.stall(error.stallReason, cause: error)
-            }
-            let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
-            var message = run.host.message(content, to: outgoing.target, in: run.traces.trace(at: node))
-            if run.host.formatVersion >= .v3, !needsRun, outgoing.action != ChildCall.action {
-                message.workHash = StableNames.seed(
-                    run: run.executionName(in: scope), path: run.state.core.history.path(of: node),
-                    count: XXH64.hash(outgoing.input))
-            }
+            let message = try makeMessage(for: outgoing, at: node, in: scope)
             post(message, at: node, call) { sent, operation in
                 let deadline = within.map { (run.now + $0).rawValue }
                 run.host.record([
@@ -80,6 +70,24 @@ struct RunCalls {
         }
     }
 
+    /// Builds the message of a new call. Stalls the run if the format version does not support the call.
+    private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) throws -> ActorMessage
+    {
+        if let options = OutgoingCall.request(in: outgoing.action)?.options {
+            let needed: FormatVersion = options == MessageOptions() ? .v3 : .v4
+            try run.requireFormat(needed, for: "a request to another actor's queue")
+        }
+        let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
+        var message = run.host.message(content, to: outgoing.target, in: run.traces.trace(at: node))
+        let callsAction = !outgoing.needsRun && outgoing.action != ChildCall.action
+        if callsAction, run.host.formatVersion >= .v3 {
+            message.workHash = StableNames.seed(
+                run: run.executionName(in: scope), path: run.state.core.history.path(of: node),
+                count: XXH64.hash(outgoing.input))
+        }
+        return message
+    }
+
     /// Adds a message to the outbox. While the outbox is full, tries again every 250 ms.
     private func post(
         _ message: ActorMessage, at node: Node, _ call: OpenCall,
@@ -87,13 +95,15 @@ struct RunCalls {
     ) {
         if (try? run.host.checkRoom(for: [message])) != nil {
             let (sent, operation) = run.host.post(message)
-            return then(sent, operation)
+            then(sent, operation)
+            return
         }
         run.waits.waitForOutboxSpace(to: "\(message.target)", at: node, call) {
             post(message, at: node, call, then)
         }
     }
 
+    /// Suspends the branch until the response arrives. At the deadline, records a timeout and returns nil.
     private func awaitResponse(
         to sent: SentMessage, needsRun: Bool, _ deadline: UInt64?, at node: Node,
         _ call: OpenOperation<[UInt8]?>
@@ -102,7 +112,10 @@ struct RunCalls {
             let entry = run.addEntry(.call(sent, deadline: deadline, .timedOut), at: node)
             run.host.record([entry]) { call.resume(.success(nil)) }
         }
-        if let deadline, deadline <= run.now.rawValue, run.catchUp.isAheadOfOtherEvents { return timeOut() }
+        if let deadline, deadline <= run.now.rawValue, run.catchUp.isAheadOfOtherEvents {
+            timeOut()
+            return
+        }
         run.waits.begin(
             .answer(target: sent.target, needsRun: needsRun), at: node, until: deadline,
             RunWaits.Wait(call: call, onDeadline: timeOut, onResponse: { call.resume(.success($0)) }))
@@ -119,7 +132,8 @@ struct RunCalls {
             case .call(let sent, let deadline, _) = call.operation
         else { return false }
         let ticket = run.state.core.waits.first { _, wait in
-            if case .answer = wait.goal { wait.node == call.node } else { false }
+            guard case .answer = wait.goal else { return false }
+            return wait.node == call.node
         }?.key
         let wait = ticket.flatMap(run.waits.end)
         run.host.touch()
@@ -127,5 +141,12 @@ struct RunCalls {
         run.host.record([entry, note()]) { wait?.onResponse?(reply) }
         run.host.armTimer()
         return true
+    }
+}
+
+extension OutgoingCall {
+    /// Whether the response comes from the target's run rather than from an action.
+    fileprivate var needsRun: Bool {
+        action == OperationDefinition.awaitRun.action || Self.queue(requestedBy: action) != nil
     }
 }

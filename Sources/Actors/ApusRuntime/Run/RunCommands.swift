@@ -28,6 +28,8 @@ struct RunCommands {
     let request: Request
     private var reset: RunReset { RunReset(run: run) }
 
+    private func claimActor(needsCode: Bool) throws { try request.claimActor(needsCode) }
+
     /// Checks whether the run's status allows a command. Returns nil to proceed, or the reason that the
     /// command has no effect.
     private func admit(_ command: RunCore.Command) throws(ActorError) -> String? {
@@ -53,9 +55,10 @@ struct RunCommands {
         run.execution.recordAndReplay(change, hasCode: request.hasCode)
     }
 
+    /// Interrupts the running steps, and suspends the run until it is resumed.
     func pause() throws -> String? {
         if let reason = try admit(.pause) { return reason }
-        try request.claimActor(false)
+        try claimActor(needsCode: false)
         run.steps.interrupt()
         run.state.core.pause(request.steering.describe("paused"), at: run.now)
         run.host.record(request.recordCommand("the run was paused"))
@@ -67,18 +70,19 @@ struct RunCommands {
 
     func resume() throws -> String? {
         if let reason = try admit(.resume) { return reason }
-        try request.claimActor(true)
+        try claimActor(needsCode: true)
         run.state.core.resume(at: run.now)
         replay("the run was resumed")
         return nil
     }
 
+    /// Ends the run. If `rollback` is true, a replay first compensates its finished steps.
     func cancel(rollback: Bool) throws -> String? {
         let command: RunCore.Command =
             request.isFromRun ? .cancelByRun(rollback: rollback) : .cancel(rollback: rollback)
         if let reason = try admit(command) { return reason }
         let compensates = run.state.core.decision(for: command) == .compensateFirst
-        try request.claimActor(compensates && !request.isFromRun)
+        try claimActor(needsCode: compensates && !request.isFromRun)
         run.steps.interrupt(isFinal: true)
         let interrupted = summary(for: InterruptedSteps(in: run.state.core.history.entries))
         let released = run.messages.releaseAll(ActorError.runEnded)
@@ -95,12 +99,13 @@ struct RunCommands {
         return nil
     }
 
+    /// Ends the retry delays of all steps and compensations.
     func retryNow() throws -> String? {
         let status = run.state.core.record.status
         guard !status.hasEnded, !status.isSuspended else { return "the run is \(status.name), not retrying" }
         try run.execution.loadHistory()
         guard run.state.core.hasDelayedRetries(at: run.now) else { return "no step is waiting for a retry" }
-        try request.claimActor(false)
+        try claimActor(needsCode: false)
         let entries = run.state.core.skipRetryDelays(at: run.now)
         let steps = entries.prefix(5).map { "\"\($0.path)\"" }.joined(separator: ", ")
         let detail = "the run will retry \(steps)\(entries.count > 5 ? ", …" : "") now"
@@ -123,7 +128,7 @@ struct RunCommands {
         guard let (message, entry) = run.state.core.history.removingUnusedMessage(number),
             run.host.kind.storedNames.queue(message.queue) == queue
         else { return notFound }
-        try request.claimActor(true)
+        try claimActor(needsCode: true)
         let reply = run.host.queues.storeReply(message.requester, .failure(error), run.host)
         replay(
             "message \(number) in queue \"\(queue)\" was cancelled",
@@ -154,6 +159,7 @@ struct RunCommands {
         return (reset.apply(recovery), detail)
     }
 
+    /// Plans the history changes that retry a failed run, or that reset the crash counts of a stalled run.
     private func recovery() throws -> RunRecovery? {
         let status = run.state.core.record.status
         let time = run.now.rawValue
@@ -168,18 +174,23 @@ struct RunCommands {
         do throws(RecoveryRejection) {
             return try run.state.core.history.recovery(
                 at: time,
-                isFailure: { if case .failure? = try? ReplyRecord.decode($0) { true } else { false } },
+                isFailure: { reply in
+                    guard case .failure? = try? ReplyRecord.decode(reply) else { return false }
+                    return true
+                },
                 isQueued: run.host.queues.mailbox.containsMessage)
-        } catch { throw ActorError.notRecoverable(error.description) }
+        } catch {
+            throw ActorError.notRecoverable(error.description)
+        }
     }
 
     // MARK: Rewinding and restarting
 
+    /// Discards the history from `step` onward, and replays the run. A preview only describes the effect.
     func rewind(to step: String, isPreview: Bool) throws -> String? {
         // A preview interrupts nothing, so it is allowed even while a non-retryable step is running.
-        if !isPreview || run.state.core.runningUnretryableStep == nil, let reason = try admit(.rewind) {
-            return reason
-        }
+        let skipsAdmission = isPreview && run.state.core.runningUnretryableStep != nil
+        if !skipsAdmission, let reason = try admit(.rewind) { return reason }
         try run.execution.loadHistory()
         let entries = run.state.core.entriesIfInterrupted(at: run.now)
         let plan = try reset.plan(rewindTo: step, in: entries)
@@ -190,12 +201,13 @@ struct RunCommands {
             + childRunSummary(for: entries.filter { plan.recovery.deletedSequences.contains($0.sequence) })
         if isPreview { return "the run would be rewound to \(outcome)" }
         let command = PendingCommand(.rewind(to: "\(plan.target)"), after: try rollbacks(of: interrupted))
-        try request.claimActor(true)
+        try claimActor(needsCode: true)
         run.steps.interrupt(isFinal: true)
         try perform(command, [], "rewound to \(outcome)")
         return nil
     }
 
+    /// Starts the run again with an empty history, and with `input` if it is not nil.
     func restart(input: [UInt8]?) throws -> String? {
         // A restarted parent cancels its child before it starts it again. Let that rollback finish.
         let awaitsRollback = request.parent != nil && run.state.core.record.status == .rollingBack
@@ -203,14 +215,7 @@ struct RunCommands {
         if let input { try run.host.turns.validate { try run.host.kind.validate(input: input) } }
         try run.execution.loadHistory()
         if awaitsRollback, let parent = request.parent {
-            try request.claimActor(true)
-            let history = run.state.core.history
-            let due = Set(history.rollbacks(under: .root).compactMap(history.sequence))
-            run.state.core.link(to: parent, isNew: false)
-            run.state.core.postpone(
-                PendingCommand(.restart(input: input), after: due), "the rollback ends before the restart",
-                at: run.now)
-            run.host.record(request.recordCommand("the run will be restarted after its rollback"))
+            try restartAfterRollback(input: input, by: parent)
             return nil
         }
         let entries = run.state.core.entriesIfInterrupted(at: run.now)
@@ -220,7 +225,7 @@ struct RunCommands {
             (input == nil ? "" : " with new input") + summary(discarding: interrupted)
             + childRunSummary(for: entries)
         let command = PendingCommand(.restart(input: input), after: try rollbacks(of: interrupted))
-        try request.claimActor(true)
+        try claimActor(needsCode: true)
         if let parent = request.parent { run.state.core.link(to: parent, isNew: false) }
         if !hasEnded { run.steps.interrupt(isFinal: true) }
         // Requeue uncompleted messages, so that the restarted run receives them.
@@ -229,10 +234,23 @@ struct RunCommands {
         return nil
     }
 
+    /// Postpones a restart until all pending compensations have run.
+    private func restartAfterRollback(input: [UInt8]?, by parent: ParentLink) throws {
+        try claimActor(needsCode: true)
+        let history = run.state.core.history
+        let due = Set(history.rollbacks(under: .root).compactMap(history.sequence))
+        let command = PendingCommand(.restart(input: input), after: due)
+        run.state.core.link(to: parent, isNew: false)
+        run.state.core.postpone(command, "the rollback ends before the restart", at: run.now)
+        run.host.record(request.recordCommand("the run will be restarted after its rollback"))
+    }
+
     /// Performs a rewind or a restart, or postpones it until the interrupted steps are compensated.
     private func perform(_ command: PendingCommand, _ operations: [TurnOperation], _ outcome: String) throws {
         guard !command.rollbacks.isEmpty else {
-            return replay("the run was \(outcome)", with: operations + (try reset.apply(command.action)))
+            let changes = try reset.apply(command.action)
+            replay("the run was \(outcome)", with: operations + changes)
+            return
         }
         run.state.core.postpone(
             command, "interrupted steps are compensated before the \(command.name)", at: run.now)
@@ -249,10 +267,12 @@ struct RunCommands {
         return rollbacks
     }
 
+    /// Returns the sequence numbers of the pending compensations of the interrupted steps.
     private func declaredRollbacks(of interrupted: InterruptedSteps) -> Set<UInt64> {
         guard !run.state.core.record.status.hasEnded else { return [] }
         let due = run.state.core.history.rollbacksOfOpenSteps(under: .root)
         let paths = Set(interrupted.entries.map(\.path.components))
+        // A compensation's path is its step's path with one more component.
         let rollbacks = run.state.core.history.entries.filter {
             due.contains($0.sequence) && paths.contains(Array($0.path.components.dropLast()))
         }

@@ -78,7 +78,11 @@ struct RunContext: Sendable {
                 if execution.shouldAbandonCall() { return }
                 let call = OpenOperation(continuation, of: host)
                 host.whenOutsideTurn {
-                    do { try start(call) } catch { call.resume(.failure(error)) }
+                    do {
+                        try start(call)
+                    } catch {
+                        call.resume(.failure(error))
+                    }
                     host.recordPendingIfUnsafe()
                 }
             }
@@ -92,7 +96,11 @@ struct RunContext: Sendable {
     ) async throws -> Value {
         try await performOperation { call in
             stopGate.whenAllowed(name, in: scope, call) {
-                do { try start(call) } catch { call.resume(.failure(error)) }
+                do {
+                    try start(call)
+                } catch {
+                    call.resume(.failure(error))
+                }
             }
         }
     }
@@ -106,7 +114,16 @@ struct RunContext: Sendable {
 
     func isOpen(_ scope: Node) -> Bool { state.core.isOpen(scope) }
 
-    func requireOpen(_ scope: Node) throws(RunClosed) { if !isOpen(scope) { throw RunClosed() } }
+    /// Whether an operation would execute for the first time, instead of being replayed.
+    func isNewOperation(_ name: String, in scope: Node) -> Bool {
+        !state.core.history.isReplayOnly(scope) && state.core.history.node(named: name, in: scope) == nil
+    }
+
+    func requireOpen(_ scope: Node) throws(RunClosed) {
+        if !isOpen(scope) {
+            throw RunClosed()
+        }
+    }
 
     /// Stalls the run until compatible code is deployed (W7).
     /// - Returns: the error that ends the current execution.
@@ -122,6 +139,13 @@ struct RunContext: Sendable {
         return stall(explain(divergence))
     }
 
+    /// Stalls the run until the cluster has upgraded to the format version that `feature` needs.
+    func requireFormat(_ version: FormatVersion, for feature: String) throws(RunClosed) {
+        guard host.formatVersion < version else { return }
+        let error = ActorError.upgradePending(feature, needs: version)
+        throw stall(error.stallReason, cause: error)
+    }
+
     func explain(_ divergence: Divergence) -> String {
         divergence.message(isCodeUnchanged: host.isCodeUnchanged)
     }
@@ -133,19 +157,25 @@ struct RunContext: Sendable {
         _ name: String, _ kind: OperationKind, in scope: Node
     ) throws(RunClosed) -> (node: Node, recorded: HistoryOperation?) {
         try requireOpen(scope)
+        // Trim a full history only after the replay, which needs all of its entries.
         if state.core.history.entryCount >= host.options.historyMax,
             state.core.history.unvisitedEntryCount == 0
         {
             try ScopeRunner(run: self).trimFullHistory(in: scope)
         }
         let place: (node: Node, recorded: HistoryOperation?)?
-        do { place = try state.core.visit(name, kind, in: scope) } catch {
+        do {
+            place = try state.core.visit(name, kind, in: scope)
+        } catch {
             // Code that catches `RunClosed` in a replay-only scope and retries repeats its names. A deploy
             // check must still report a duplicate name that precedes the end of the replay.
             let isRepeat =
                 error.reason == .nameReused && state.core.history.isReplayOnly(scope)
                 && (review == nil || state.core.history.endOfReplay != nil)
-            if isRepeat, execution.countCallAfterEnd() { throw RunClosed() }
+            if isRepeat {
+                let isWithinLimit = execution.countCallAfterEnd()
+                if isWithinLimit { throw RunClosed() }
+            }
             throw stall(state.core.cause(of: error, in: scope))
         }
         guard let place else {
@@ -159,7 +189,11 @@ struct RunContext: Sendable {
     /// Ends a scope. Stalls the run if the history has operations in it that the code did not reach.
     func leave(_ scope: Node) throws(RunClosed) {
         try requireOpen(scope)
-        do { try state.core.history.leave(scope) } catch { throw stall(error) }
+        do {
+            try state.core.history.leave(scope)
+        } catch {
+            throw stall(error)
+        }
     }
 
     /// Adds the outcome of an operation to the history, and returns the operation that stores it.
@@ -187,6 +221,7 @@ struct RunContext: Sendable {
         publishPosition(at: scope)
     }
 
+    /// Makes the time and the input digest of the branch that contains `node` visible to workflow code.
     func publishPosition(at node: Node) {
         let (branch, time, digest) = state.core.position(at: node)
         state.positions.set((time, digest), of: branch)
@@ -208,7 +243,10 @@ struct BranchPositions: ~Copyable, Sendable {
     }
 
     func set(_ position: Position, of branch: WorkflowCore.Node) {
-        guard branch == .root else { return branches.withLock { $0[branch] = position } }
+        guard branch == .root else {
+            branches.withLock { $0[branch] = position }
+            return
+        }
         rootTime.store(position.time, ordering: .relaxed)
         rootDigest.store(position.inputDigest.rawValue, ordering: .relaxed)
     }

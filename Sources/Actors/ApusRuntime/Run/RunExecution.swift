@@ -45,27 +45,40 @@ struct RunExecution {
         }
     }
 
+    /// Continues a run that was loaded from storage, unless it has ended, is paused, or has already stalled
+    /// in this process. Calls `wakeHook` before any workflow code runs.
     func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
         let status = run.state.core.record.status
         let hasCrashed = host.durability.wake == .interrupted && !status.hasEnded
-        if status == .stalled && hasStalledHere || status == .paused { run.state.core.deferExecution() }
+        let wouldStallAgain = status == .stalled && hasStalledHere
+        if wouldStallAgain || status == .paused { run.state.core.deferExecution() }
         if !run.state.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
         // Write pending migration changes separately, to stay within the record size limit.
         if !host.commit.isEmpty { host.record([]) }
         if hasCrashed {
             // Commit the crash count before starting the workflow, which may crash the process again (W13).
             run.state.core.isChanged = true
-            host.record([]) { host.whenOutsideTurn { if run.state.execution.task == nil { start() } } }
+            host.record([]) {
+                host.whenOutsideTurn {
+                    if run.state.execution.task == nil { start() }
+                }
+            }
         }
         wakeHook()
-        if run.state.core.record.status.hasEnded || run.state.core.isClosed { return host.armTimer() }
+        if run.state.core.record.status.hasEnded || run.state.core.isClosed {
+            host.armTimer()
+            return
+        }
         if !hasCrashed { start() }
     }
 
     /// Executes the code from its beginning. Recorded operations return their stored results (W2, W5).
     func start() {
         guard !run.state.core.isClosed else { return }
-        guard !isPausedByNode else { return pauseAtStart() }
+        guard !isPausedByNode else {
+            pauseAtStart()
+            return
+        }
         run.state.core.begin()
         run.state.traces = RunTraces.State()
         run.outbox.refresh()
@@ -80,7 +93,9 @@ struct RunExecution {
                 let output = try await instance.run(driver)
                 try await driver.audit?.check("(the result of the run)", in: .root) { [output] }
                 result = .success(output)
-            } catch { result = .failure(error) }
+            } catch {
+                result = .failure(error)
+            }
             host.onShard { codeReturned(result) }
         }
         host.armTimer()
@@ -89,10 +104,8 @@ struct RunExecution {
     /// Whether the node was started with `--pause` for this kind, and no command has overridden that since.
     private var isPausedByNode: Bool {
         guard let since = host.pausedSince else { return false }
-        return run.state.core.record.recentCommands.last.map {
-            $0.command == "pause" || $0.time < since.rawValue
-        }
-            ?? true
+        guard let last = run.state.core.record.recentCommands.last else { return true }
+        return last.command == "pause" || last.time < since.rawValue
     }
 
     private func pauseAtStart() {
@@ -119,7 +132,10 @@ struct RunExecution {
     /// Closes the current execution, waits for its tasks to finish, and then replays the workflow.
     func replay() {
         close()
-        guard !run.state.execution.isAbandoned else { return host.report(.needsReactivation) }
+        guard !run.state.execution.isAbandoned else {
+            host.report(.needsReactivation)
+            return
+        }
         run.state.core.scheduleReplay()
         run.state.execution.replayCount += 1
         run.state.execution.isReplayPending = true
@@ -143,25 +159,43 @@ struct RunExecution {
 
     // MARK: Ending
 
+    /// Ends the run, or starts its rollback, after the workflow has returned or thrown.
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
-        if let review = run.review { return review.finish(with: result) }
+        if let review = run.review {
+            review.finish(with: result)
+            return
+        }
         guard !run.state.core.isClosed else { return }
-        if let failure = run.state.core.rollbackCause { return unwind(because: failure) }
+        // During a rollback, the code was replayed only to register its compensations.
+        if let failure = run.state.core.rollbackCause {
+            unwind(because: failure)
+            return
+        }
         switch result {
         case .success(let output): complete(with: output)
-        case .failure(let error):
-            if error is RunClosed { return }
-            do throws(Divergence) { try run.state.core.history.leaveRun() } catch let divergence {
-                return stall("the run threw \(type(of: error)); \(run.explain(divergence))")
-            }
-            let released = run.messages.releaseAll(error)
-            let failure = host.turns.failureRecord(of: error)
-            guard run.state.core.history.rollbacks(under: .root).isEmpty else {
-                unwind(because: failure)
-                return host.record(released)
-            }
-            run.state.core.end(.failed, failure, at: run.now)
+        case .failure(is RunClosed): break
+        case .failure(let error): fail(with: error)
+        }
+    }
+
+    /// Fails the run after any compensations. Stalls it instead if the code threw before the end of its
+    /// history, because the error may then be caused by a change of the code.
+    private func fail(with error: any Error) {
+        do throws(Divergence) {
+            try run.state.core.history.leaveRun()
+        } catch let divergence {
+            stall("the run threw \(type(of: error)); \(run.explain(divergence))")
+            return
+        }
+        let released = run.messages.releaseAll(error)
+        let failure = host.turns.failureRecord(of: error)
+        let step = (error as? StepFailure)?.step
+        if run.state.core.history.rollbacks(under: .root).isEmpty {
+            run.state.core.end(.failed, failure, thrownBy: step, at: run.now)
             recordEnd(released)
+        } else {
+            unwind(because: failure, thrownBy: step)
+            host.record(released)
         }
     }
 
@@ -170,17 +204,21 @@ struct RunExecution {
     /// - Parameter last: The `endIfQueuesAreEmpty` operation that ends the run, or nil if the workflow
     ///   returned.
     func complete(with output: [UInt8], at last: WorkflowCore.Node? = nil) {
-        do throws(Divergence) { try run.state.core.history.leaveRun() } catch {
-            return stall(run.explain(error))
+        do throws(Divergence) {
+            try run.state.core.history.leaveRun()
+        } catch {
+            stall(run.explain(error))
+            return
         }
         guard output.count <= RunRecord.outputBytesMax else {
             // Stall instead of failing: a failure would compensate finished work, and a fix can be
             // deployed.
-            return stall(
+            stall(
                 """
                 the run's result is \(output.count) bytes, which exceeds the limit of \
                 \(RunRecord.outputBytesMax)
                 """)
+            return
         }
         let entry = last.map(run.leftovers.addEntry(at:))
         run.state.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
@@ -192,19 +230,23 @@ struct RunExecution {
 
     /// Runs the compensations. Then performs the pending rewind or restart, if any, and otherwise ends the
     /// run.
-    private func unwind(because failure: FailureRecord) {
+    private func unwind(because failure: FailureRecord, thrownBy step: String? = nil) {
         run.state.core.beginRollback(because: failure)
         let selection = run.state.core.record.pendingCommand?.rollbacks
         run.state.execution.task = Task(executorPreference: host) {
-            do { try await run.compensations.compensate(.root, among: selection, inCode: false) } catch {
+            do {
+                try await run.compensations.compensate(.root, among: selection, inCode: false)
+            } catch {
+                // The execution was closed. The next one continues the rollback.
                 return
             }
             host.onShard {
                 guard !run.state.core.isClosed else { return }
                 if let command = run.state.core.record.pendingCommand {
-                    return RunReset(run: run).perform(command)
+                    RunReset(run: run).perform(command)
+                    return
                 }
-                run.state.core.endRollback(at: run.now)
+                run.state.core.endRollback(thrownBy: step, at: run.now)
                 recordEnd()
             }
         }
@@ -213,20 +255,25 @@ struct RunExecution {
     /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks.
     func recordEnd(_ change: RunChange = RunChange()) {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
-        var hook =
-            run.state.core.record.status == .cancelled
-            ? runCancelHook() : failure.map { runFailureHook(.run, $0) }
+        var hook: RecordableTurn?
+        if let failure {
+            hook = runFailureHook(.run, failure)
+        } else if run.state.core.record.status == .cancelled {
+            hook = runCancelHook()
+        }
         let ended = run.state.core.record
         // Skip the cleanup for a kind without a workflow. Its run completes immediately, but its queues and
         // streams remain in use.
         if ended.status != .completed || run.state.core.history.entryCount > 0 {
-            if let turn = run.leftovers.handle(runsHook: hook?.destroysActor != true) {
+            let turn = run.leftovers.handle(runsHook: hook?.destroysActor != true)
+            if let turn {
                 hook = (hook ?? RecordableTurn()).followed(by: turn)
             }
             host.streams.runEnded(StreamEnd(ended.status), host)
         }
         run.compensations.removeAll()
-        host.record(hook ?? RecordableTurn(), also: change.operations + ChildRuns(run: run).cancelAll()) {
+        let cancellations = ChildRuns(run: run).cancelAll()
+        host.record(hook ?? RecordableTurn(), also: change.operations + cancellations) {
             change.onCommit()
             host.report(.ended(ended))
         }
@@ -246,13 +293,11 @@ struct RunExecution {
     /// Calls `onCancel`, whose turn commits with the end of the run.
     private func runCancelHook() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
+        let command = run.state.core.record.recentCommands.last { $0.command == "cancel" }
+        let interrupted = InterruptedSteps(in: run.state.core.history.entries)
         let cancellation = RunCancellation(
-            requestedBy: run.state.core.record.recentCommands.last { $0.command == "cancel" }?.requester
-                ?? "",
-            isRolledBack: run.state.core.record.failure != nil,
-            interruptedSteps: InterruptedSteps(in: run.state.core.history.entries).entries.map {
-                "\($0.path)"
-            })
+            requestedBy: command?.requester ?? "", isRolledBack: run.state.core.record.failure != nil,
+            interruptedSteps: interrupted.entries.map { "\($0.path)" })
         return performHook("onCancel") { try host.instance.handleCancellation(cancellation, now: run.now) }
     }
 
@@ -289,6 +334,7 @@ struct RunExecution {
 
     // MARK: Closing
 
+    /// Ends the current execution, so that its pending and later operations throw (W45).
     func close(isCancelled: Bool = true) {
         guard !run.state.core.isClosed else { return }
         abort(run.state.core.close())

@@ -103,6 +103,10 @@ extension RunHost {
     /// Cancels a task without letting its cancellation handlers block the shard.
     func cancel(_ task: Task<Void, Never>?) {
         guard let task else { return }
-        if settings.steppedSeed == nil { Canceller.shared.cancel(task) } else { task.cancel() }
+        if settings.steppedSeed == nil {
+            Canceller.shared.cancel(task)
+        } else {
+            task.cancel()
+        }
     }
 }

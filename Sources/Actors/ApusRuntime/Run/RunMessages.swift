@@ -9,41 +9,54 @@ struct RunMessages {
     typealias Node = WorkflowCore.Node
     /// A message, the `next` operation that took it, and its index in that operation's batch.
     typealias TakenEntry = (message: TakenMessage, node: Node, index: Int)
+    typealias NextCall = OpenOperation<(node: Node, taken: [TakenMessage])>
 
     let run: RunContext
     private var queues: QueuePart { run.host.queues }
 
     // MARK: Taking
 
-    func next(
-        _ request: MessageWaitRequest, _ call: OpenOperation<(node: Node, taken: [TakenMessage])>
-    ) throws {
+    /// Returns the recorded messages of a `next` operation, or receives new ones.
+    func next(_ request: MessageWaitRequest, _ call: NextCall) throws {
         run.review?.wait(request)
-        // A wait that began without a timeout does not get one from a deploy (W107).
-        let hasBegun: Bool =
+        // Ask before the visit, which removes the wait from the stored position.
+        let beganWithoutTimeout =
             request.timeout != nil && run.state.core.wasWaiting(at: request.name, in: request.scope)
         let (node, recorded) = try run.visit(request.name, .next, in: request.scope)
-        var deadline = hasBegun && recorded == nil ? nil : request.timeout.map { (run.now + $0).rawValue }
-        if case .next(let recordedDeadline, let taken) = recorded {
-            if var taken {
-                for index in taken.indices {
-                    taken[index].queue = run.host.kind.storedNames.queue(taken[index].queue)
-                }
-                if taken.isEmpty, request.timeout == nil { throw run.waits.stallForMissingTimeout(at: node) }
-                run.traces.didTake(taken, in: request.scope)
-                return call.resume(.success((node, taken)))
+        var deadline = request.timeout.map { (run.now + $0).rawValue }
+        switch recorded {
+        case .next(_, var taken?):
+            if taken.isEmpty, request.timeout == nil { throw run.waits.stallForMissingTimeout(at: node) }
+            for index in taken.indices {
+                taken[index].queue = run.host.kind.storedNames.queue(taken[index].queue)
             }
+            run.traces.didTake(taken, in: request.scope)
+            call.resume(.success((node, taken)))
+            return
+        case .next(let recordedDeadline, nil):
             // Use the recorded deadline, unless a deployment has removed the timeout.
             if deadline != nil { deadline = recordedDeadline }
+        default:
+            // A wait that began without a timeout does not get one from a deploy (W107).
+            if beganWithoutTimeout { deadline = nil }
         }
+        try receive(request, at: node, recorded: recorded, until: deadline, call)
+    }
+
+    /// Takes available messages, times out, or waits for either event.
+    private func receive(
+        _ request: MessageWaitRequest, at node: Node, recorded: HistoryOperation?, until deadline: UInt64?,
+        _ call: NextCall
+    ) throws {
         let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
         let batch = request.batchWindow.map {
             BatchWindow($0, size: request.limit, in: request.queues[0], of: run.host)
         }
+        // The fork that this wait stops, if it belongs to `Workflow.run(_:until:)`.
         let stoppable = selector?.awaitsStopMessage == true ? run.forks.fork(stoppedBy: request.scope) : nil
         // Dequeue the messages and add them to the history in the same record (W31).
         let didTake = { (messages: [TakenMessage]) in
-            stoppable.map(run.stopGate.block)
+            if let stoppable { run.stopGate.block(stoppable) }
             run.traces.didTake(messages, in: request.scope)
             let removed = run.host.settings.rules.contains(.atomicDequeue) ? messages : []
             if run.host.formatVersion >= .v3 { run.state.core.history.addToDigest(messages, at: node) }
@@ -56,32 +69,41 @@ struct RunMessages {
             run.host.record([entry]) { call.resume(.success((node, []))) }
         }
         queues.expire(in: request.queues, run.host)
-        let isOverdue = deadline ?? .max <= run.now.rawValue
+        let isOverdue = deadline.map { $0 <= run.now.rawValue } ?? false
         // After downtime, let the catch-up decide whether the timeout or the message came first.
-        let isInOrder =
-            run.catchUp.isAheadOfOtherEvents && (run.state.catchUp == nil || recorded == nil || !isOverdue)
+        let expiredDuringDowntime = run.state.catchUp != nil && recorded != nil && isOverdue
+        let isInOrder = run.catchUp.isAheadOfOtherEvents && !expiredDuringDowntime
         // A stop message takes effect before all overdue events.
         if isInOrder || stoppable != nil, !isCollecting(batch, at: run.now) {
             let messages = take(from: request.queues, upTo: request.limit, selector, at: run.now, for: node)
             try run.requireOpen(node)
-            if !messages.isEmpty { return didTake(messages) }
-            if isOverdue { return timeOut() }
+            if !messages.isEmpty {
+                didTake(messages)
+                return
+            }
+            if isOverdue {
+                timeOut()
+                return
+            }
         }
-        if recorded.map({ $0 != .next(deadline: deadline, taken: nil) }) ?? (deadline != nil) {
-            run.host.record([run.addEntry(.next(deadline: deadline, taken: nil), at: node)])
-        }
+        // A pending wait needs an entry only to store or change its deadline.
+        let pending = HistoryOperation.next(deadline: deadline, taken: nil)
+        let needsEntry = recorded == nil ? deadline != nil : recorded != pending
+        if needsEntry { run.host.record([run.addEntry(pending, at: node)]) }
         run.waits.add(
             .message(queues: request.queues, limit: request.limit), at: node, until: deadline,
             RunWaits.Wait(
                 call: call, onDeadline: timeOut, onMessages: didTake, selector: selector, batch: batch))
-        stoppable.map(run.stopGate.unblock)
+        if let stoppable { run.stopGate.unblock(stoppable) }
         run.host.report(.waitBegan)
     }
 
+    /// Whether a batch is neither full nor due, counting the delayed messages that are ready at `time`.
     private func isCollecting(_ batch: BatchWindow?, at time: Timestamp) -> Bool {
         guard let batch else { return false }
         queues.promoteDue(in: batch.queue, at: time.rawValue)
-        return batch.dueTime(in: queues.mailbox) ?? .max > time.rawValue
+        guard let due = batch.dueTime(in: queues.mailbox) else { return true }
+        return due > time.rawValue
     }
 
     /// Dequeues up to `limit` messages, or the first message that matches `selector`. During a catch-up, the
@@ -93,79 +115,98 @@ struct RunMessages {
         guard let selector else {
             return queues.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
         }
+        let message = selector.select(at: time, run)
         // Check that the scope is still open, because it can be closed while the user's filter runs.
-        guard let message = selector.select(at: time, run), run.isOpen(node),
-            message.enqueuedAt <= horizon?.rawValue ?? .max
-        else { return [] }
+        guard let message, run.isOpen(node) else { return [] }
+        if let horizon, message.enqueuedAt > horizon.rawValue { return [] }
         queues.remove(message)
         return [TakenMessage(message)]
     }
 
-    private typealias Wait = (
-        ticket: RunCore.Ticket, node: Node, queues: [String], limit: Int, selector: MessageSelector?
-    )
+    private struct Wait {
+        let ticket: RunCore.Ticket
+        let node: Node
+        let queues: [String]
+        let limit: Int
+        let selector: MessageSelector?
+
+        var awaitsStopMessage: Bool { selector?.awaitsStopMessage == true }
+    }
 
     /// The operations that are waiting for a message, oldest first.
     private var waits: [Wait] {
         run.state.core.waits.compactMap { ticket, wait -> Wait? in
             guard case .message(let queues, let limit) = wait.goal else { return nil }
-            return (ticket, wait.node, queues, limit, run.waits.selector(of: ticket))
+            return Wait(
+                ticket: ticket, node: wait.node, queues: queues, limit: limit,
+                selector: run.waits.selector(of: ticket))
         }.sorted { $0.ticket < $1.ticket }
     }
 
     /// Delivers queued messages to the waiting operations. During a catch-up, only messages available by
     /// `horizon` are delivered.
     func offer(availableAt horizon: Timestamp? = nil) {
+        // A catch-up delivers messages in the order of their times. Only stop messages bypass it.
         let isDelayed = run.state.catchUp != nil && horizon == nil
-        let waits = waits.filter { !isDelayed || $0.selector?.awaitsStopMessage == true }
+        let waits = waits.filter { !isDelayed || $0.awaitsStopMessage }
         if isDelayed { run.catchUp.continueIfReady() }
         // Run filters in a separate job. They are user code, and a trap must not fail the current request.
         if horizon == nil, let selector = waits.lazy.compactMap(\.selector).first {
-            return scheduleOffer(selector)
+            scheduleOffer(selector)
+            return
         }
         offer(to: waits, horizon: horizon)
     }
 
+    /// Offers the messages in a later job of the shard, unless one is already queued for this selector.
     private func scheduleOffer(_ first: MessageSelector) {
-        guard !exchange(&first.isScheduled, with: true) else { return }
+        guard !first.isScheduled else { return }
+        first.isScheduled = true
         // `unsafe` is acceptable because the selector is used only on the shard.
         nonisolated(unsafe) let first = first
         run.host.executor.performNext {
             run.host.whenOutsideTurn {
                 first.isScheduled = false
-                offer(
-                    to: waits.filter { run.state.catchUp == nil || $0.selector?.awaitsStopMessage == true },
-                    horizon: nil
-                )
+                let eligible = waits.filter { run.state.catchUp == nil || $0.awaitsStopMessage }
+                offer(to: eligible, horizon: nil)
                 if run.host.isAwake { run.host.armTimer() }
             }
         }
     }
 
+    /// Ends each of the waits that can take a message at `horizon`, or now if `horizon` is nil.
     private func offer(to waits: [Wait], horizon: Timestamp?) {
-        for (ticket, node, names, limit, selector) in waits where run.state.core.waits[ticket] != nil {
-            queues.expire(in: names, run.host)
-            if let horizon, queues.mailbox.firstAvailability(in: names) ?? .max > horizon.rawValue {
-                continue
+        // Serving one wait can end others.
+        for wait in waits where run.state.core.waits[wait.ticket] != nil {
+            queues.expire(in: wait.queues, run.host)
+            if let horizon {
+                let first = queues.mailbox.firstAvailability(in: wait.queues)
+                guard let first, first <= horizon.rawValue else { continue }
             }
-            if isCollecting(run.state.waits.batches[ticket], at: horizon ?? run.now) { continue }
+            let time = horizon ?? run.now
+            if isCollecting(run.state.waits.batches[wait.ticket], at: time) { continue }
             let messages = take(
-                from: names, upTo: limit, selector, at: horizon ?? run.now, horizon: horizon, for: node)
-            if !messages.isEmpty { run.waits.end(ticket)?.onMessages?(messages) }
+                from: wait.queues, upTo: wait.limit, wait.selector, at: time, horizon: horizon, for: wait.node
+            )
+            if !messages.isEmpty { run.waits.end(wait.ticket)?.onMessages?(messages) }
         }
     }
 
     /// Returns the oldest wait on a queue if it accepts any single message. Returns nil if there is no wait,
     /// or if the oldest has a filter or collects a batch.
     func firstWait(on queue: String) -> RunCore.Ticket? {
-        waits.first { $0.queues.contains(queue) }.flatMap {
-            $0.selector == nil && run.state.waits.batches[$0.ticket] == nil ? $0.ticket : nil
-        }
+        guard let wait = waits.first(where: { $0.queues.contains(queue) }) else { return nil }
+        let acceptsAnyMessage = wait.selector == nil && run.state.waits.batches[wait.ticket] == nil
+        return acceptsAnyMessage ? wait.ticket : nil
     }
 
+    /// Passes a new message to the oldest wait without queuing it, and calls `then` after the commit. The
+    /// run's next turns share that commit.
     func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
         run.waits.setRunsAhead(true)
-        firstWait(on: message.queue).flatMap(run.waits.end)?.onMessages?([TakenMessage(message)])
+        if let ticket = firstWait(on: message.queue) {
+            run.waits.end(ticket)?.onMessages?([TakenMessage(message)])
+        }
         run.host.whenCommitted {
             run.waits.setRunsAhead(false)
             then()
@@ -203,10 +244,14 @@ struct RunMessages {
         try run.requireOpen(taken.node)
         try requireTaken(taken.message, at: taken.node, by: branch)
         let change = try markCompleted(of: taken, reply)
-        if change.operations.isEmpty { return call.succeed() }
+        if change.operations.isEmpty {
+            call.succeed()
+            return
+        }
         run.host.record(change + RunChange(onCommit: call.succeed))
     }
 
+    /// Throws unless `branch` is the branch that received the message.
     func requireTaken(_ message: TakenMessage, at node: Node, by branch: Node) throws {
         if run.state.core.history.branch(of: node) != branch {
             throw MessageOfAnotherBranch(number: message.number)
@@ -223,9 +268,8 @@ struct RunMessages {
         let message = taken.message
         let result = ActorReply.completed(Payload(reply))
         let entry = run.addEntry(.completion(message: message.number), at: place.node)
-        return RunChange(
-            operations: [entry] + queues.storeReply(message.requester, .success(result), run.host)
-        ) {
+        let storedReply = queues.storeReply(message.requester, .success(result), run.host)
+        return RunChange(operations: [entry] + storedReply) {
             run.host.notifyWaiters(of: message.number, .success(result))
         }
     }
@@ -247,9 +291,13 @@ struct RunMessages {
 
     /// Returns the messages of cancelled scopes to their queues, without counting a delivery (W42).
     func requeue(from scopes: [Node]) -> [TurnOperation] {
-        scopes.flatMap { run.state.core.history.takenMessages(in: $0) }.flatMap { node, index, message in
-            markReleased(message, node, index).map { [$0, reinsert(message)] } ?? []
+        let taken = scopes.flatMap { run.state.core.history.takenMessages(in: $0) }
+        var operations: [TurnOperation] = []
+        for (node, index, message) in taken {
+            let release = markReleased(message, node, index)
+            if let release { operations += [release, reinsert(message)] }
         }
+        return operations
     }
 
     /// Puts a message back into its queue, in its old position.
@@ -261,7 +309,10 @@ struct RunMessages {
     /// - Parameter then: Called after the change is committed.
     func release(takenIn scope: Node, _ error: any Error, then: @escaping () -> Void = {}) {
         let change = release(scope, error, mayRedeliver: true) + RunChange(onCommit: then)
-        guard !change.operations.isEmpty else { return then() }
+        guard !change.operations.isEmpty else {
+            then()
+            return
+        }
         run.host.record(change)
         // Another branch may be waiting for the redelivered messages.
         offer()
@@ -274,28 +325,27 @@ struct RunMessages {
         let held = run.forks.activeScopes.map { release($0, error, mayRedeliver: false) }
         let returned = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + returned.map { .deleteMessage($0.number) }
-        return RunChange(operations: operations) { for change in held { change.onCommit() } }
-            + discard(returned, error)
+        let released = RunChange(operations: operations) {
+            for change in held { change.onCommit() }
+        }
+        return released + discard(returned, error)
     }
 
+    /// Requeues a scope's uncompleted messages if they may be delivered again, and discards the others.
     private func release(_ scope: Node, _ error: any Error, mayRedeliver: Bool) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in run.state.core.history.takenMessages(in: scope) {
-            guard queues.requiresCompletion(message, run.host),
-                let settled = markReleased(message, node, index)
-            else {
-                continue
-            }
+            guard queues.requiresCompletion(message, run.host) else { continue }
+            let settled = markReleased(message, node, index)
+            guard let settled else { continue }
             operations.append(settled)
             if mayRedeliver, let rules = run.host.kind.queues[message.queue]?.rules,
                 message.deliveryCount < UInt64(rules.attemptsMax)
             {
-                operations.append(
-                    queues.reinsert(
-                        message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, run.host
-                    )
-                )
+                let redelivery = queues.reinsert(
+                    message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, run.host)
+                operations.append(redelivery)
             } else {
                 lost.append(message)
             }

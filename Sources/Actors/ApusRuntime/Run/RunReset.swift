@@ -9,7 +9,9 @@ struct RunReset {
 
     /// Performs a rewind or restart that was postponed until the interrupted steps were compensated.
     func perform(_ command: PendingCommand) {
-        do { run.execution.recordAndReplay(RunChange(operations: try apply(command.action))) } catch {
+        do {
+            run.execution.recordAndReplay(RunChange(operations: try apply(command.action)))
+        } catch {
             let reason = run.host.turns.publicError(error, of: command.name).message
             run.stall("the \(command.name) cannot be completed: \(reason)")
         }
@@ -22,7 +24,9 @@ struct RunReset {
         do throws(RewindRejection) {
             return try history.planRewind(
                 to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.containsMessage)
-        } catch { throw ActorError.notRecoverable(error.description) }
+        } catch {
+            throw ActorError.notRecoverable(error.description)
+        }
     }
 
     /// Closes the current execution, and rewinds or restarts the run.
@@ -40,7 +44,8 @@ struct RunReset {
             // The previous run ends here, and the new run may give its children other keys.
             var operations: [TurnOperation] = ChildRuns(run: run).cancelAll()
             // Delete the history of older runs, because only the most recent previous run is kept.
-            if case let first = run.state.core.record.lineage.firstSequence, first > 1 {
+            let first = run.state.core.record.lineage.firstSequence
+            if first > 1 {
                 let from = TurnOperation.itemID(0)
                 let through = TurnOperation.itemID(first - 1)
                 operations.append(.deleteRange(.history, from: from, through: through))
@@ -82,6 +87,7 @@ struct RunReset {
             run.host)
     }
 
+    /// Changes the history and the queues in memory, and returns the operations that store the changes.
     func apply(_ recovery: RunRecovery) -> [TurnOperation] {
         run.state.core.apply(recovery, at: run.now)
         run.host.report(.unstalled)

@@ -42,12 +42,21 @@ struct RunTraces {
 
     /// Makes later operations in `scope` continue the trace of the first message that has a trace context.
     func didTake(_ messages: [TakenMessage], in scope: WorkflowCore.Node) {
-        let traces = messages.lazy.compactMap { $0.sender.flatMap { try? RequestOrigin.decode($0) }?.trace }
-        guard let trace = traces.first(where: { _ in true }) else { return }
+        guard let trace = Self.firstTrace(of: messages) else { return }
         run.state.traces.tracesByScope[scope] = trace
         guard run.state.traces.tracesByScope.count >= run.state.traces.pruneThreshold else { return }
         let open = run.state.traces.tracesByScope.filter { run.isOpen($0.key) }
         run.state.traces = State(tracesByScope: open, pruneThreshold: 2 * open.count + 16)
+    }
+
+    private static func firstTrace(of messages: [TakenMessage]) -> TraceContext? {
+        for message in messages {
+            guard let sender = message.sender, let origin = try? RequestOrigin.decode(sender) else {
+                continue
+            }
+            if let trace = origin.trace { return trace }
+        }
+        return nil
     }
 
     /// Starts the span of a step's or a compensation's attempt.

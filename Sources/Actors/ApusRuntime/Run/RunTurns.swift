@@ -7,39 +7,44 @@ import ApusWorkflowCore
 struct RunTurns {
     let run: RunContext
 
+    /// Returns the recorded outcome of a turn, or executes the turn.
     func perform(_ request: TurnRequest, _ call: OpenOperation<OperationResult>) throws {
         let (node, recorded) = try run.visit(request.name, .turn, in: request.scope)
         switch recorded {
         case .turn(.completed(let value)):
             if let (_, next, index) = request.messageToComplete {
+                // The turn also recorded the completion, which the replay must not leave unvisited.
                 _ = run.messages.visitCompletion(next, index)
             }
-            return call.resume(.success(.recorded(value)))
+            call.resume(.success(.recorded(value)))
         case .turn(.failed(let failure)): throw run.steps.error(at: node, failure)
-        default: break
+        default: try execute(request, at: node, call)
         }
-        let (value, turn): (RecordedValue, RecordableTurn)
+    }
+
+    /// Runs a new turn, and records its changes together with its result and the message that it completes.
+    private func execute(
+        _ request: TurnRequest, at node: WorkflowCore.Node, _ call: OpenOperation<OperationResult>
+    ) throws {
+        let value: RecordedValue
+        let turn: RecordableTurn
         do {
-            if let (message, next, index) = request.messageToComplete {
-                try run.messages.requireTaken(
-                    message, at: next, by: run.state.core.history.branch(of: request.scope))
-                if run.state.core.history.isVisited(.iteration(UInt64(index)), in: next) {
-                    throw MessageAlreadyCompleted(number: message.number)
-                }
-            }
+            try checkCompletion(of: request)
             (value, turn) = try run.host.turns.perform(
                 .turn(request.name), in: run.traces.trace(at: node), mayExceedOutboxLimit: true
             ) {
                 try request.body(run.now)
             }
         } catch {
-            let fails = request.failsIfOversized && (error as? ActorError)?.code == "too_large"
-            if !fails, let reason = Self.stallReason(for: error) { throw run.stall(reason, cause: error) }
+            if let reason = Self.stallReason(for: error, failsIfOversized: request.failsIfOversized) {
+                throw run.stall(reason, cause: error)
+            }
             let failure = run.host.turns.failureRecord(of: error)
             let thrown = run.steps.error(at: node, failure)
-            return run.host.record([run.addEntry(.turn(.failed(failure)), at: node)]) {
+            run.host.record([run.addEntry(.turn(.failed(failure)), at: node)]) {
                 call.resume(.failure(thrown))
             }
+            return
         }
         let entry = run.addEntry(.turn(.completed(value: value.bytes)), at: node)
         let reply =
@@ -50,13 +55,24 @@ struct RunTurns {
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }
     }
 
+    /// Throws if the turn completes a message that belongs to another branch, or is already completed.
+    private func checkCompletion(of request: TurnRequest) throws {
+        guard let (message, next, index) = request.messageToComplete else { return }
+        let branch = run.state.core.history.branch(of: request.scope)
+        try run.messages.requireTaken(message, at: next, by: branch)
+        if run.state.core.history.isVisited(.iteration(UInt64(index)), in: next) {
+            throw MessageAlreadyCompleted(number: message.number)
+        }
+    }
+
     /// Returns the reason to stall the run after a turn fails, or nil if the error should be thrown to the
     /// workflow.
     ///
     /// A deployment or a repair can fix these errors, whereas failing the run would drop queued messages and
     /// roll back completed work.
-    static func stallReason(for error: any Error) -> String? {
+    static func stallReason(for error: any Error, failsIfOversized: Bool = false) -> String? {
         switch error {
+        case let error as ActorError where failsIfOversized && error.code == "too_large": nil
         case let error as ActorError where error.isStateTooLarge: error.message
         case let error as ActorError where error.isRecordRejection: error.stallReason
         case let error as DatabaseError where error.reason == .unavailable: error.message

@@ -60,7 +60,8 @@ struct RunWaits {
 
     /// Removes and returns a wait. Returns nil if the wait has already ended.
     func end(_ ticket: RunCore.Ticket) -> Wait? {
-        run.state.core.endWait(ticket) ? remove(ticket) : nil
+        let wasPending = run.state.core.endWait(ticket)
+        return wasPending ? remove(ticket) : nil
     }
 
     private func remove(_ ticket: RunCore.Ticket) -> Wait? {
@@ -74,13 +75,16 @@ struct RunWaits {
         for ticket in tickets.sorted() { remove(ticket)?.call.failAtEpochEnd() }
     }
 
+    /// Suspends a branch until a time. A replay keeps the recorded time, whatever `goal` is now.
     func sleep(
         _ name: String, in scope: WorkflowCore.Node, until goal: SleepDeadline, _ call: OpenOperation<Void>
     ) throws {
         let (node, recorded) = try run.visit(name, .sleep, in: scope)
         let until: UInt64
         switch (recorded, goal) {
-        case (.sleep(_, done: true)?, _): return call.succeed()
+        case (.sleep(_, done: true)?, _):
+            call.succeed()
+            return
         case (.sleep(let time, _)?, _): until = time
         case (_, .after(let duration)): until = (run.now + duration).rawValue
         case (_, .at(let time)): until = time.rawValue
@@ -88,7 +92,12 @@ struct RunWaits {
         let wake = {
             run.host.record([run.addEntry(.sleep(until: until, done: true), at: node)], then: call.succeed)
         }
-        if until <= run.now.rawValue, recorded == nil || run.catchUp.isAheadOfOtherEvents { return wake() }
+        // After downtime, an overdue sleep waits for the catch-up, which ends waits in order.
+        let isInOrder = recorded == nil || run.catchUp.isAheadOfOtherEvents
+        if until <= run.now.rawValue, isInOrder {
+            wake()
+            return
+        }
         if recorded == nil { run.host.record([run.addEntry(.sleep(until: until, done: false), at: node)]) }
         begin(.sleep, at: node, until: until, Wait(call: call, onDeadline: wake))
     }
@@ -104,6 +113,8 @@ struct RunWaits {
 
     var nextEventTime: UInt64? { run.state.core.nextEventTime(visible: run.messages.nextVisibility) }
 
+    /// Returns when the actor's timer must next fire. A catch-up handles waits and schedules itself, so this
+    /// continues it if possible, and uses only its deadline.
     func nextDeadline() -> UInt64 {
         run.catchUp.continueIfReady()
         let due =
@@ -112,14 +123,19 @@ struct RunWaits {
         return min(due, run.state.core.nextTimeout ?? .max, run.attempts.deadline)
     }
 
+    /// Ends the waits that are due. Returns the time up to which it did so, or nil if a catch-up must first
+    /// wait for the workflow.
     func endDue(at time: Timestamp) -> Timestamp? {
         guard let horizon = run.catchUp.advanceHorizon(at: time) else { return nil }
         run.messages.offer(availableAt: run.state.catchUp == nil ? nil : horizon)
-        for ticket in run.state.core.dueWaits(at: horizon) where run.state.core.endWait(ticket) {
+        for ticket in run.state.core.dueWaits(at: horizon) {
+            let wasPending = run.state.core.endWait(ticket)
+            guard wasPending else { continue }
+            // Only the waits of steps have no callbacks.
             if let wait = remove(ticket) {
                 wait.onDeadline()
             } else {
-                run.steps.resumeAfterDelay(ticket)
+                run.steps.proceed(ticket)
             }
         }
         return horizon
@@ -137,7 +153,8 @@ struct RunWaits {
     func afterRecord(_ then: @escaping () -> Void) {
         // Never run ahead inside a fork. Branches must resume in record order, which decides a race (W42).
         guard run.state.waits.runAheadBudget > 0, run.forks.isEmpty, run.host.isAwake else {
-            return run.host.whenCommitted(then)
+            run.host.whenCommitted(then)
+            return
         }
         run.state.waits.runAheadBudget -= 1
         then()

@@ -11,6 +11,7 @@ struct ScopeRunner {
 
     // MARK: Loops
 
+    /// Returns the iteration at which a loop starts or continues, or its result if it has finished.
     func enterLoop(_ name: String, in scope: Node, state: [UInt8]) throws -> LoopEntryPoint {
         let (loop, recorded) = try run.visit(name, .loop, in: scope)
         guard case .loop(var iteration, let recordedState, let result) = recorded else {
@@ -40,34 +41,44 @@ struct ScopeRunner {
         _ loop: Node, after iteration: UInt64, _ scope: Node, state: [UInt8], keepsIterations: Bool,
         _ call: OpenOperation<Node>
     ) throws {
-        guard try leave(iteration, at: scope, of: loop) else {
+        let isNewEnd = try leave(iteration, at: scope, of: loop)
+        guard isNewEnd else {
             let next = run.state.core.history.reenter(iteration: iteration + 1, of: loop)
             run.publishPosition(at: loop)
-            return call.resume(.success(next.scope))
+            call.resume(.success(next.scope))
+            return
         }
-        if SetAsideValues.exist(in: state),
-            run.host.kind.stateCoding.markReported(path: "loop of \(run.host.address)")
-        {
-            run.host.logger.warning(
-                "\(run.host.address): unread properties of a loop's state were set aside; see its history"
-            )
-        }
+        warnOnceOfSetAsideValues(in: state)
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
         let next = run.state.core.history.enter(iteration: iteration + 1, of: loop)
         // Normally the loop's progress is written with the next record. Write it now only if too many changes
         // have accumulated, which happens if the loop body writes no records.
-        guard run.host.commit.isLarge else { return call.resume(.success(next)) }
+        guard run.host.commit.isLarge else {
+            call.resume(.success(next))
+            return
+        }
         run.host.record([]) { call.resume(.success(next)) }
     }
 
+    private func warnOnceOfSetAsideValues(in state: [UInt8]) {
+        guard SetAsideValues.exist(in: state) else { return }
+        let isFirst = run.host.kind.stateCoding.markReported(path: "loop of \(run.host.address)")
+        guard isFirst else { return }
+        run.host.logger.warning(
+            "\(run.host.address): unread properties of a loop's state were set aside; see its history")
+    }
+
+    /// Ends the last iteration, and records the loop's result.
     func end(
         _ loop: Node, after iteration: UInt64, _ scope: Node, result: [UInt8], keepsIterations: Bool,
         _ call: OpenOperation<Void>
     ) throws {
-        guard try leave(iteration, at: scope, of: loop) else {
+        let isNewEnd = try leave(iteration, at: scope, of: loop)
+        guard isNewEnd else {
             run.leaveRecordedScope(loop)
-            return call.succeed()
+            call.succeed()
+            return
         }
         let entry = run.addEntry(.loop(iteration: iteration, state: [], result: result), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
@@ -92,6 +103,7 @@ struct ScopeRunner {
         return true
     }
 
+    /// Deletes the entries of finished iterations, except for the recent ones that the kind retains.
     private func prune(_ loop: Node, current: UInt64, keepsIterations: Bool) {
         let retained = keepsIterations ? UInt64(max(0, run.host.options.retainedIterations)) : 0
         guard current > retained else { return }
@@ -108,7 +120,10 @@ struct ScopeRunner {
         let removed = HistoryTrimmer.trim(&run.state.core.history, capacity: capacity)
         run.host.addToCommit(removed.map(TurnOperation.deleteEntry))
         run.compensations.removePruned()
-        guard run.state.core.history.entryCount >= capacity else { return try run.requireOpen(scope) }
+        guard run.state.core.history.entryCount >= capacity else {
+            try run.requireOpen(scope)
+            return
+        }
         let hasCompensations = run.state.core.history.lastRollback(under: .root) != nil
         throw run.stall(
             """
@@ -139,16 +154,19 @@ struct ScopeRunner {
         run.messages.release(takenIn: scope, error, then: call.succeed)
     }
 
+    /// Ends an `attempt` scope, and records its outcome unless it is being replayed.
     func endAttempt(_ scope: Node, _ failure: (any Error)?) throws {
         try run.leave(scope)
         guard run.state.core.history.recordedOperation(at: scope) == nil else {
-            return run.leaveRecordedScope(scope)
+            run.leaveRecordedScope(scope)
+            return
         }
         stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
     }
 
     // MARK: Versions
 
+    /// Returns the code version that the run follows at a marker. A new marker records `latest`.
     func version(_ name: String, in scope: Node, latest: UInt64) throws -> UInt64 {
         try run.requireOpen(scope)
         // A run that passed this point before the marker existed uses version 1, which needs no entry.
@@ -173,10 +191,7 @@ struct ScopeRunner {
     /// - Returns: The previous digest.
     func addToDigest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
         try run.requireOpen(scope)
-        guard run.host.formatVersion >= .v3 else {
-            let error = ActorError.upgradePending("a tool call of an agent", needs: .v3)
-            throw run.stall(error.stallReason, cause: error)
-        }
+        try run.requireFormat(.v3, for: "a tool call of an agent")
         let outer = run.state.core.history.inputDigest(in: run.state.core.history.branch(of: scope))
         replaceDigest(outer, by: outer.adding(bytes), in: scope)
         return outer
@@ -187,6 +202,7 @@ struct ScopeRunner {
         run.publishPosition(at: scope)
     }
 
+    /// Skips the entries of an operation that a deploy has removed from the code.
     func skipRemoved(
         _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool,
         _ call: OpenOperation<Void>
@@ -195,13 +211,16 @@ struct ScopeRunner {
         run.review?.declaration(of: name, in: scope, abandons: kind != .sleep && !abandonsAttempts)
         // A sleep that has begun keeps its deadline, so that its end does not depend on the next wake (W107).
         if kind == .sleep, run.state.core.isInProgress(name, in: scope) {
-            return try run.waits.sleep(name, in: scope, until: .after(.zero), call)
+            try run.waits.sleep(name, in: scope, until: .after(.zero), call)
+            return
         }
         // During a rollback, always abandon the removed step's attempts, because they would not be retried.
         let abandons = abandonsAttempts || run.state.core.rollbackCause != nil
         do throws(Divergence) {
             try run.state.core.history.skipRemoved(name, kind, in: scope, abandonsAttempts: abandons)
-        } catch { throw run.stall(error) }
+        } catch {
+            throw run.stall(error)
+        }
         run.publishPosition(at: scope)
         call.succeed()
     }
@@ -213,7 +232,9 @@ struct ScopeRunner {
         let used = run.steps.name(of: step)
         do throws(Divergence) {
             try run.state.core.history.reserve(step.name, formerly: former, used: used, in: step.scope)
-        } catch { throw run.stall(error) }
+        } catch {
+            throw run.stall(error)
+        }
     }
 }
 

@@ -52,10 +52,8 @@ final class StepExecution: @unchecked Sendable {
     /// The `BlobRecord.holder` of the running attempt's blobs, or nil if it cannot have written any.
     var blobHolder: String?
     var hasOutput: Bool { streamWriter != nil || blobHolder != nil }
-    /// The JSON input of a remote step.
-    var jobInput: [UInt8] = []
-    /// The blobs in `jobInput` by ID, or nil until a worker reads a blob.
-    var inputBlobs: [String: Blob]?
+    /// The input of a remote step.
+    var jobInput: JobInput?
     /// The last checkpoint of a remote step. Its blobs outlast an unsuccessful attempt.
     var checkpoint: [UInt8]?
     /// The last attempt that is known to have trapped.
@@ -82,14 +80,16 @@ final class StepExecution: @unchecked Sendable {
         runner.run.state.core.setAttemptTimeout(ticket, to: timeout + paused, since: lastHeartbeat)
     }
 
+    /// Whether the step's `retryIf` closure forbids a retry after this error.
     func rejectsRetry(_ error: any Error) -> Bool {
-        request.retryIf.map { retryIf in runner.run.host.runUserCode(.value) { !retryIf(error) } } == true
+        guard let retryIf = request.retryIf else { return false }
+        return runner.run.host.runUserCode(.value) { !retryIf(error) }
     }
 
     /// Logs a retry, starting with the third failed attempt.
     func logRetry() {
         let run: RunContext = runner.run
-        guard let progress = run.state.core.steps[ticket], let last = progress.failures.last?.failure,
+        guard let progress = run.state.core.steps[ticket], let last = progress.log.lastFailure,
             progress.attempts >= 3
         else { return }
         let path = run.state.core.history.path(of: node)
@@ -102,10 +102,13 @@ final class StepExecution: @unchecked Sendable {
             .retrying(message, ["actor": "\(address)", "step": "\(path)", "attempt": "\(progress.attempts)"]))
     }
 
+    /// Removes the attempt from the `ExitLedger`, so that it is not suspected of a later process exit.
+    func clearExitMarker() { marker.take()?.pointee = 0 }
+
     /// Ends the running attempt and reports its duration. `error`, if set, is recorded on the attempt's span.
     func endAttempt(error: String? = nil) {
         span.take()?.end(error: error)
-        marker.take()?.pointee = 0
+        clearExitMarker()
         task = nil
         isRunning = false
         if let start = effectStart.take() {
@@ -126,7 +129,12 @@ extension StepExecution: UserCode {
     /// Returns nil, because the step's timeout already limits the attempt.
     func blockingTimeLimit(isTurn: Bool) -> Duration? { nil }
 
-    func didDetach() { if unsuspendedAttempt == attempt { runner.startTimeout(of: self) } }
+    /// Starts the timeout of a body that blocks its thread before it first suspends.
+    func didDetach() {
+        if unsuspendedAttempt == attempt {
+            runner.startTimeout(of: self)
+        }
+    }
 
     func didTrap() { trappedAttempt = attempt }
 

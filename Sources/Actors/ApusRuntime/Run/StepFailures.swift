@@ -8,6 +8,7 @@ import Logging
 struct StepFailures {
     let run: RunContext
 
+    /// Fails an attempt, following the error's retry advice and the step's `retryIf`.
     func attemptThrew(_ step: StepExecution, _ error: any Error) {
         let host = run.host
         run.state.core.endAttempt(step.ticket)
@@ -16,10 +17,14 @@ struct StepFailures {
         let advice = (error as? any RetryAdvising).map { error in
             host.runUserCode(.value) { error.retryAdvice }
         }
-        let delay: Duration? = if case .after(let delay)? = advice { delay } else { nil }
-        attemptFailed(step, failure, isFinal: advice == .never || step.rejectsRetry(error), after: delay)
+        var delay: Duration?
+        if case .after(let advised)? = advice { delay = advised }
+        let isFinal = advice == .never || step.rejectsRetry(error)
+        attemptFailed(step, failure, isFinal: isFinal, after: delay)
     }
 
+    /// Releases a failed attempt's permit and output, and then retries or fails the step. `delay` replaces
+    /// the policy's delay, and also pauses the step's limit.
     func attemptFailed(
         _ step: StepExecution, _ failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
         after delay: Duration? = nil
@@ -36,6 +41,7 @@ struct StepFailures {
     /// Fails the attempts whose timeout has passed.
     func timeOut(at time: Timestamp) {
         if run.attempts.deadline <= time.rawValue { run.attempts.record() }
+        // Extend the deadlines by the pauses of the process first. Fewer steps may then be overdue.
         for ticket in run.state.core.overdueSteps(at: time) {
             run.steps[ticket]?.discountPauses()
         }
@@ -72,7 +78,8 @@ struct StepFailures {
         after result: (bytes: [UInt8], value: OperationResult)? = nil
     ) {
         guard !run.host.isInTurn else {
-            return run.host.whenOutsideTurn { fail(step, failure, timedOut: timedOut, after: result) }
+            run.host.whenOutsideTurn { fail(step, failure, timedOut: timedOut, after: result) }
+            return
         }
         var failure = failure
         var state = StepState.failed(failure, timedOut: timedOut)
@@ -83,16 +90,18 @@ struct StepFailures {
             state = .uncommitted(value: result.bytes, failure)
         }
         guard let progress = run.state.core.steps[step.ticket] else { return }
-        guard let entry = run.steps.end(step, state) else { return }
+        let entry = run.steps.end(step, state)
+        guard let entry else { return }
         let value = result?.value ?? step.unstoredResult
-        let compensation =
-            value != nil || step.request.rollsBackFailure ? run.compensations.add(step, value) : []
+        // A body that returned a value has taken effect, even though the step fails.
+        let needsCompensation = value != nil || step.request.rollsBackFailure
+        let compensation = needsCompensation ? run.compensations.add(step, value) : []
         let path = run.state.core.history.path(of: step.node)
         let subject: RunFailure.Subject =
             step.request.isRollback
             ? .rollback(of: "\(HistoryPath(path.components.dropLast()))") : .step("\(path)")
         let error = run.steps.error(
-            at: step.node, failure, timedOut: timedOut, progress.attempts, progress.failures)
+            at: step.node, failure, timedOut: timedOut, progress.attempts, progress.log.failures)
         let hook = run.execution.runFailureHook(subject, failure)
         run.host.record(hook, also: [run.put(entry, at: step.node)] + compensation) {
             step.call.resume(.failure(error))
@@ -105,13 +114,15 @@ struct StepFailures {
     ) {
         // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
         if error is RunClosed { return }
-        let fails = step.request.failsIfOversized && (error as? ActorError)?.code == "too_large"
-        guard !fails, let reason = RunTurns.stallReason(for: error) else {
-            return fail(
+        let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
+        guard let reason else {
+            fail(
                 step, run.host.turns.failureRecord(of: error), timedOut: false, after: (bytes, result))
+            return
         }
         let pending = FailureRecord(type: FailureRecord.commitPending, message: reason)
-        guard let entry = run.steps.end(step, .uncommitted(value: bytes, pending)) else { return }
+        let entry = run.steps.end(step, .uncommitted(value: bytes, pending))
+        guard let entry else { return }
         let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
         run.host.addToCommit(operations)
         step.call.resume(.failure(run.stall(reason, cause: error)))

@@ -38,9 +38,8 @@ struct StepPermits {
     /// steps.
     var idleTimeout: Duration? {
         let wasWoken = run.state.permits.wasWokenForStep
-        guard isQueued || wasWoken && (run.state.core.isWaiting || run.state.core.isClosed) else {
-            return nil
-        }
+        let isIdleAfterStep = wasWoken && (run.state.core.isWaiting || run.state.core.isClosed)
+        guard isQueued || isIdleAfterStep else { return nil }
         // Stay in memory while a worker may report progress. Worker slots bound the number of such runs.
         guard !ownClaims.contains(where: \.isLeased) else { return nil }
         return run.host.claims?.capacity.hasLongQueue == true ? .milliseconds(100) : .seconds(1)
@@ -58,15 +57,17 @@ struct StepPermits {
         let limit = step.request.job?.queue ?? step.request.limit
         let path = Self.truncatedPath(run.state.core.history.path(of: step.node))
         if let fault = limit?.validationError {
-            return run.steps.perform(
+            run.steps.perform(
                 .fail(FailureRecord(type: "InvalidLimit", message: fault), timedOut: false), of: step)
+            return
         }
         switch try? access(for: path, limit, ticket: step.ticket) {
-        case nil: break
+        case nil: break  // The run has stalled, which ends the step.
         case .granted(let claim):
             if let claim { run.host.claims?.start(claim) }
             step.claim = claim
-            if let move = run.state.core.admit(step.ticket, at: run.now) { run.steps.perform(move, of: step) }
+            let move = run.state.core.admit(step.ticket, at: run.now)
+            if let move { run.steps.perform(move, of: step) }
         case let access?:
             let goal: RunCore.Wait.Goal =
                 limit?.task.map { .worker(step: path, task: $0) }
@@ -85,23 +86,29 @@ struct StepPermits {
         _ call: OpenOperation<Void>
     ) throws {
         try run.requireOpen(scope)
-        guard limit?.validationError == nil, !run.state.core.history.isReplayOnly(scope),
-            run.state.core.history.node(named: earlier, in: scope) == nil
-        else { return call.succeed() }
+        guard limit?.validationError == nil, run.isNewOperation(earlier, in: scope) else {
+            call.succeed()
+            return
+        }
         let path = Self.truncatedPath(
             HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
         let access = try access(for: path, limit, ticket: nil)
-        if case .granted = access { return call.succeed() }
+        if case .granted = access {
+            call.succeed()
+            return
+        }
         let wait = RunWaits.Wait(call: call) {
+            // Detach the claim from this wait, so that it is found again by its path.
             if case .queued(let claim) = access { claim.ticket = nil }
-            do { try reserve(limit, forStep: name, after: earlier, in: scope, call) } catch {
+            do {
+                try reserve(limit, forStep: name, after: earlier, in: scope, call)
+            } catch {
                 call.resume(.failure(error))
             }
         }
-        didBeginWait(
-            run.waits.add(
-                .permit(step: path, limits: limit?.keys ?? []), at: scope, until: deadline(access), wait),
-            access)
+        let goal = RunCore.Wait.Goal.permit(step: path, limits: limit?.keys ?? [])
+        let ticket = run.waits.add(goal, at: scope, until: deadline(access), wait)
+        didBeginWait(ticket, access)
     }
 
     /// Returns the last 200 Unicode scalars of a step's path, which identify its claim. A collision is
@@ -110,14 +117,16 @@ struct StepPermits {
         String(String.UnicodeScalarView(path.description.unicodeScalars.suffix(200)))
     }
 
+    /// Decides whether a step may start now. If it must wait and has no claim yet, adds one.
     private func access(
         for step: String, _ limit: StepLimit?, ticket: RunCore.Ticket?
     ) throws(RunClosed) -> Access {
         guard let claims = run.host.claims else { return .granted(nil) }
         let keys = limit?.keys ?? []
         let known = ownClaims.first { claim in
-            claim.ticket.map { $0 == ticket }
-                ?? (!claim.isLeased && claim.record.step == step && [keys, []].contains(claim.record.keys))
+            if let owner = claim.ticket { return owner == ticket }
+            guard !claim.isLeased, claim.record.step == step else { return false }
+            return claim.record.keys == keys || claim.record.keys.isEmpty
         }
         if let known, known.record.keys == keys {
             if let limit { claims.redeclare(known, limit) }
@@ -126,24 +135,26 @@ struct StepPermits {
         // Replace a claim whose limit keys differ from the step's. Either the limit is new, or the limit's
         // partition lost the request. Remove the old claim last, so that the step always has a stored claim.
         defer { if let known { claims.remove(known) } }
-        guard limit != nil || !claims.capacity.hasRoom else { return .granted(nil) }
-        if limit?.task != nil, run.host.formatVersion < .v5 {
-            throw run.stall(ActorError.tasksNeedUpgrade.stallReason, cause: ActorError.tasksNeedUpgrade)
-        }
-        guard run.host.formatVersion >= .v3 else {
+        if let limit {
+            try requireFormat(of: limit)
+        } else if claims.capacity.hasRoom || run.host.formatVersion < .v3 {
             // Older formats cannot store claims, so node capacity is not enforced.
-            guard limit != nil else { return .granted(nil) }
-            let error = ActorError.upgradePending("a step with a limit", needs: .v3)
-            throw run.stall(error.stallReason, cause: error)
-        }
-        if run.host.formatVersion < .v4, let feature = limit?.version4Feature {
-            let error = ActorError.upgradePending(feature, needs: .v4)
-            throw run.stall(error.stallReason, cause: error)
+            return .granted(nil)
         }
         let key = keys.joined(separator: "\n").exact
-        if deferBehindOwnClaim(for: key) { return .deferred(key: key) }
-        return claims.add(step: step, limit, of: run.host.id, at: run.host.address).map { .queued($0) }
-            ?? .outboxFull
+        let isDeferred = deferBehindOwnClaim(for: key)
+        if isDeferred { return .deferred(key: key) }
+        let claim = claims.add(step: step, limit, of: run.host.id, at: run.host.address)
+        return claim.map(Access.queued) ?? .outboxFull
+    }
+
+    /// Stalls the run until the format version supports every feature of the limit.
+    private func requireFormat(of limit: StepLimit) throws(RunClosed) {
+        if limit.task != nil, run.host.formatVersion < .v5 {
+            throw run.stall(ActorError.tasksNeedUpgrade.stallReason, cause: ActorError.tasksNeedUpgrade)
+        }
+        try run.requireFormat(.v3, for: "a step with a limit")
+        if let feature = limit.version4Feature { try run.requireFormat(.v4, for: feature) }
     }
 
     /// Returns whether a step must wait behind another claim of this run because the backlog is full. That
@@ -159,11 +170,13 @@ struct StepPermits {
         return true
     }
 
+    /// Resumes the deferred steps of each key in order, until one would have to be deferred again.
     func resumeDeferred() {
         for key in run.state.permits.deferredSteps.keys.sorted() {
-            while !deferBehindOwnClaim(for: key),
-                let ticket = run.state.permits.deferredSteps[key]?.popFirst()
-            {
+            while true {
+                let isStillDeferred = deferBehindOwnClaim(for: key)
+                if isStillDeferred { break }
+                guard let ticket = run.state.permits.deferredSteps[key]?.popFirst() else { break }
                 switch run.state.core.waits[ticket]?.goal {
                 case .permit, .worker: resume(ticket)
                 default: break
@@ -175,6 +188,7 @@ struct StepPermits {
         }
     }
 
+    /// Returns when a waiting step repeats its request, or nil if its claim wakes it.
     private func deadline(_ access: Access) -> UInt64? {
         switch access {
         case .granted, .queued: nil
@@ -184,13 +198,14 @@ struct StepPermits {
         }
     }
 
+    /// Connects a new wait to the claim or the queue that will resume it.
     func didBeginWait(_ ticket: RunCore.Ticket, _ access: Access) {
-        if case .queued(let claim) = access {
+        switch access {
+        case .queued(let claim):
             claim.ticket = ticket
             if claim.needsStep { run.host.claims?.deliverSoon(claim) }
-        }
-        if case .deferred(let key) = access {
-            run.state.permits.deferredSteps[key, default: []].append(ticket)
+        case .deferred(let key): run.state.permits.deferredSteps[key, default: []].append(ticket)
+        case .granted, .outboxFull: break
         }
         // Store the wake time, so that a crash during the wait does not count as an interrupted attempt.
         run.host.recordWake(isLeaving: false) {}
@@ -200,7 +215,11 @@ struct StepPermits {
     /// Resumes a waiting step or reservation, so that it tries again to obtain its permit.
     func resume(_ ticket: RunCore.Ticket) {
         guard run.state.core.waits[ticket] != nil else { return }
-        if let wait = run.waits.end(ticket) { wait.onDeadline() } else { run.steps.resumeAfterDelay(ticket) }
+        if let wait = run.waits.end(ticket) {
+            wait.onDeadline()
+        } else {
+            run.steps.proceed(ticket)
+        }
     }
 
     // MARK: Running
@@ -232,14 +251,21 @@ struct StepPermits {
         let claims = ownClaims
         guard !claims.isEmpty else { return }
         let tickets = Set(waiting.steps + waiting.waits)
-        for claim in claims where claim.ticket.map(tickets.contains) == true {
-            if run.host.isActive { run.host.claims?.remove(claim) } else { claim.ticket = nil }
+        for claim in claims {
+            guard let ticket = claim.ticket, tickets.contains(ticket) else { continue }
+            if run.host.isActive {
+                run.host.claims?.remove(claim)
+            } else {
+                claim.ticket = nil
+            }
         }
     }
 
     /// Removes the claims that a complete replay has not reached, because the code or history has changed.
     func removeUnreached() {
         guard isQueued, !run.stopGate.isBlocking else { return }
-        for claim in ownClaims where claim.ticket == nil { run.host.claims?.remove(claim) }
+        for claim in ownClaims where claim.ticket == nil {
+            run.host.claims?.remove(claim)
+        }
     }
 }

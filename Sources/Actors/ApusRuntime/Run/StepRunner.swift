@@ -6,6 +6,13 @@ import ApusTracing
 import ApusWorkflowCore
 
 /// Runs the attempts of steps and compensations. `RunCore` decides when they start and retry.
+///
+/// A step passes through these functions in order:
+/// 1. `visit` finds it in the history, and `replayOrOpen` returns its recorded outcome or opens it.
+/// 2. `perform` carries out each decision of `RunCore`. After a wait, `proceed` requests the next one.
+/// 3. `prepareAttempt` waits for the commits that must precede a side effect.
+/// 4. `beginAttempt` counts the attempt, and `runBody` calls the user's code.
+/// 5. `attemptEnded` records the result, or passes the error to `StepFailures`.
 struct StepRunner {
     struct State {
         /// The steps that have not ended.
@@ -20,17 +27,23 @@ struct StepRunner {
     subscript(ticket: RunCore.Ticket) -> StepExecution? { run.state.steps.activeSteps[ticket] }
 
     /// Frees the capacity of `activeSteps` if it is empty.
-    func releaseMemory() { if run.state.steps.activeSteps.isEmpty { run.state.steps = State() } }
+    func releaseMemory() {
+        if run.state.steps.activeSteps.isEmpty {
+            run.state.steps = State()
+        }
+    }
 
-    // MARK: Starting a step
+    // MARK: Opening a step
 
-    func start(_ request: StepRequest, _ continuation: StepContinuation) {
+    /// Handles a call of `Workflow.step`. The continuation receives the step's final outcome.
+    func visit(_ request: StepRequest, _ continuation: StepContinuation) {
         if run.execution.shouldAbandonCall() { return }
         do {
             if let former = request.formerName { try ScopeRunner(run: run).reserve(former, for: request) }
             let (node, recorded) = try run.visit(name(of: request), .step, in: request.scope)
-            start(request, at: node, recorded, continuation)
+            replayOrOpen(request, at: node, recorded, continuation)
         } catch {
+            // The execution ends here, but a deploy check or a rollback still needs the step's declaration.
             run.review?.step(request)
             run.compensations.register(interrupted: request)
             continuation.resume(throwing: error)
@@ -43,23 +56,28 @@ struct StepRunner {
         return run.state.core.name(ofStep: request.name, formerly: former, in: request.scope)
     }
 
-    /// Continues a step or a compensation from its recorded state.
-    func start(
+    /// Returns the recorded outcome of a step or compensation, or continues it from its recorded state.
+    func replayOrOpen(
         _ request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation?,
         _ continuation: StepContinuation
     ) {
         if let recorded, let outcome = outcome(of: request, at: node, recorded) {
-            return continuation.resume(with: outcome)
+            continuation.resume(with: outcome)
+            return
         }
         if case .step(.uncommitted(let value, _), _, _, _) = recorded {
             // The step's body already succeeded before the run stalled, so repeat only its commit turn.
             let ticket = run.state.core.reopenForCommit(node, in: request.scope, request.retry)
-            return finish(open(request, at: node, ticket, continuation), value, .recorded(value))
+            let step = register(request, at: node, ticket, continuation)
+            finish(step, value, .recorded(value))
+            return
         }
         if let job = request.job {
             let ticket = run.state.core.open(
                 remote: node, in: request.scope, request.retry, recorded: recorded)
-            return run.jobs.open(open(request, at: node, ticket, continuation), job)
+            let step = register(request, at: node, ticket, continuation)
+            run.jobs.open(step, job)
+            return
         }
         let isHeld = run.host.defersSteps
         let (ticket, move) = run.state.core.open(
@@ -67,15 +85,16 @@ struct StepRunner {
             compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
             recorded: recorded, isHeld: isHeld,
             needsPermit: run.permits.areNeeded(for: request, isHeld: isHeld), at: run.now)
-        let step = open(request, at: node, ticket, continuation)
+        let step = register(request, at: node, ticket, continuation)
         if case .step(_, let attempts, _, _) = recorded, attempts > 0 {
-            let early = run.compensations.addBeforeAttempt(of: step)
-            run.host.addToCommit(early)
+            // An earlier attempt may have taken effect, so its compensation is needed before the next one.
+            let compensation = run.compensations.addBeforeAttempt(of: step)
+            run.host.addToCommit(compensation)
         }
         if let move { perform(move, of: step) }
     }
 
-    private func open(
+    private func register(
         _ request: StepRequest, at node: WorkflowCore.Node, _ ticket: RunCore.Ticket,
         _ continuation: StepContinuation
     ) -> StepExecution {
@@ -84,60 +103,61 @@ struct StepRunner {
         return step
     }
 
-    /// Returns the recorded outcome of a step, or nil if the step has not ended.
+    /// Returns the recorded outcome of a step and registers its compensation, or returns nil if the step has
+    /// not ended.
     private func outcome(
         of request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation
     ) -> Result<OperationResult, any Error>? {
         switch recorded {
-        case .step(let state, let attempts, let failures, _),
-            .rollback(let state, let attempts, let failures, _):
+        case .step(let state, let attempts, let log, _),
+            .rollback(let state, let attempts, let log, _):
             switch state {
             case .completed(let value) where run.host.settings.rules.contains(.recordedSteps):
                 run.compensations.register(request, at: node, .recorded(value))
                 return .success(.recorded(value))
             case .failed(let failure, let timedOut):
                 run.compensations.register(request, at: node, nil)
-                return .failure(error(at: node, failure, timedOut: timedOut, attempts, failures))
+                return .failure(error(at: node, failure, timedOut: timedOut, attempts, log.failures))
             case .uncommitted(let value, let failure) where !failure.isCommitPending:
                 run.compensations.register(request, at: node, .recorded(value))
-                return .failure(error(at: node, failure, timedOut: false, attempts, failures))
-            case .started, .retrying, .completed, .uncommitted: return nil
+                return .failure(error(at: node, failure, timedOut: false, attempts, log.failures))
+            case .started, .retrying, .leased, .completed, .uncommitted: return nil
             }
         default: return nil
         }
     }
 
-    /// Continues a step whose retry delay is over.
-    func resumeAfterDelay(_ ticket: RunCore.Ticket) {
-        guard let step = run.state.steps.activeSteps[ticket],
-            let move = run.state.core.proceed(
-                ticket, isHeld: run.host.defersSteps, needsPermit: true, at: run.now)
-        else { return }
-        perform(move, of: step)
+    /// Continues a step that has no attempt: a new remote step, or a step whose wait has ended.
+    func proceed(_ ticket: RunCore.Ticket) {
+        guard let step = run.state.steps.activeSteps[ticket] else { return }
+        let move = run.state.core.proceed(
+            ticket, isHeld: run.host.defersSteps, needsPermit: true, at: run.now)
+        if let move { perform(move, of: step) }
     }
 
     /// Starts the attempts that a partition handover or `StopGate` had deferred.
-    func beginHeld() {
+    func releaseHeld() {
         guard run.host.isAwake, !run.host.defersSteps else { return }
         for (ticket, move) in run.state.core.releaseHeldSteps(at: run.now) {
             if let step = run.state.steps.activeSteps[ticket] { perform(move, of: step) }
         }
     }
 
+    /// Carries out a decision of `RunCore`, and stores the history entry that it contains.
     func perform(_ move: RunCore.StepDecision, of step: StepExecution) {
         let host = run.host
         switch move {
         case .attempt:
             run.permits.occupyCapacity(step)
-            startAttempt(step)
+            prepareAttempt(step)
         case .queue(let entry):
             if let entry { host.addToCommit([run.put(entry, at: step.node)]) }
             run.permits.request(for: step)
         case .attemptAfter(let entry):
             run.permits.occupyCapacity(step)
-            launch(step) {
+            deferAttempt(step) { onCommit in
                 let start = run.put(entry, at: step.node)
-                host.record([start] + run.compensations.addBeforeAttempt(of: step), then: $0)
+                host.record([start] + run.compensations.addBeforeAttempt(of: step), then: onCommit)
             }
         case .wait(let entry):
             if let entry {
@@ -150,8 +170,7 @@ struct StepRunner {
             // Store the step as due, in case the node crashes before the handover completes.
             if entry != nil || !host.durability.wake.isNow { host.recordWake(isLeaving: false) {} }
         case .fail(let failure, let timedOut): run.failures.fail(step, failure, timedOut: timedOut)
-        case .quarantine(_, let entry)
-        where host.settings.exits?.history.culprit ?? step.exitMark != step.exitMark:
+        case .quarantine(_, let entry) where isAnotherActorCrashing(than: step):
             // Another actor is ending the processes, so retry the step (D55).
             host.record([run.put(entry, at: step.node)])
             run.permits.request(for: step)
@@ -162,33 +181,39 @@ struct StepRunner {
         run.catchUp.continueIfReady()
     }
 
+    private func isAnotherActorCrashing(than step: StepExecution) -> Bool {
+        guard let culprit = run.host.settings.exits?.history.culprit else { return false }
+        return culprit != step.exitMark
+    }
+
     // MARK: Starting an attempt
 
-    /// Starts an attempt after `commit` calls back, unless the step was deferred or cancelled meanwhile.
-    private func launch(_ step: StepExecution, after commit: (@escaping () -> Void) -> Void) {
-        run.state.core.markCommitting(step.ticket)
-        commit {
-            guard
-                run.state.core.mayBegin(
-                    step.ticket, isHeld: run.host.defersSteps || run.stopGate.blocks(step.node))
-            else { return }
-            schedule(step, by: run.host.executor.post)
+    /// Begins an attempt as soon as its side effects are safe.
+    private func prepareAttempt(_ step: StepExecution) {
+        let (wake, isCommitted) = run.host.durability
+        if wake != .interrupted {
+            // Store the crash marker first, so that a restarted node detects the interrupted attempt (W13).
+            deferAttempt(step) { onCommit in run.host.recordWake(isLeaving: false, onCommit) }
+        } else if !isCommitted || run.stopGate.blocks(step.node) {
+            // Do not start external side effects until the actor's earlier records are committed (A12, W13).
+            deferAttempt(step, until: run.host.whenCommitted)
+        } else {
+            beginAttempt(step, by: run.host.executor.performNext)
         }
     }
 
-    private func startAttempt(_ step: StepExecution) {
-        let (wake, isCommitted) = run.host.durability
-        // Store the crash marker first, so that a restarted node detects the interrupted attempt (W13).
-        guard wake == .interrupted else { return launch(step) { run.host.recordWake(isLeaving: false, $0) } }
-        // Do not start external side effects until the actor's earlier records are committed (A12, W13).
-        guard isCommitted, !run.stopGate.blocks(step.node) else {
-            return launch(step, after: run.host.whenCommitted)
+    /// Begins an attempt after `commit` calls back, unless the step was held or cancelled meanwhile.
+    private func deferAttempt(_ step: StepExecution, until commit: (@escaping () -> Void) -> Void) {
+        run.state.core.markCommitting(step.ticket)
+        commit {
+            let isHeld = run.host.defersSteps || run.stopGate.blocks(step.node)
+            let mayBegin = run.state.core.mayBegin(step.ticket, isHeld: isHeld)
+            if mayBegin { beginAttempt(step, by: run.host.executor.post) }
         }
-        schedule(step, by: run.host.executor.performNext)
     }
 
     /// Starts an attempt, using `post` to run its body after the current job.
-    private func schedule(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
+    private func beginAttempt(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
         let number = run.state.core.beginAttempt(step.ticket, at: run.now)
         step.attempt = number
         step.isRunning = true
@@ -197,12 +222,12 @@ struct StepRunner {
         step.pauseBaseline = run.host.executor.runningClock.pauseBaseline
         run.host.report(.attemptStarted)
         // Post the body instead of calling it, because it may block the thread.
-        post { step.runner.begin(step, number) }
+        post { step.runner.runBody(step, number) }
         run.catchUp.continueIfReady()
     }
 
     /// Runs the step's body on this thread until it first suspends. Most bodies return without suspending.
-    private func begin(_ step: StepExecution, _ number: UInt64) {
+    private func runBody(_ step: StepExecution, _ number: UInt64) {
         guard isRunning(step, number) else { return }
         var attempt = attempt(number, at: step.node)
         attempt.control = step
@@ -221,17 +246,27 @@ struct StepRunner {
                     do {
                         try await before?()
                         result = .success(span == nil ? try await effect() : try await span.asCurrent(effect))
-                    } catch { result = .failure(error) }
+                    } catch {
+                        result = .failure(error)
+                    }
                     step.runner.effectReturned(step, number, result)
                 }
             }
         }
+        // If the body blocked this thread, the shard may have abandoned it and moved to another thread.
         // Cancel from the shard, because a canceller that this thread starts would inherit its low priority.
-        guard ownsExecutor else { return executor.post { Canceller.shared.cancel(task) } }
+        guard ownsExecutor else {
+            executor.post { Canceller.shared.cancel(task) }
+            return
+        }
         if step.unsuspendedAttempt == number { step.unsuspendedAttempt = 0 }
         // Cancel the task if the attempt was abandoned before `step.task` could be set.
-        guard step.lastAbandonedAttempt < number else { return run.host.cancel(task) }
+        guard step.lastAbandonedAttempt < number else {
+            run.host.cancel(task)
+            return
+        }
         guard isRunning(step, number) else { return }
+        // The body has suspended, so it now needs a timeout and a way to cancel it.
         step.task = task
         step.marker = executor.exits?.markSuspended(step.exitMark)
         run.host.report(.descriptionChanged)
@@ -250,6 +285,7 @@ struct StepRunner {
         step.isRunning && step.attempt == number && !run.state.core.isClosed
     }
 
+    /// Arms the timers of an attempt that has suspended or is blocking its thread.
     func startTimeout(of step: StepExecution) {
         guard isRunning(step, step.attempt) else { return }
         if let timeout = step.request.timeout { run.state.core.setAttemptTimeout(step.ticket, to: timeout) }
@@ -260,7 +296,8 @@ struct StepRunner {
     /// Restarts an attempt's timeout. The actor's timer keeps the old deadline, and is rearmed when it fires.
     func heartbeat(of step: StepExecution, _ number: UInt64) {
         guard let timeout = step.request.timeout, isRunning(step, number) else { return }
-        (step.lastHeartbeat, step.pauseBaseline) = (run.now, run.host.executor.runningClock.pauseBaseline)
+        step.lastHeartbeat = run.now
+        step.pauseBaseline = run.host.executor.runningClock.pauseBaseline
         run.state.core.setAttemptTimeout(step.ticket, to: timeout, since: run.now)
     }
 
@@ -274,12 +311,14 @@ struct StepRunner {
         let entry = executor.enterRuntime()
         guard entry.ownsExecutor, !run.host.isInTurn else {
             executor.leaveRuntime(entry)
-            return executor.post { run.host.whenOutsideTurn { attemptEnded(step, number, result) } }
+            executor.post { run.host.whenOutsideTurn { attemptEnded(step, number, result) } }
+            return
         }
         attemptEnded(step, number, result)
         executor.leaveRuntime(entry)
     }
 
+    /// Handles the outcome of an attempt, unless it has already timed out or been cancelled.
     private func attemptEnded(
         _ step: StepExecution, _ number: UInt64, _ result: Result<RecordedValue, any Error>
     ) {
@@ -291,8 +330,10 @@ struct StepRunner {
         case .success(let value):
             run.permits.release(step)
             guard step.request.commit == nil, step.request.rollback == nil, !step.request.isEphemeral else {
-                return finish(step, value.bytes, .fresh(value.value))
+                finish(step, value.bytes, .fresh(value.value))
+                return
             }
+            // The common case needs neither a turn nor a closure. Unwrapping the entry would copy it.
             let entry = end(step, .completed(value: value.bytes))
             if case .none = entry { return }
             run.host.record([], noting: entry, .step(step.call, value: value.value))
@@ -314,15 +355,20 @@ struct StepRunner {
                         ((), try commitTurn(result, run.now))
                     }.turn
                 }
-            } catch { return run.failures.commitFailed(step, error, bytes, result) }
+            } catch {
+                run.failures.commitFailed(step, error, bytes, result)
+                return
+            }
         }
         guard let entry = end(step, .completed(value: bytes)) else { return }
         let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
+        // An ephemeral step does not wait for a commit. Its result joins the actor's next record.
         if step.request.isEphemeral,
             run.host.pendingByteCount + operations.byteCount <= ActorCommit.pendingBytesMax
         {
             run.host.addToCommit(operations)
-            return step.call.resume(.success(result))
+            step.call.resume(.success(result))
+            return
         }
         run.host.record(turn, also: operations) { [call = step.call] in call.resume(.success(result)) }
         if !turn.posts.isEmpty { run.outbox.refresh() }
@@ -331,6 +377,7 @@ struct StepRunner {
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
     func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
         run.state.steps.activeSteps[step.ticket] = nil
+        // The attempt's stream values and blobs are kept only together with its result.
         if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }
         let entry = run.state.core.end(step.ticket, state, at: run.now)
         run.publishPosition(at: step.node)
@@ -362,14 +409,15 @@ struct StepRunner {
         run.host.addToCommit(operations)
     }
 
-    /// Fails the given steps with `RunClosed`.
+    /// Fails the given steps with `RunClosed`. If `cancelsEffects` is false, only releases their resources,
+    /// because cancelling would run quarantined code.
     func abort(_ tickets: [RunCore.Ticket], cancelsEffects: Bool) {
         for ticket in tickets.sorted() {
             guard let step = run.state.steps.activeSteps.removeValue(forKey: ticket) else { continue }
             run.permits.release(step)
             guard cancelsEffects else {
                 step.span?.end(error: "abandoned")
-                step.marker.take()?.pointee = 0
+                step.clearExitMarker()
                 continue
             }
             abandonAttempt(of: step, "cancelled")
@@ -378,6 +426,7 @@ struct StepRunner {
         }
     }
 
+    /// Cancels the running attempt and ignores its outcome. `reason` is recorded on its span.
     func abandonAttempt(of step: StepExecution, _ reason: String) {
         run.host.cancel(step.task)
         step.endAttempt(error: reason)

@@ -33,7 +33,7 @@ struct StopGate {
         remove(fork)
         // Resume all blocked operations. Each checks the gate again, because an enclosing fork may still be
         // blocked.
-        run.steps.beginHeld()
+        run.steps.releaseHeld()
         for claim in run.host.claims?[run.host.id] ?? [] where claim.needsStep {
             run.host.claims?.deliverSoon(claim)
         }
@@ -44,11 +44,14 @@ struct StopGate {
 
     /// Calls `start` now or when the scope is unblocked. If the scope is cancelled first, the call throws.
     func whenAllowed(_ name: String, in scope: Node, _ call: OpenCall, _ start: @escaping () -> Void) {
-        guard blocks(scope), run.isOpen(scope), !run.state.core.history.isReplayOnly(scope),
-            run.state.core.history.node(named: name, in: scope) == nil
-        else { return start() }
+        guard blocks(scope), run.isOpen(scope), run.isNewOperation(name, in: scope) else {
+            start()
+            return
+        }
+        // The wait has no deadline. `unblock` ends it, and calls `onDeadline`.
         let wait = RunWaits.Wait(call: call, onDeadline: { whenAllowed(name, in: scope, call, start) })
-        run.state.stopGate.waitingTickets.append(run.waits.add(.sleep, at: scope, until: nil, wait))
+        let ticket = run.waits.add(.sleep, at: scope, until: nil, wait)
+        run.state.stopGate.waitingTickets.append(ticket)
         run.catchUp.continueIfReady()
     }
 }

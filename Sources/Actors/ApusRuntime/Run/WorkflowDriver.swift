@@ -60,11 +60,12 @@ final class WorkflowDriver: RunDriver {
         let entry = executor.enterRuntime()
         guard entry.ownsExecutor, !run.host.isInTurn else {
             executor.leaveRuntime(entry)
-            return executor.post { [run] in
-                run.host.whenOutsideTurn { run.steps.start(request, continuation) }
+            executor.post { [run] in
+                run.host.whenOutsideTurn { run.steps.visit(request, continuation) }
             }
+            return
         }
-        run.steps.start(request, continuation)
+        run.steps.visit(request, continuation)
         executor.leaveRuntime(entry)
     }
 

@@ -87,7 +87,7 @@ extension StepState {
         switch self {
         case .completed: true
         case .uncommitted(_, let failure): failure.isCommitPending
-        case .started, .retrying, .failed: false
+        case .started, .retrying, .leased, .failed: false
         }
     }
 }

@@ -11,6 +11,22 @@ package struct ActiveOperation: Hashable, Sendable {
         case running = 1, waiting, completed, failed
     }
 
+    /// The facts that depend on the kind of operation.
+    package enum Detail: Hashable, Sendable {
+        /// The size of a join or race.
+        case branches(count: UInt64)
+        /// The running attempt of a step or compensation, and its start in microseconds since 1970.
+        case attempt(number: UInt64, startedAt: UInt64)
+        /// The conditions under which a wait began.
+        case terms(Terms)
+    }
+
+    /// A hash of a wait's queues or retry limit, with which a deploy check detects a change.
+    package struct Terms: Hashable, Sendable {
+        /// Never zero, which encodes the absence of terms.
+        fileprivate let digest: UInt64
+    }
+
     /// The maximum number of branches, steps or waits that are listed for a run.
     static let countMax = 64
     /// The approximate maximum size of a run's list of active operations, which is stored in its run record.
@@ -19,33 +35,44 @@ package struct ActiveOperation: Hashable, Sendable {
     package var path: HistoryPath
     package var kind: Kind
     package var status: Status
-    /// The number of branches of a join or race, or the number of a step's current attempt, or the
-    /// `terms` of a wait; otherwise 0.
-    package var count: UInt64
-    /// When a step's current attempt started, in microseconds since 1970; otherwise 0.
-    package var startedAt: UInt64
+    /// Nil for a branch, and for a wait for outbox space.
+    package var detail: Detail?
 
-    package init(
-        _ kind: Kind, at path: HistoryPath, _ status: Status, count: UInt64 = 0, startedAt: UInt64 = 0
-    ) {
+    package init(_ kind: Kind, at path: HistoryPath, _ status: Status, detail: Detail? = nil) {
         self.path = path
         self.kind = kind
         self.status = status
-        self.count = count
-        self.startedAt = startedAt
-    }
-
-    /// Returns a nonzero hash of a wait's queues or retry limit, with which a deploy check detects a change.
-    package static func terms(queues: [String] = [], retries: Int? = nil) -> UInt64 {
-        queues.reduce(UInt64(clamping: retries ?? .max)) { $0 &+ XXH64.hash(Array($1.utf8)) } % 16_381 + 1
+        self.detail = detail
     }
 
     func write(to writer: inout ByteWriter) {
         path.write(to: &writer)
         writer.byte(kind.rawValue)
         writer.byte(status.rawValue)
-        writer.varint(count)
-        writer.varint(startedAt)
+        // Every detail is stored as a number and a time.
+        var number: UInt64 = 0
+        var time: UInt64 = 0
+        switch detail {
+        case .branches(let count): number = count
+        case .attempt(let attempt, let startedAt):
+            number = attempt
+            time = startedAt
+        case .terms(let terms): number = terms.digest
+        case nil: break
+        }
+        writer.varint(number)
+        writer.varint(time)
+    }
+
+    private static func readDetail(of kind: Kind, _ reader: inout ByteReader) throws(WireError) -> Detail? {
+        let number = try reader.varint()
+        let time = try reader.varint()
+        switch kind {
+        case .join, .race: return .branches(count: number)
+        case .step, .rollback: return .attempt(number: number, startedAt: time)
+        case .next, .wait: return number == 0 ? nil : .terms(Terms(digest: number))
+        case .branch: return nil
+        }
     }
 
     static func readAll(_ reader: inout ByteReader) throws(WireError) -> [ActiveOperation] {
@@ -60,19 +87,27 @@ package struct ActiveOperation: Hashable, Sendable {
             guard let status = Status(rawValue: rawStatus) else {
                 throw .unknown(what: "status of open operation", value: UInt64(rawStatus))
             }
-            let count = try reader.varint()
-            operations.append(
-                ActiveOperation(kind, at: path, status, count: count, startedAt: try reader.varint()))
+            let detail = try readDetail(of: kind, &reader)
+            operations.append(ActiveOperation(kind, at: path, status, detail: detail))
         }
         return operations
+    }
+}
+
+extension ActiveOperation.Terms {
+    package init(queues: [String] = [], retries: Int? = nil) {
+        // A sum ignores the order of the queues, and the modulus keeps the stored value within two bytes.
+        let sum = queues.reduce(UInt64(clamping: retries ?? .max)) { $0 &+ XXH64.hash(Array($1.utf8)) }
+        digest = sum % 16_381 + 1
     }
 }
 
 extension RunRecord {
     /// The open operations that neither the history nor `detail` shows to operators.
     package var displayedOperations: [ActiveOperation] {
+        // The list begins with a running operation only if a join or race is unfinished.
         guard !status.isSuspended, openOperations.first?.status == .running else { return [] }
-        return openOperations.filter { $0.kind != .wait || $0.count == 0 }
+        return openOperations.filter { $0.kind != .wait || $0.detail == nil }
     }
 }
 
@@ -97,7 +132,7 @@ extension RunCore {
         var operations = open.map { node, fork in
             ActiveOperation(
                 fork.rule == .first ? .race : .join, at: history.path(of: node), .running,
-                count: UInt64(fork.outcomes.count))
+                detail: .branches(count: UInt64(fork.outcomes.count)))
         }
         for (node, fork) in open where fork.outcomes.count <= ActiveOperation.countMax {
             operations += zip(history.enteredBranches(of: node), fork.outcomes).map { branch, outcome in
@@ -105,37 +140,47 @@ extension RunCore {
             }
         }
         let leaves = steps.count + waits.count <= ActiveOperation.countMax ? runningSteps + listedWaits : []
+        let all = operations + leaves
+        let fitting = Self.fittingCount(of: all)
+        return fitting == all.count ? all : Array(operations.prefix(fitting))
+    }
+
+    /// Returns how many of the first operations fit in a run record.
+    private static func fittingCount(of operations: [ActiveOperation]) -> Int {
         var bytes = 0
-        let fitting = (operations + leaves).prefix { operation in
+        for (index, operation) in operations.enumerated() {
             bytes += operation.path.description.utf8.count + 16
-            return bytes <= ActiveOperation.listBytesMax
+            if bytes > ActiveOperation.listBytesMax { return index }
         }
-        return Array(bytes <= ActiveOperation.listBytesMax ? fitting : fitting.prefix(operations.count))
+        return operations.count
     }
 
     private var runningSteps: [ActiveOperation] {
-        steps.filter { $0.value.phase == .running }.sorted { $0.key < $1.key }.map { _, step in
+        steps.filter { $0.value.attemptState == .running }.sorted { $0.key < $1.key }.map { _, step in
             ActiveOperation(
                 step.isRollback ? .rollback : .step, at: history.path(of: step.node), .running,
-                count: step.attempts, startedAt: step.attemptStartedAt)
+                detail: .attempt(number: step.attempts, startedAt: step.attemptStartedAt))
         }
     }
 
+    /// The waits that a replay or a deploy check needs to know, oldest first.
     private var listedWaits: [ActiveOperation] {
         waits.sorted { $0.key < $1.key }.compactMap { ticket, wait in
             let node: Node = steps[ticket]?.node ?? wait.node
             var kind = ActiveOperation.Kind.wait
-            var terms = UInt64(0)
+            var detail: ActiveOperation.Detail?
             switch wait.goal {
             case .message(let queues, _):
                 if history.recordedOperation(at: node) == nil { kind = .next }
-                terms = ActiveOperation.terms(queues: queues)
+                detail = .terms(ActiveOperation.Terms(queues: queues))
             case .room: break
-            case _ where steps[ticket] != nil || !forks.isEmpty && history.recordedOperation(at: node) != nil:
-                terms = ActiveOperation.terms(retries: steps[ticket]?.retry.retries)
-            default: return nil
+            case .sleep, .retry, .answer, .permit, .worker, .job:
+                // Outside a fork, the history alone shows a sleep or a call.
+                let isRecordedInFork = !forks.isEmpty && history.recordedOperation(at: node) != nil
+                guard steps[ticket] != nil || isRecordedInFork else { return nil }
+                detail = .terms(ActiveOperation.Terms(retries: steps[ticket]?.retry.retries))
             }
-            return ActiveOperation(kind, at: history.path(of: node), .waiting, count: terms)
+            return ActiveOperation(kind, at: history.path(of: node), .waiting, detail: detail)
         }
     }
 }

@@ -26,7 +26,9 @@ package struct ParentLink: Hashable, Sendable {
     }
 
     func write(to writer: inout ByteWriter) {
-        for hash in [actorHash, operationHash, executionHash] { writer.fixed(hash) }
+        for hash in [actorHash, operationHash, executionHash] {
+            writer.fixed(hash)
+        }
     }
 
     init(from reader: inout ByteReader) throws(WireError) {

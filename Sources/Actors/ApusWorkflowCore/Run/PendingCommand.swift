@@ -21,7 +21,12 @@ package struct PendingCommand: Hashable, Sendable {
         self.rollbacks = rollbacks
     }
 
-    package var name: String { if case .rewind = action { "rewind" } else { "restart" } }
+    package var name: String {
+        switch action {
+        case .rewind: "rewind"
+        case .restart: "restart"
+        }
+    }
 
     func write(to writer: inout ByteWriter) {
         switch action {

@@ -21,13 +21,14 @@ struct RunActivity {
             }
         }
 
+        /// Whether this is the branch of `Workflow.run(_:until:)` that waits for the stop message.
         func awaitsStop(_ history: WorkflowCore) -> Bool {
             history.path(of: node).components.suffix(2) == [.name("stop"), .name("wait")]
         }
 
         /// The step's most recent error, ignoring attempts that the node interrupted.
         var failure: FailureRecord? {
-            step?.failures.last { $0.failure.type != FailureRecord.interrupted && !$0.isLeased }?.failure
+            step?.log.failures.last { $0.failure.type != FailureRecord.interrupted }?.failure
         }
     }
 
@@ -64,16 +65,19 @@ struct RunActivity {
     private static func activeBranches(
         _ steps: TicketTable<StepProgress>, _ waits: [RunCore.Ticket: RunCore.Wait]
     ) -> [ActiveBranch] {
-        let attempts = steps.filter { $0.value.phase == .running }.sorted { $0.key < $1.key }
-        let ordered = waits.sorted {
-            ($0.value.goal == .retry ? 0 : 1, $0.key) < ($1.value.goal == .retry ? 0 : 1, $1.key)
-        }
+        let attempts = steps.filter { $0.value.attemptState == .running }.sorted { $0.key < $1.key }
+        func rank(_ wait: RunCore.Wait) -> Int { wait.goal == .retry ? 0 : 1 }
+        let ordered = waits.sorted { (rank($0.value), $0.key) < (rank($1.value), $1.key) }
         return attempts.map { .attempt($0.value) } + ordered.map { .wait($0.value, steps[$0.key]) }
     }
 
     private static func status(of activeBranch: ActiveBranch) -> StoredRunStatus {
         guard case .wait(let wait, _) = activeBranch else { return .running }
-        return wait.goal == .sleep ? .sleeping : wait.goal == .retry ? .retrying : .waiting
+        switch wait.goal {
+        case .sleep: return .sleeping
+        case .retry: return .retrying
+        case .message, .answer, .room, .permit, .worker, .job: return .waiting
+        }
     }
 
     /// Returns when an activity started. A retried step uses its first attempt, to show how long it has been
@@ -86,6 +90,7 @@ struct RunActivity {
         }
     }
 
+    /// Describes a running attempt, or the event that a branch waits for.
     private static func text(of activeBranch: ActiveBranch, _ history: WorkflowCore) -> String {
         guard case .wait(let wait, _) = activeBranch else {
             let attempts = activeBranch.step?.attempts ?? 0
@@ -99,7 +104,8 @@ struct RunActivity {
         case .answer(let target, _): return "the answer of \(target)"
         case .room(let target): return "room for a message to \(target)"
         case .worker(let step, let task): return "a worker of task \"\(task)\" for step \"\(step)\""
-        case .job(let worker):
+        case .job:
+            let worker = history.lease(at: activeBranch.node)?.worker ?? ""
             let attempt = activeBranch.step?.attempts ?? 0
             let path = history.path(of: activeBranch.node)
             return "worker \"\(worker)\" to finish attempt \(attempt) of step \"\(path)\""
@@ -122,9 +128,8 @@ struct RunActivity {
         // Exclude finished forks, which a replay reenters only to register compensations.
         let open = forks.filter { $0.value.hasFailedBranch && history.recordedOperation(at: $0.key) == nil }
         for (node, fork) in open.sorted(by: { $0.key.index < $1.key.index }) {
-            for case (let branch, .failed(let failure)?) in zip(
-                history.enteredBranches(of: node), fork.outcomes)
-            {
+            for (branch, outcome) in zip(history.enteredBranches(of: node), fork.outcomes) {
+                guard case .failed(let failure)? = outcome else { continue }
                 guard diagnosis.failedBranches.count < RunDiagnosis.countMax else {
                     diagnosis.omittedBranchCount += 1
                     continue
@@ -139,6 +144,7 @@ struct RunActivity {
 
 extension Fork {
     fileprivate var hasFailedBranch: Bool {
-        outcomes.contains { if case .failed? = $0 { true } else { false } }
+        for case .failed? in outcomes { return true }
+        return false
     }
 }

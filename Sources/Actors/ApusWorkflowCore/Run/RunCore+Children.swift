@@ -25,6 +25,7 @@ extension RunCore {
         let isLinked = isKnownLinked || record.startingChildren.contains(child)
         stopExpecting(child: child)
         guard !record.children.contains(child) else { return true }
+        // Linked children are stored after the unlinked ones.
         record.children.insert(child, at: isLinked ? record.children.count : unlinkedChildCount)
         if isLinked { record.linkedChildCount += 1 }
         isChanged = true
@@ -53,8 +54,9 @@ extension RunCore {
     package mutating func takeChildren() -> (unlinked: [String], linked: [String]) {
         let count = unlinkedChildCount
         let children = exchange(&record.children, with: [])
+        let starting = exchange(&record.startingChildren, with: [])
         record.linkedChildCount = 0
-        return (Array(children[..<count]), children[count...] + exchange(&record.startingChildren, with: []))
+        return (unlinked: Array(children[..<count]), linked: children[count...] + starting)
     }
 
     /// Records the parent operation that started this run.
@@ -73,7 +75,7 @@ extension RunRecord {
     package mutating func expectChildren(of later: RunRecord) {
         let known = Set(children + startingChildren)
         let linked = Set(later.children.suffix(later.linkedChildCount) + later.startingChildren)
-        startingChildren += linked.subtracting(known).sorted()
-            .prefix(max(0, RunCore.childrenMax - children.count - startingChildren.count))
+        let room = max(0, RunCore.childrenMax - children.count - startingChildren.count)
+        startingChildren += linked.subtracting(known).sorted().prefix(room)
     }
 }

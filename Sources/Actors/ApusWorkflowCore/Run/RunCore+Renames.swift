@@ -8,7 +8,8 @@ extension RunCore {
     /// attempt under it. Attempts under the new name are always recorded before they start.
     package func name(ofStep name: String, formerly: String, in scope: Node) -> String {
         guard history.node(named: name, in: scope) == nil else { return name }
-        return followsCrash || history.node(named: formerly, in: scope) != nil ? formerly : name
+        let mayHaveUsedFormer = followsCrash || history.node(named: formerly, in: scope) != nil
+        return mayHaveUsedFormer ? formerly : name
     }
 
     /// Records the running attempts that have no entry and started at least `age` ago.
@@ -17,11 +18,12 @@ extension RunCore {
         olderThan age: Duration, at time: Timestamp
     ) -> (entries: [HistoryEntry], hasMore: Bool) {
         let unrecorded = steps.filter {
-            $1.phase == .running && history.recordedOperation(at: $1.node) == nil
+            $1.attemptState == .running && history.recordedOperation(at: $1.node) == nil
         }
         let due = unrecorded.filter { Timestamp(rawValue: $1.attemptStartedAt) + age <= time }
-        let entries = due.sorted { $0.key < $1.key }.map {
-            recordOperation($1.operation(.started), at: $1.node, time)
+        var entries: [HistoryEntry] = []
+        for (_, step) in due.sorted(by: { $0.key < $1.key }) {
+            entries.append(recordOperation(step.operation(.started), at: step.node, time))
         }
         return (entries, due.count < unrecorded.count)
     }

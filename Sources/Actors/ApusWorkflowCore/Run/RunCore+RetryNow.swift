@@ -4,6 +4,7 @@ import ApusBase
 extension RunCore {
     /// Whether any step or compensation is waiting for a retry that is due after `time`.
     package func hasDelayedRetries(at time: Timestamp) -> Bool {
+        // Work on a copy, so that nothing is rescheduled.
         var history = history
         return !history.advanceRetries(to: time.rawValue, onlyRollbacks: record.failure != nil).isEmpty
     }
@@ -49,13 +50,13 @@ extension HistoryOperation {
     /// Returns a copy whose retry is due at `time`, or nil if no retry is scheduled after `time`.
     fileprivate func retrying(at time: UInt64) -> HistoryOperation? {
         switch self {
-        case .step(.retrying(let due, let interruptions), let attempts, let failures, let startedAt),
-            .rollback(.retrying(let due, let interruptions), let attempts, let failures, let startedAt):
+        case .step(.retrying(let due, let interruptions), let attempts, let log, let startedAt),
+            .rollback(.retrying(let due, let interruptions), let attempts, let log, let startedAt):
             guard due > time else { return nil }
             let state = StepState.retrying(at: time, interruptions: interruptions)
             return kind == .step
-                ? .step(state, attempts: attempts, failures: failures, startedAt: startedAt)
-                : .rollback(state, attempts: attempts, failures: failures, startedAt: startedAt)
+                ? .step(state, attempts: attempts, log: log, startedAt: startedAt)
+                : .rollback(state, attempts: attempts, log: log, startedAt: startedAt)
         default: return nil
         }
     }

@@ -45,9 +45,8 @@ extension RunCore {
         guard !status.hasEnded else { return .noChange("the run is already \(status.name)") }
         // Ignore a cancellation if a rollback is already in progress. As an exception, a paused or stalled
         // run can be cancelled without compensation.
-        if record.pendingCommand == nil, let failure = rollbackCause ?? record.failure,
-            rollback || !status.isSuspended
-        {
+        let abandonsRollback = !rollback && status.isSuspended
+        if let failure = rollbackCause ?? record.failure, record.pendingCommand == nil, !abandonsRollback {
             let cause = failure.isCancellation ? "was cancelled" : "has failed"
             return .noChange("the run \(cause) and is already being rolled back")
         }

@@ -73,35 +73,29 @@ extension RunCore {
             _ = wait(for: .retry, at: step.scope, until: step.retryAt, as: ticket)
             return .wait(nil)
         }
-        if step.isSingleAttempt {
-            // A deploy has lowered the limit of a step between attempts, so its last error is final.
-            if step.isExhausted, case .step(.retrying, _, _, _)? = history.recordedOperation(at: step.node),
-                let last = step.failures.last?.failure
-            {
-                return .fail(last, timedOut: last.type == FailureRecord.timedOut)
-            }
-            // A single-attempt step records its start, so a recorded attempt here means that it was
-            // interrupted.
-            guard step.countedAttempts == 0 else { return failAfterCrash(ticket, at: time) }
-        } else if history.crashCount(at: step.scope) > 0, !step.isRemote,
-            let end = recordCrash(ticket, at: time)
-        {
-            return end
+        if step.isSingleAttempt, step.countedAttempts > 0 { return failWithoutRetry(ticket, at: time) }
+        // A crash cannot hide a single attempt, whose start is recorded, or interrupt a worker.
+        let mayHaveCrashed = !step.isSingleAttempt && !step.isRemote && history.crashCount(at: step.scope) > 0
+        if mayHaveCrashed {
+            recordCrash(ticket, at: time)
+            let quarantine = quarantineIfCrashing(ticket, at: time)
+            if let quarantine { return quarantine }
         }
-        return begin(ticket, isHeld: isHeld, at: time)
+        return decideStart(ticket, isHeld: isHeld, at: time)
     }
 
     /// Returns the next action for a queued step that has obtained its limit slot and node capacity.
     package mutating func admit(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         steps[ticket]?.needsPermit = false
-        return begin(ticket, isHeld: false, at: time)
+        return decideStart(ticket, isHeld: false, at: time)
     }
 
-    private mutating func begin(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepDecision? {
+    /// Decides whether a due attempt is held, is queued, starts after a commit, or starts immediately.
+    private mutating func decideStart(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
         guard !isHeld else {
             heldStepCount += 1
-            step.phase = .held
+            step.attemptState = .held
             steps[ticket] = step
             return .hold(step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil)
         }
@@ -113,7 +107,7 @@ extension RunCore {
             // Record the start first, so that a crash cannot hide an attempt that must not be repeated, must
             // be compensated, or belongs to a renamed step.
             step.startedAt = time.rawValue
-            step.phase = .committing
+            step.attemptState = .committing
             steps[ticket] = step
             let operation = step.operation(.started, attempts: step.attempts + 1)
             return .attemptAfter(recordOperation(operation, at: step.node, time))
@@ -121,7 +115,7 @@ extension RunCore {
         guard step.hasUnrecordedCrash else { return .attempt }
         // Commit the previous crash to the history before retrying. After another crash, a missing record
         // shows that the retry never started, so it is not counted.
-        step.phase = .committing
+        step.attemptState = .committing
         return .attemptAfter(recordRetry(step, as: ticket, at: time))
     }
 
@@ -129,30 +123,43 @@ extension RunCore {
     /// not against the retry limit (W13).
     ///
     /// Only the latest crash is added, because earlier crashes were recorded when the step was last retried.
-    /// - Returns: `.quarantine` after too many crashes, or nil if the step may be retried.
-    private mutating func recordCrash(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
-        guard var step = steps[ticket] else { return nil }
+    private mutating func recordCrash(_ ticket: Ticket, at time: Timestamp) {
+        guard var step = steps[ticket] else { return }
         step.attempts += 1
         step.interruptions += 1
         step.hasUnrecordedCrash = true
         step.attemptStartedAt = time.rawValue
         step.recordFailure(Self.crashFailure(during: step.attempts), at: time)
         steps[ticket] = step
-        let row = step.failures.reversed().prefix { $0.failure.type == Self.crashFailureType }.map(\.endedAt)
-        guard row.count >= Self.stepCrashesMax,
-            row.count >= Self.branchCrashesMax
-                || !history.hasProgressed(since: row[Self.stepCrashesMax - 1])
-        else { return nil }
+    }
+
+    /// Returns `.quarantine` after too many consecutive crashes, or nil if the step may be retried.
+    private mutating func quarantineIfCrashing(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
+        guard let step = steps[ticket] else { return nil }
+        let crashes = step.log.consecutiveFailures(ofType: Self.crashFailureType)
+        guard crashes.count >= Self.stepCrashesMax else { return nil }
+        let hasProgressed = history.hasProgressed(since: crashes[Self.stepCrashesMax - 1].endedAt)
+        if hasProgressed, crashes.count < Self.branchCrashesMax { return nil }
         return .quarantine(
             """
-            quarantined: the process crashed \(row.count) times in a row during step \
+            quarantined: the process crashed \(crashes.count) times in a row during step \
             "\(history.path(of: step.node))"
             """, recordRetry(step, as: ticket, at: time))
     }
 
-    private mutating func failAfterCrash(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
-        guard let attempts = steps[ticket]?.attempts else { return nil }
-        let crashFailure = Self.crashFailure(during: attempts)
+    /// Fails a single-attempt step whose history already contains an attempt.
+    private mutating func failWithoutRetry(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
+        guard let step = steps[ticket] else { return nil }
+        switch history.recordedOperation(at: step.node) {
+        case .step(.retrying, _, _, _), .step(.leased, _, _, _):
+            // A deploy has lowered the retry limit, so the last error is final.
+            if let last = step.log.lastFailure {
+                return .fail(last, timedOut: last.type == FailureRecord.timedOut)
+            }
+        default: break
+        }
+        // The attempt has a recorded start but no outcome, so a crash interrupted it.
+        let crashFailure = Self.crashFailure(during: step.attempts)
         steps[ticket]?.attemptStartedAt = time.rawValue
         steps[ticket]?.recordFailure(crashFailure, at: time)
         return .fail(crashFailure, timedOut: false)
@@ -179,21 +186,25 @@ extension RunCore {
     /// Returns the next action for each held step, for example after a handover is cancelled.
     package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, move: StepDecision)] {
         heldStepCount = 0
-        return steps.filter { $0.value.phase == .held }.map(\.key).sorted().compactMap { ticket in
-            steps[ticket]?.phase = .due
-            return begin(ticket, isHeld: false, at: time).map { (ticket, $0) }
+        let held = steps.filter { $0.value.attemptState == .held }.map(\.key).sorted()
+        var decisions: [(ticket: Ticket, move: StepDecision)] = []
+        for ticket in held {
+            steps[ticket]?.attemptState = .due
+            let move = decideStart(ticket, isHeld: false, at: time)
+            if let move { decisions.append((ticket, move)) }
         }
+        return decisions
     }
 
     /// Marks the step as waiting for a commit before its attempt starts.
-    package mutating func markCommitting(_ ticket: Ticket) { steps[ticket]?.phase = .committing }
+    package mutating func markCommitting(_ ticket: Ticket) { steps[ticket]?.attemptState = .committing }
 
     /// Call this when the record that an attempt waits for is committed.
     /// - Returns: false if the attempt must not start, because the step is held or was abandoned.
     package mutating func mayBegin(_ ticket: Ticket, isHeld: Bool) -> Bool {
-        guard steps[ticket]?.phase == .committing else { return false }
+        guard steps[ticket]?.attemptState == .committing else { return false }
         if isHeld {
-            steps[ticket]?.phase = .held
+            steps[ticket]?.attemptState = .held
             heldStepCount += 1
         }
         return !isHeld
@@ -217,7 +228,7 @@ extension RunCore {
     package mutating func setAttemptTimeout(
         _ ticket: Ticket, to limit: Duration, since heartbeat: Timestamp? = nil
     ) {
-        guard let step = steps[ticket], step.phase == .running else { return }
+        guard let step = steps[ticket], step.attemptState == .running else { return }
         let start = heartbeat ?? Timestamp(rawValue: step.attemptStartedAt)
         steps[ticket]?.deadline = max(step.deadline ?? 0, (start + limit).rawValue)
     }
@@ -246,7 +257,8 @@ extension RunCore {
         endAttempt(ticket)
         steps[ticket]?.recordFailure(failure, at: time)
         guard let step = steps[ticket] else { return nil }
-        guard !isFinal, !step.isExhausted, !isTimeout || step.retry.retryOnTimeout else {
+        let isRetryable = !isFinal && (!isTimeout || step.retry.retryOnTimeout)
+        guard isRetryable, !step.isExhausted else {
             return .fail(failure, timedOut: isTimeout)
         }
         let next = time + (delay ?? step.retry.delay(after: step.countedAttempts, chance: chance()))
@@ -265,7 +277,10 @@ extension RunCore {
     @discardableResult
     mutating func remove(step ticket: Ticket) -> StepProgress? {
         guard let step = steps.removeValue(forKey: ticket) else { return nil }
-        if step.phase == .held { heldStepCount -= 1 }
+        if step.attemptState == .held {
+            assert(heldStepCount > 0, "every held step is counted")
+            heldStepCount -= 1
+        }
         if !waits.isEmpty { waits[ticket] = nil }
         return step
     }
@@ -296,7 +311,7 @@ extension RunCore {
         under scope: Node, at time: Timestamp, isFinal: Bool
     ) -> [HistoryEntry] {
         tickets(under: scope).compactMap { ticket in
-            guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal)
+            guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal: isFinal)
             else { return nil }
             return recordOperation(operation, at: step.node, time)
         }
@@ -306,7 +321,7 @@ extension RunCore {
     package func entriesIfInterrupted(at time: Timestamp) -> [HistoryEntry] {
         var history = history
         for step in tickets(under: .root).compactMap({ steps[$0] }) {
-            guard let operation = interruption(of: step, at: time, true) else { continue }
+            guard let operation = interruption(of: step, at: time, isFinal: true) else { continue }
             _ = history.record(operation, at: step.node, time: time.rawValue)
         }
         return history.entries
@@ -330,11 +345,17 @@ extension RunCore {
 
     /// Returns the operation to record for an interrupted step, or nil if its stored entry is still correct.
     private func interruption(
-        of step: StepProgress, at time: Timestamp, _ isFinal: Bool
+        of step: StepProgress, at time: Timestamp, isFinal: Bool
     ) -> HistoryOperation? {
         var step = step
-        switch step.phase {
-        case .running where isFinal || !step.isSingleAttempt:
+        switch step.attemptState {
+        case .due: return nil
+        case .leased:
+            // The job outlasts this execution. If its lease is revoked, the next replay records that.
+            return nil
+        case .running:
+            // The recorded start of a single attempt already makes the next execution fail the step.
+            if step.isSingleAttempt, !isFinal { return nil }
             step.recordFailure(
                 FailureRecord(
                     type: FailureRecord.interrupted,
@@ -349,7 +370,6 @@ extension RunCore {
                 return nil
             }
             step.startedAt = 0
-        default: return nil
         }
         return step.operation(.retrying(at: time.rawValue, interruptions: step.interruptions))
     }
@@ -357,17 +377,24 @@ extension RunCore {
     /// Whether code that is still replaying may reach a step that the last crash interrupted.
     package var hasUnreachedCrashSite: Bool {
         guard history.hasUncountedCrash else { return false }
+        // A branch that awaits a join or race was running no step itself.
         let waitingForForks = Set(forks.keys.map { history.branch(of: $0).index })
-        return history.rootProgress.crashCount > 0 && !waitingForForks.contains(0)
-            || history.branches.contains { $0.value.crashCount > 0 && !waitingForForks.contains($0.key) }
+        if history.rootProgress.crashCount > 0, !waitingForForks.contains(Node.root.index) { return true }
+        return history.branches.contains { $0.value.crashCount > 0 && !waitingForForks.contains($0.key) }
     }
 
     /// The number of running attempts.
-    package var runningAttemptCount: Int { steps.count { $0.value.phase == .running } }
+    package var runningAttemptCount: Int { steps.count { $0.value.attemptState == .running } }
 
-    /// The path of a running step that cannot be retried, if there is one.
+    /// The path of a step that cannot be retried and is running in this process, if there is one.
     package var runningUnretryableStep: HistoryPath? {
-        steps.first { $0.value.phase == .running && $0.value.isSingleAttempt }
-            .map { history.path(of: $0.value.node) }
+        for (_, step) in steps where step.isSingleAttempt {
+            switch step.attemptState {
+            case .running: return history.path(of: step.node)
+            case .leased: continue  // Commands revoke a lease instead of waiting for the worker.
+            case .due, .held, .committing: continue
+            }
+        }
+        return nil
     }
 }

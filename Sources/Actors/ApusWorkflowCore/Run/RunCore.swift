@@ -30,7 +30,7 @@ package struct RunCore: ~Copyable, Sendable {
             /// A worker of `task` with a free slot for a remote step.
             case worker(step: String, task: String)
             /// The outcome of a remote step's attempt.
-            case job(worker: String)
+            case job
         }
 
         package var goal: Goal
@@ -57,7 +57,7 @@ package struct RunCore: ~Copyable, Sendable {
     /// The unfinished joins and races.
     package private(set) var forks: [Node: Fork] = [:]
     package private(set) var storedPosition: StoredPosition = StoredPosition()
-    /// The number of steps in the `held` phase.
+    /// The number of steps whose attempts are held.
     var heldStepCount = 0
     /// Whether a replay is pending for a reason other than a crash.
     private var needsReplay: Bool
@@ -124,9 +124,11 @@ package struct RunCore: ~Copyable, Sendable {
     ) throws(Divergence) -> (node: Node, recorded: HistoryOperation?)? {
         let place = try history.visit(.name(name), kind: kind, in: scope)
         var mayVisit: Bool = history.mayVisit(place.node, place.recorded)
-        if !storedPosition.unreachedWaits.isEmpty, place.recorded.map({ $0.isOpen && kind == .next }) ?? true
-        {
-            let path: HistoryPath = history.path(of: place.node)
+        guard !storedPosition.unreachedWaits.isEmpty else { return mayVisit ? place : nil }
+        let isPendingReceive = kind == .next && place.recorded?.isOpen == true
+        if place.recorded == nil || isPendingReceive {
+            let path = history.path(of: place.node)
+            // A scope without entries is not new if the run was waiting inside it.
             if kind.isScope, storedPosition.waits(under: path) { mayVisit = true }
             storedPosition.reach(path, kind, executes: mayVisit)
         }
@@ -158,8 +160,13 @@ package struct RunCore: ~Copyable, Sendable {
     /// Stops the current execution, and returns its pending operations (W45).
     package mutating func close() -> PendingOperations {
         isClosed = true
-        defer { (steps, waits, forks, heldStepCount) = (TicketTable(), [:], [:], 0) }
-        return PendingOperations(steps: steps.map(\.key), waits: Array(waits.keys), forks: Array(forks.keys))
+        let pending = PendingOperations(
+            steps: steps.map(\.key), waits: Array(waits.keys), forks: Array(forks.keys))
+        steps = TicketTable()
+        waits = [:]
+        forks = [:]
+        heldStepCount = 0
+        return pending
     }
 
     /// Requests a new execution, now or in the actor's next activation.
@@ -187,6 +194,7 @@ package struct RunCore: ~Copyable, Sendable {
         let ticket = ticket ?? newTicket()
         let since = history.replayTime(in: history.branch(of: node))
         waits[ticket] = Wait(goal: goal, node: node, startedAt: since, deadline: deadline)
+        // A branch that replays up to a wait was running no step when the process crashed.
         history.resetCrashCount(at: node)
         if followsCrash, steps.isEmpty, isWaiting { followsCrash = false }
         return ticket
@@ -241,14 +249,14 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Removes and returns the pending operations of closed branches.
     package mutating func closeBranches() -> PendingOperations {
-        let over = PendingOperations(
+        let closed = PendingOperations(
             steps: steps.filter { !history.isOpen($0.value.scope) }.map(\.key),
             waits: waits.filter { !history.isOpen($0.value.node) }.map(\.key),
             forks: forks.keys.filter { !history.isOpen($0) })
-        for ticket in over.steps { remove(step: ticket) }
-        for ticket in over.waits { waits[ticket] = nil }
-        for fork in over.forks { forks[fork] = nil }
-        return over
+        for ticket in closed.steps { remove(step: ticket) }
+        for ticket in closed.waits { waits[ticket] = nil }
+        for fork in closed.forks { forks[fork] = nil }
+        return closed
     }
 
     /// The number of concurrently executing branches. A branch that awaits a nested join or race is not
@@ -290,8 +298,8 @@ package struct RunCore: ~Copyable, Sendable {
             return next == 0 ? .atOnce : .at(next)
         }
         // Held steps have not started an attempt, so a crash would not interrupt them.
-        return isLeaving || heldStepCount > 0 && waits.count + heldStepCount == activeBranchCount
-            ? .atOnce : .interrupted
+        let isHeld = heldStepCount > 0 && waits.count + heldStepCount == activeBranchCount
+        return isLeaving || isHeld ? .atOnce : .interrupted
     }
 
     /// Updates the record's status, detail and time from the current activity (W80).
@@ -318,9 +326,15 @@ extension RunCore {
     }
 
     /// Ends the run permanently (W6).
-    package mutating func end(_ status: StoredRunStatus, _ failure: FailureRecord?, at time: Timestamp) {
+    /// - Parameter step: The path of the step that threw `failure`, if the caller knows it.
+    package mutating func end(
+        _ status: StoredRunStatus, _ failure: FailureRecord?, thrownBy step: String? = nil, at time: Timestamp
+    ) {
+        assert(status.hasEnded, "a run ends with a final status")
         transition(to: status, at: time, failure: failure)
-        if status == .failed, let failure { record.diagnosis = RunDiagnosis(of: failure, in: history) }
+        if status == .failed, let failure {
+            record.diagnosis = RunDiagnosis(of: failure, thrownBy: step, in: history)
+        }
         isClosed = true
         // Release the table's capacity.
         if steps.isEmpty { steps = TicketTable() }
@@ -336,9 +350,9 @@ extension RunCore {
     }
 
     /// Ends the run after its rollback.
-    package mutating func endRollback(at time: Timestamp) {
+    package mutating func endRollback(thrownBy step: String? = nil, at time: Timestamp) {
         guard let failure = rollbackCause else { return }
-        end(failure.isCancellation ? .cancelled : .failed, failure, at: time)
+        end(failure.isCancellation ? .cancelled : .failed, failure, thrownBy: step, at: time)
     }
 
     /// Stalls the run until different code is deployed (W7). Pass `isQuarantined` if the run has repeatedly
@@ -364,6 +378,7 @@ extension RunCore {
             to: .paused, at: time, detail: why, failure: rollbackCause ?? record.failure, keepsPosition: true)
     }
 
+    /// Continues a suspended run, or its rollback if it has a failure.
     package mutating func resume(at time: Timestamp) {
         let status: StoredRunStatus = record.failure == nil ? .running : .rollingBack
         transition(to: status, at: time, failure: record.failure, keepsPosition: true)
@@ -395,9 +410,12 @@ extension RunCore {
     package mutating func apply(_ recovery: RunRecovery, at time: Timestamp) {
         restore(recovery.applied(to: history.entries))
         rollbackCause = nil
-        let isUndoing = recovery.isRollback || record.status == .stalled && record.failure != nil
-        transition(
-            to: isUndoing ? .rollingBack : .running, at: time, failure: isUndoing ? record.failure : nil)
+        let stalledDuringRollback = record.status == .stalled && record.failure != nil
+        if recovery.isRollback || stalledDuringRollback {
+            transition(to: .rollingBack, at: time, failure: record.failure)
+        } else {
+            transition(to: .running, at: time)
+        }
     }
 
     /// Records a rewind, so that subsequent operations get new idempotency keys. `apply` changes the history.
@@ -422,6 +440,7 @@ extension RunCore {
         return before
     }
 
+    /// Changes the status. Pass `keepsPosition` if the run continues later from its current waits.
     private mutating func transition(
         to status: StoredRunStatus, at time: Timestamp, detail: String = "", failure: FailureRecord? = nil,
         keepsPosition: Bool = false

@@ -38,7 +38,8 @@ package struct RunDiagnosis: Hashable, Sendable {
 
     /// Finds the step whose error failed the run. The diagnosis is empty if the error did not come from a
     /// step.
-    init(of failure: FailureRecord, in history: WorkflowCore) {
+    /// - Parameter thrower: The path of that step, if the error names it.
+    init(of failure: FailureRecord, thrownBy thrower: String?, in history: WorkflowCore) {
         let failed = history.entries.compactMap { entry -> (entry: HistoryEntry, cause: FailureRecord)? in
             guard case .step(.failed(let cause, _), _, _, _) = entry.operation else { return nil }
             return (entry, cause)
@@ -46,9 +47,9 @@ package struct RunDiagnosis: Hashable, Sendable {
         let latest = failed.sorted {
             ($0.entry.recordedAt, $0.entry.sequence) > ($1.entry.recordedAt, $1.entry.sequence)
         }
-        // Find the failed step by its path, which the error messages of steps, joins and races all quote.
-        let message = failure.message.prefix(bytes: 16 << 10)
-        let origin = latest.prefix(Self.countMax).first { message.contains("step \"\($0.entry.path)\"") }
+        let candidates = latest.prefix(Self.countMax)
+        let named = candidates.first { $0.entry.path.description == thrower }
+        let origin = named ?? candidates.first { failure.quotes(step: $0.entry.path) }
         guard let origin else { return }
         step = origin.entry.path.name
         error = origin.cause.abridged
@@ -73,7 +74,9 @@ package struct RunDiagnosis: Hashable, Sendable {
     init(from reader: inout ByteReader) throws(WireError) {
         step = try reader.string()
         error = try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) }
-        for _ in 0..<(try reader.count("waits", limit: Self.countMax)) { waits.append(try reader.string()) }
+        for _ in 0..<(try reader.count("waits", limit: Self.countMax)) {
+            waits.append(try reader.string())
+        }
         for _ in 0..<(try reader.count("awaited runs", limit: Self.countMax)) {
             awaitedRuns.append(try reader.string())
         }
@@ -88,6 +91,12 @@ package struct RunDiagnosis: Hashable, Sendable {
 }
 
 extension FailureRecord {
+    /// Whether the message names a step. This is the only evidence in the stored failure of a branch or a
+    /// rollback, whose formats have no field for the step, and in a user's error that wraps a step's error.
+    fileprivate func quotes(step path: HistoryPath) -> Bool {
+        message.prefix(bytes: 16 << 10).contains("step \"\(path)\"")
+    }
+
     /// A copy whose type and message are truncated to `RunDiagnosis.textBytesMax`.
     var abridged: FailureRecord {
         FailureRecord(

@@ -25,7 +25,11 @@ package struct RunFacts: Hashable, Sendable {
     package init(_ parking: Parking) {
         self.init(status: parking.statusName, since: parking.parkedAt)
         let type =
-            parking.isStall ? "Undeliverable" : parking.cause == .quarantined ? "Quarantined" : "Parked"
+            switch parking.cause {
+            case _ where parking.isStall: "Undeliverable"
+            case .quarantined: "Quarantined"
+            case .byHand: "Parked"
+            }
         error = FailureRecord(type: type, message: parking.reason).abridged
     }
 
@@ -60,6 +64,7 @@ package struct RunFacts: Hashable, Sendable {
             case .failed where run.failure?.type == "StepFailure": run.failure?.message ?? ""
             default: ""
             }
+        // The first quoted text is the step's path, whose last component is its name.
         let pieces = text.utf8.split(separator: UInt8(ascii: "\""), maxSplits: 2)
         guard pieces.count > 1, let name = pieces[1].split(separator: UInt8(ascii: "/")).last else {
             return ""

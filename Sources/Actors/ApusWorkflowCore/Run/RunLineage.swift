@@ -52,9 +52,9 @@ package struct RunLineage: Hashable, Sendable {
 
     /// Returns the run's identity extended by a step's rewind count, as input to its idempotency key.
     package func stepKeySeed(_ run: [UInt8], _ sequence: UInt64?) -> [UInt8] {
-        guard !rewinds.isEmpty, case let generation = generation(of: sequence), generation > 0 else {
-            return run
-        }
+        guard !rewinds.isEmpty else { return run }
+        let generation = generation(of: sequence)
+        guard generation > 0 else { return run }
         var writer = ByteWriter()
         writer.raw(run)
         writer.string("rewound")

@@ -2,16 +2,6 @@ import ApusBase
 
 /// The in-memory attempt and retry state of an unfinished step or compensation.
 package struct StepProgress: Hashable, Sendable {
-    enum Phase: Hashable, Sendable {
-        /// The next attempt is ready to start, or is waiting for its retry delay.
-        case due
-        /// The next attempt is deferred, for example during a handover, until `RunCore.releaseHeldSteps` is
-        /// called.
-        case held
-        /// The next attempt starts once the actor's pending records are committed.
-        case committing
-        case running
-    }
 
     package let node: WorkflowCore.Node
     /// The scope that contains the step.
@@ -25,8 +15,7 @@ package struct StepProgress: Hashable, Sendable {
     /// The attempts that do not count against the retry limit: those interrupted by a process exit or an
     /// ownership change, and those made before an operator recovered the run.
     package internal(set) var interruptions: UInt64 = 0
-    /// The most recent failed attempts, oldest first.
-    package internal(set) var failures: [AttemptRecord] = []
+    package internal(set) var log: AttemptLog = AttemptLog()
     /// When the first attempt started, in microseconds since 1970, or 0 if it has not.
     package internal(set) var startedAt: UInt64 = 0
     var attemptStartedAt: UInt64 = 0
@@ -34,7 +23,7 @@ package struct StepProgress: Hashable, Sendable {
     var deadline: UInt64?
     /// The earliest time of the next attempt, in microseconds since 1970.
     package internal(set) var retryAt: UInt64 = 0
-    var phase = Phase.due
+    package internal(set) var attemptState: AttemptState = .due
     /// Whether a crash during the last attempt has yet to be recorded in the history.
     var hasUnrecordedCrash = false
     /// Whether the next attempt must wait for `RunCore.admit`.
@@ -43,75 +32,85 @@ package struct StepProgress: Hashable, Sendable {
     /// history shows which name was used.
     var isRenamed: Bool = false
     /// Whether workers run the attempts, so that a crash of this node cannot interrupt one.
-    var isRemote: Bool = false
+    let isRemote: Bool
 
     /// Restores the attempt counts from `recorded`, the step's history entry.
     init(
         at node: WorkflowCore.Node, in scope: WorkflowCore.Node, _ retry: RetryPolicy, isRollback: Bool,
-        compensatesFailure: Bool = false, recorded: HistoryOperation?
+        compensatesFailure: Bool = false, isRemote: Bool = false, recorded: HistoryOperation?
     ) {
         self.compensatesFailure = compensatesFailure
         self.node = node
         self.scope = scope
         self.retry = retry
         self.isRollback = isRollback
+        self.isRemote = isRemote
         switch recorded {
-        case .step(let state, let attempts, let failures, let startedAt),
-            .rollback(let state, let attempts, let failures, let startedAt):
+        case .step(let state, let attempts, let log, let startedAt),
+            .rollback(let state, let attempts, let log, let startedAt):
             self.attempts = attempts
-            self.failures = failures
+            self.log = log
             self.startedAt = startedAt
-            if case .retrying(let time, let cutOff) = state {
-                retryAt = time
-                interruptions = cutOff
-            }
-            // Subtract the interrupted attempt of a retryable step, because `recordCrash` counts it again.
-            if state == .started, !isSingleAttempt { self.attempts -= min(1, attempts) }
+            restore(state)
         default: break
+        }
+    }
+
+    private mutating func restore(_ state: StepState) {
+        switch state {
+        case .started:
+            // Subtract the interrupted attempt of a retryable step, because `recordCrash` counts it again.
+            if !isSingleAttempt { attempts -= min(1, attempts) }
+        case .retrying(let time, let interruptions):
+            retryAt = time
+            self.interruptions = interruptions
+        case .leased(let lease, let interruptions) where isRemote:
+            attemptState = .leased
+            attemptStartedAt = lease.startedAt
+            self.interruptions = interruptions
+        case .leased(_, let interruptions):
+            // A deploy has made the step local, which interrupts the worker's attempt.
+            self.interruptions = interruptions + 1
+        case .completed, .failed, .uncommitted: break
         }
     }
 
     /// The attempts that count against the retry limit.
     package var countedAttempts: UInt64 { attempts - min(attempts, interruptions) }
-    /// Whether the history shows that a worker is running the latest attempt.
-    package var isLeased: Bool { failures.last?.isLeased == true }
+
     var isExhausted: Bool { retry.isExhausted(after: countedAttempts) }
     /// Whether the step may be attempted only once, regardless of the outcome.
     package var isSingleAttempt: Bool { retry.retries == 0 }
 
     /// Whether the start of the next attempt must be committed before the step's body runs.
-    var recordsStart: Bool { isSingleAttempt || (compensatesFailure || isRenamed) && attempts == 0 }
+    var recordsStart: Bool { isSingleAttempt || (attempts == 0 && (compensatesFailure || isRenamed)) }
 
     /// Returns the history operation for this step in the given state.
     func operation(_ state: StepState, attempts: UInt64? = nil) -> HistoryOperation {
         let attempts = attempts ?? self.attempts
         return isRollback
-            ? .rollback(state, attempts: attempts, failures: failures, startedAt: startedAt)
-            : .step(state, attempts: attempts, failures: failures, startedAt: startedAt)
+            ? .rollback(state, attempts: attempts, log: log, startedAt: startedAt)
+            : .step(state, attempts: attempts, log: log, startedAt: startedAt)
     }
 
     /// Starts the next attempt and returns its number.
     mutating func beginAttempt(at time: Timestamp) -> UInt64 {
+        assert(attemptState != .running && attemptState != .leased, "a step has one attempt at a time")
         attempts += 1
         attemptStartedAt = time.rawValue
         if startedAt == 0 { startedAt = time.rawValue }
-        phase = .running
+        attemptState = .running
         return attempts
     }
 
     mutating func endAttempt() {
-        phase = .due
+        attemptState = .due
         deadline = nil
     }
 
+    /// Adds the latest attempt to the log, as a failure that occurred at `time`.
     mutating func recordFailure(_ failure: FailureRecord, at time: Timestamp) {
-        var record = AttemptRecord(
-            startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue)
-        if let last = failures.indices.last { record.checkpoint = failures[last].checkpoint.take() }
-        if isLeased { record.startedAt = failures.removeLast().startedAt }
-        failures.append(record)
-        if failures.count > HistoryEntry.failuresMax {
-            failures.removeFirst(failures.count - HistoryEntry.failuresMax)
-        }
+        log.append(
+            AttemptRecord(startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue))
     }
 }

@@ -24,10 +24,12 @@ package struct StoredPosition: Sendable {
     mutating func reach(_ path: HistoryPath, _ kind: OperationKind, executes: Bool) {
         let scope = HistoryPath(path.components.dropLast())
         unreachedWaits.removeAll { wait in
+            // The replay can still reach a wait inside the scope that it enters.
             if kind.isScope, wait.mayBeUnder(path) { return false }
-            let isSame: Bool =
-                (wait.path == path || wait.isUnnamed) && (wait.kind == .next) == (kind == .next)
-            return isSame || executes && wait.mayBeUnder(scope)
+            let hasSamePath = wait.path == path || wait.isUnnamed
+            let hasSameKind = (wait.kind == .next) == (kind == .next)
+            let isReplaced = executes && wait.mayBeUnder(scope)
+            return (hasSamePath && hasSameKind) || isReplaced
         }
     }
 }
@@ -68,14 +70,15 @@ extension RunCore {
 
     /// Returns whether older code, which had no operation with this name, has already passed this point.
     package func hasPassed(_ name: String, in scope: Node) -> Bool {
-        let path: HistoryPath = history.path(of: scope)
-        return history.hasPassed(name, in: scope)
-            || history.node(named: name, in: scope) == nil
-                && (storedPosition.waits(under: path) || storedPosition.hasFinished(path))
+        if history.hasPassed(name, in: scope) { return true }
+        guard history.node(named: name, in: scope) == nil else { return false }
+        let path = history.path(of: scope)
+        return storedPosition.waits(under: path) || storedPosition.hasFinished(path)
     }
 }
 
 extension ActiveOperation {
+    /// Whether release 0.4 stored the wait, without a path. It can then be in any scope.
     fileprivate var isUnnamed: Bool { path.components.isEmpty }
     fileprivate func mayBeUnder(_ scope: HistoryPath) -> Bool { isUnnamed || path.isUnder(scope) }
 }

@@ -20,11 +20,19 @@
         // Assignments bypass `_modify`, whose coroutine frame is allocated on the heap.
         set {
             if ticket != inlineTicket, isEmpty { inlineTicket = ticket }
-            if ticket == inlineTicket { inline = newValue } else { others[ticket] = newValue }
+            if ticket == inlineTicket {
+                inline = newValue
+            } else {
+                others[ticket] = newValue
+            }
         }
         _modify {
             if ticket != inlineTicket, isEmpty { inlineTicket = ticket }
-            if ticket == inlineTicket { yield &inline } else { yield &others[ticket] }
+            if ticket == inlineTicket {
+                yield &inline
+            } else {
+                yield &others[ticket]
+            }
         }
     }
 

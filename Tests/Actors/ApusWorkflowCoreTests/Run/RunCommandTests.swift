@@ -18,10 +18,10 @@ struct RunCommandTests {
     private static func completePayStep(_ run: inout RunCore) throws {
         let (node, _) = try run.history.visit(.name("pay"), kind: .step, in: .root)
         _ = run.recordOperation(
-            .step(.completed(value: []), attempts: 1, failures: [], startedAt: 1), at: node, now)
+            .step(.completed(value: []), attempts: 1, log: AttemptLog(), startedAt: 1), at: node, now)
         let (undo, _) = try run.history.visit(.iteration(0), kind: .rollback, in: node)
         _ = run.recordOperation(
-            .rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0), at: undo, now)
+            .rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0), at: undo, now)
     }
 
     static let rows = [

@@ -141,7 +141,7 @@ struct RunCoreTests {
             entries = [
                 HistoryEntry(
                     sequence: 1, path: HistoryPath([.name("pay")]), recordedAt: 1,
-                    operation: .step(recorded, attempts: row.attempts, failures: [], startedAt: 1))
+                    operation: .step(recorded, attempts: row.attempts, log: AttemptLog(), startedAt: 1))
             ]
         }
         var run = Self.run(entries, wake: row.hasCrashed ? .interrupted : .atOnce)
@@ -153,6 +153,7 @@ struct RunCoreTests {
         for (place, step) in row.events.enumerated().dropFirst() {
             now = now + .seconds(1)
             let outcome = Self.perform(step.event, on: ticket, of: &run, at: now)
+            run.assertInvariants()
             #expect(outcome == step.outcome, "event \(place + 1)")
         }
     }
@@ -207,6 +208,7 @@ struct RunCoreTests {
         case .started: return "started \(attempts)"
         case .retrying(_, let cutOff):
             return "retrying after \(attempts)" + (cutOff > 0 ? ", \(cutOff) cut off" : "")
+        case .leased: return "leased \(attempts)"
         case .completed: return "completed after \(attempts)"
         case .failed, .uncommitted: return "failed after \(attempts)"
         }
@@ -221,6 +223,7 @@ struct RunCoreTests {
             let now = Self.start + .seconds(execution)
             run = Self.run(run.history.entries, wake: .interrupted, record: run.record)
             let (ticket, move) = try Self.openStep(&run, at: now)
+            run.assertInvariants()
             if execution == lastExecution {
                 guard case .quarantine(let reason, _)? = move else {
                     Issue.record("no quarantine, but \(String(describing: move))")
@@ -332,6 +335,7 @@ struct RunCoreTests {
     func wakeTimeReflectsState(row: WakeRow) throws {
         var run = Self.run()
         try row.prepare(&run)
+        run.assertInvariants()
         let wake = run.wakeTime(after: row.storedWake, isLeaving: row.isLeaving) {
             ["late": Self.laterTime + 1, "full": 0][$0.first ?? ""]
         }
@@ -364,6 +368,16 @@ struct RunCoreTests {
         #expect(run.record.status == .running)
         #expect(run.record.detail == "step \"both/b/pay\", attempt 1")
         #expect(run.record.statusChangedAt == Self.start.rawValue)
+    }
+
+    @Test("The diagnosis names the step that threw, regardless of the error's message")
+    func diagnosisNamesThrowingStep() throws {
+        var run = Self.run()
+        let failure = FailureRecord(type: "Oops", message: "declined")
+        let ticket = try Self.openStep(&run).ticket
+        _ = run.end(ticket, .failed(failure, timedOut: false), at: Self.start)
+        run.end(.failed, failure, thrownBy: "pay", at: Self.start)
+        #expect(run.record.diagnosis.step == "pay")
     }
 
     @Test("A cancellation's rollback survives reloading and pausing")

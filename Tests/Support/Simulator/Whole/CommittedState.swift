@@ -250,7 +250,7 @@ struct CommittedState {
         switch state {
         case .completed, .failed, .uncommitted: fact.isDone = true
         case .retrying(let at, _): fact.retryAt = at
-        case .started: break
+        case .started, .leased: break
         }
         steps[key] = fact
     }

@@ -100,6 +100,7 @@ struct RandomNode {
     /// Steps the host until it is idle, and collects the responses.
     mutating func runUntilIdle() {
         while host.step() {}
+        host.assertInvariants()
         for number in pendingRequests.keys {
             guard let answer = replies.results.withLock({ $0[number] }) else { continue }
             pendingRequests[number] = nil

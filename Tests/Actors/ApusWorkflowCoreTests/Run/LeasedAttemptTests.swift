@@ -1,0 +1,69 @@
+import ApusBase
+import ApusWorkflowCore
+import Testing
+
+/// Follows a remote step through its states, and compares each entry with its released encoding.
+@Suite("The entries of leased attempts")
+struct LeasedAttemptTests {
+    enum Ending: CaseIterable { case success, failure, loss }
+
+    private static let failure: FailureRecord = FailureRecord(type: "T", message: "m")
+    /// A lease to the worker "w" at time 3.
+    private static let leaseBytes: [UInt8] = [3, 3, 18] + Array("leased to a worker".utf8) + [1, 119]
+    /// The failure of that attempt at time 5, followed by the checkpoint `7`.
+    private static let failureBytes: [UInt8] = [3, 5, 1, 84, 1, 109, 1, 1, 55]
+
+    private func open(in run: inout RunCore) throws -> RunCore.Ticket {
+        let (node, recorded) = try run.history.visit(.name("s"), kind: .step, in: .root)
+        return run.open(remote: node, in: .root, .default, recorded: recorded)
+    }
+
+    private func expectEntry(of run: borrowing RunCore, version: UInt8, endsWith parts: [UInt8]...) throws {
+        run.assertInvariants()
+        let entry = run.history.entries[0]
+        let tail = Array(parts.joined())
+        #expect(entry.encoded().first == version)
+        #expect(Array(entry.encoded().suffix(tail.count)) == tail)
+        #expect(try HistoryEntry.decode(entry.encoded()) == entry)
+    }
+
+    @Test("A lease, its checkpoint and its end have golden bytes", arguments: Ending.allCases, [false, true])
+    func leaseHasGoldenBytes(ending: Ending, hibernates: Bool) throws {
+        var run = RunCoreTests.run()
+        var ticket = try open(in: &run)
+        _ = run.lease(ticket, to: "w", at: Timestamp(rawValue: 3))
+        try expectEntry(of: run, version: 4, endsWith: [1, 3, 1], Self.leaseBytes, [1, 3, 1])
+        if hibernates {
+            run = RunCoreTests.run(run.history.entries)
+            ticket = try open(in: &run)
+        }
+        _ = run.checkpoint(ticket, [55], at: Timestamp(rawValue: 4))
+        try expectEntry(of: run, version: 13, endsWith: [1, 3, 1], Self.leaseBytes, [1, 1, 55], [1, 4, 1])
+        let end = Timestamp(rawValue: 5)
+        switch ending {
+        case .success:
+            run.endLease(ticket, isSuccess: true)
+            _ = run.end(ticket, .completed(value: [56]), at: end)
+            try expectEntry(of: run, version: 1, endsWith: [1, 3, 0], [0, 1, 56])
+        case .failure:
+            run.endLease(ticket, isSuccess: false)
+            _ = run.fail(ticket, Self.failure, after: .microseconds(2), chance: { 0 }, at: end)
+            try expectEntry(of: run, version: 13, endsWith: [1, 3, 1], Self.failureBytes, [1, 7, 0])
+        case .loss:
+            _ = run.loseLease(ticket, Self.failure, at: end)
+            try expectEntry(of: run, version: 13, endsWith: [1, 3, 1], Self.failureBytes, [1, 5, 1])
+        }
+    }
+
+    @Test("A lease replaces the oldest failure of a full entry")
+    func leaseFitsInFullEntry() throws {
+        var run = RunCoreTests.run()
+        let ticket = try open(in: &run)
+        let time = Timestamp(rawValue: 3)
+        for losses in UInt8(0)...25 {
+            _ = run.lease(ticket, to: "w", at: time)
+            try expectEntry(of: run, version: 4, endsWith: Self.leaseBytes, [1, 3, losses + 1])
+            _ = run.loseLease(ticket, Self.failure, at: time)
+        }
+    }
+}
