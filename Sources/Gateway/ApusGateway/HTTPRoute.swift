@@ -57,11 +57,16 @@ package enum HTTPRoute: Hashable, Sendable {
 
     package init(method: String, uri: String) throws(Rejection) {
         let parts = uri.split(atByte: UInt8(ascii: "?"), maxSplits: 1)
-        let (path, query): (String, Substring) = (parts[0], parts.count > 1 ? parts[1][...] : "")
+        var path: String = parts[0]
+        let query: Substring = parts.count > 1 ? parts[1][...] : ""
         guard path.utf8.first == UInt8(ascii: "/") else {
             throw Rejection(error: .badRequest("the path must begin with /"))
         }
-        let segments = Self.segments(of: path, method)
+        var segments = Self.segments(of: path, method)
+        if let unescaped = EscapedPath.unescape(segments) {
+            path = unescaped
+            segments = Self.segments(of: unescaped, method)
+        }
         switch (segments[0], segments.count) {
         case ("webhooks", 3):
             guard let kind = segments[1][...].percentDecoded, let name = segments[2][...].percentDecoded

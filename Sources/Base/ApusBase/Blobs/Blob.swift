@@ -20,7 +20,9 @@ public struct Blob: Codable, Hashable, Sendable {
     public var path: String {
         let kind = ActorKey.percentEncoded(kind)
         let id = ActorKey.percentEncoded(id)
-        return "/v2/actors/\(kind)/\(key.map(ActorKey.percentEncoded).joined(separator: ","))/blobs/\(id)"
+        let key = key.map(ActorKey.percentEncoded).joined(separator: ",")
+        let path = "/v2/actors/\(kind)/\(key)/blobs/\(id)"
+        return EscapedPath.escape(path) ?? path
     }
 
     package static let bytesMax: Int = 16 << 30

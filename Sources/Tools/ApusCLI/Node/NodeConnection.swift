@@ -104,6 +104,39 @@ package struct NodeConnection: NodeClient {
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
         within time: Duration = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
+        var failure = OperatorFailure.refused(ActorError(.routeNotFound, "no route matches this path"))
+        for form in PathForm.all(method: method.rawValue, path: path) {
+            guard try await passes(form.probes, within: time) else {
+                failure = .ended(
+                    """
+                    a proxy at \(location) would change the path \(path); upgrade the nodes, or specify a \
+                    node's own address with --node URL
+                    """)
+                continue
+            }
+            let reply = try await response(method, form.path, body, key: key, within: time)
+            if reply.isSuccess { return reply.body }
+            guard let rejection = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body))
+            else { throw .foreign(location, "\(path) returned status \(reply.status)") }
+            failure = .refused(rejection.error)
+            guard rejection.error.is(.routeNotFound) else { break }
+        }
+        throw failure
+    }
+
+    private func passes(
+        _ probes: [PathForm.Probe], within time: Duration
+    ) async throws(OperatorFailure) -> Bool {
+        for probe in probes {
+            let reply = try await response(.GET, probe.path, [], key: nil, within: time)
+            guard reply.status == probe.status else { return false }
+        }
+        return true
+    }
+
+    private func response(
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8], key: String?, within time: Duration
+    ) async throws(OperatorFailure) -> HTTPReply {
         let reply: HTTPReply
         let headers = key.map { [("Idempotency-Key", $0)] } ?? []
         do throws(HTTPFailure) {
@@ -114,14 +147,7 @@ package struct NodeConnection: NodeClient {
             throw .unreachable(location, error)
         }
         reachability.hasConnected.store(true, ordering: .relaxed)
-        if reply.isSuccess { return reply.body }
-        if let refusal = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body)) {
-            if refusal.error.is(.routeNotFound), let older = ActorAddress.legacyPath(of: path) {
-                return try await send(method, older, body, key: key, within: time)
-            }
-            throw .refused(refusal.error)
-        }
-        throw .foreign(location, "\(path) returned status \(reply.status)")
+        return reply
     }
 
     /// Decodes a JSON response.
