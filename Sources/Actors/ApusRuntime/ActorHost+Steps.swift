@@ -35,7 +35,7 @@ extension ActorHost {
         }.min()
     }
 
-    /// Checks the outbox of every partition. Call it between rounds.
+    /// Checks every run in memory, and the outbox of every partition. Call it between rounds.
     package func assertInvariants() {
         for shard in shards {
             for actor in shard.liveActors.values where actor.isAwake {
