@@ -7,7 +7,7 @@ extension PayloadCoding {
     package static func decodeInput<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8]
     ) throws(ActorError) -> Value {
-        do { return try decodeWithPaths(type, from: bytes) } catch let error as DecodingError {
+        do { return try decodeWithPaths(type, from: bytes, isInput: true) } catch let error as DecodingError {
             throw validationError(error, in: bytes)
         } catch { throw .validation("the value cannot be decoded", field: "") }
     }
@@ -65,12 +65,14 @@ extension PayloadCoding {
             let isWhole = found.map { $0.utf8.allSatisfy { 0x30...0x39 ~= $0 || $0 == 0x2D } } ?? false
             return isWhole ? rangeDescription(of: type) : "an integer"
         }
-        if type is any BinaryFloatingPoint.Type { return "a number" }
         let name = "\(type)"
+        if type is any BinaryFloatingPoint.Type || name == "Decimal" {
+            let isNumber = found.flatMap { Double($0) } != nil
+            return isNumber ? "a number that is neither too large nor too small for a \(name)" : "a number"
+        }
         return switch name {
         case "String": "a string"
         case "Bool": "true or false"
-        case "Decimal": "a number"
         case _ where name.hasPrefix("Array"): "an array"
         case _ where name.hasPrefix("Dictionary"): "an object"
         default: "a \(name)"

@@ -18,6 +18,11 @@ package enum PayloadCoding {
         decoder.dateDecodingStrategy = .custom(DateCoding.read)
         return decoder
     }()
+    private static let inputDecoder: JSONDecoder = {
+        let decoder = JSONDecoder()
+        decoder.dateDecodingStrategy = .custom(DateCoding.readInput)
+        return decoder
+    }()
 
     /// Encodes a value as JSON.
     /// - Throws: An `EncodingError` for a value that JSON cannot represent, such as NaN, or
@@ -103,7 +108,10 @@ package enum PayloadCoding {
         return bytes
     }
 
-    package static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
+    /// Decodes a value. `isInput` adds the checks that apply to new input, but not to stored values.
+    package static func decode<Value: Decodable>(
+        _ type: Value.Type, from bytes: [UInt8], isInput: Bool = false
+    ) throws -> Value {
         // The bit cast is safe because the type is checked first. `as?` would slow down every replayed step.
         if type == Int.self, let number = parseInt(bytes) { return unsafeBitCast(number, to: type) }
         if type == NoInput.self, let value = NoInput() as? Value { return value }
@@ -119,7 +127,7 @@ package enum PayloadCoding {
         {
             return value
         }
-        return try decode(type, from: bytes, using: decoder)
+        return try decode(type, from: bytes, using: isInput ? inputDecoder : decoder)
     }
 
     /// Decodes with another decoder's settings, for JSON that Apus did not write.
@@ -149,16 +157,25 @@ package enum PayloadCoding {
     }
 
     /// Decodes a value, and adds the coding path to the error for an out-of-range number.
-    static func decodeWithPaths<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        do { return try decode(type, from: bytes) } catch DecodingError.dataCorrupted(let context)
-            where context.codingPath.isEmpty
+    static func decodeWithPaths<Value: Decodable>(
+        _ type: Value.Type, from bytes: [UInt8], isInput: Bool = false
+    ) throws -> Value {
+        do {
+            return try decode(type, from: bytes, isInput: isInput)
+        } catch DecodingError.dataCorrupted(let context)
+            where DateCoding.isAboutMarkedDate(context, in: bytes)
         {
+            return try decode(type, from: bytes)
+        } catch DecodingError.dataCorrupted(let context) where context.codingPath.isEmpty {
+            // The overlay would read a top-level date without the date strategy.
+            if type == Date.self { throw DecodingError.dataCorrupted(context) }
+            let decoder = isInput ? inputDecoder : Self.decoder
             do {
                 return try decoder.decode(DefaultsOverlay<Value>.self, from: Data(bytes)).value
             } catch DecodingError.typeMismatch(let wanted, let place)
                 where wanted is any FixedWidthInteger.Type
-                || wanted is any BinaryFloatingPoint.Type
-                    && !place.codingPath.isEmpty
+                || wanted is any BinaryFloatingPoint.Type && !place.codingPath.isEmpty
+                || wanted == Decimal.self && isInput
             {
                 throw DecodingError.typeMismatch(wanted, place)
             } catch {

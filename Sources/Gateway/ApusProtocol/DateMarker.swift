@@ -9,13 +9,23 @@ package enum DateMarker {
     /// The suffix that marks a number as a date.
     static let mark = Array("E+000".utf8)
 
-    /// Encodes a date as a JSON number with the marker. Returns `nil` if the number already has an exponent
-    /// (such as 1e20) or is not finite.
+    /// Encodes a date as a JSON number with the marker. Returns `nil` if the number is so large that it needs
+    /// an exponent (such as 1e20), or is not finite.
     package static func json(secondsSince2001 seconds: Double) -> String? {
-        let text = "\(seconds)"
+        let text = abs(seconds) < 1 ? withoutNegativeExponent(seconds) : "\(seconds)"
         let digits = text.hasSuffix(".0") ? text.dropLast(2) : text[...]
         return digits.utf8.allSatisfy { 0x30...0x39 ~= $0 || $0 == 0x2D || $0 == 0x2E }
             ? digits + "E+000" : nil
+    }
+
+    /// Writes 1.5e-06 as 0.0000015, because a number cannot have both an exponent and the marker.
+    private static func withoutNegativeExponent(_ number: Double) -> String {
+        let parts = "\(number)".split(separator: "e")
+        guard parts.count == 2, let exponent = Int(parts[1]), exponent < 0 else { return "\(number)" }
+        let sign = number < 0 ? "-" : ""
+        let zeros = String(repeating: "0", count: -exponent - 1)
+        let digits: String = parts[0].filter(\.isNumber)
+        return "\(sign)0.\(zeros)\(digits)"
     }
 
     /// Returns the byte count to compare with the size limit `limit`. For compatibility, date markers do not
@@ -76,7 +86,25 @@ package enum DateMarker {
     private static func date(_ place: Range<Int>, _ json: borrowing Span<UInt8>) -> String? {
         let digits = json.extracting(place).withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) }
         guard let seconds = Double(digits), abs(seconds) < 1e12 else { return nil }
-        let millis = Int((seconds * 1_000).rounded()) + 978_307_200_000
-        return DateText.text(millis: millis).map { "\"\($0)\"" }
+        let micros = microsWithinSecond(of: seconds)
+        let unixSeconds = Int(seconds.rounded(.down)) + 978_307_200
+        let millis = unixSeconds * 1_000 + micros / 1_000
+        guard let text = DateText.text(millis: millis, alwaysWithMillis: micros > 0) else { return nil }
+        guard !micros.isMultiple(of: 1_000) else { return "\"\(text)\"" }
+        let lastDigits = String(1_000_000 + micros).suffix(3)
+        return "\"\(text.dropLast())\(lastDigits)Z\""
+    }
+
+    /// Rounds the fraction to microseconds, but never into the next second, which may be in another year.
+    ///
+    /// Centuries away from 2001, several microseconds share one `Double`. The result is then the one that a
+    /// client most likely sent: a whole millisecond, or the last microsecond.
+    private static func microsWithinSecond(of seconds: Double) -> Int {
+        let whole = seconds.rounded(.down)
+        let fraction = seconds - whole
+        let millis = (fraction * 1_000).rounded()
+        if whole + millis / 1_000 == seconds { return Int(millis) * 1_000 }
+        if seconds.nextUp == whole + 1 { return 999_999 }
+        return min(Int((fraction * 1_000_000).rounded()), 999_999)
     }
 }

@@ -25,6 +25,10 @@ package enum UserJSON {
 
     /// Describes a JSON error, with a hint for common mistakes.
     package static func explain(_ error: JSONError, in bytes: [UInt8]) -> String {
+        if error.reason == .duplicateMember, bytes.indices.contains(error.offset) {
+            let name = bytes[error.offset...].prefix(80).prefix { $0 != UInt8(ascii: "\"") }
+            return "\(error): \"\(String(decoding: name, as: UTF8.self))\""
+        }
         guard error.reason == .syntax, bytes.indices.contains(error.offset) else { return "\(error)" }
         let hint: String? =
             switch bytes[error.offset] {

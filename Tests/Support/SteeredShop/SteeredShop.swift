@@ -10,6 +10,8 @@ struct SteeredShop {
             try await ApusNode.run(Library())
         } else if release == "studio" {
             try await ApusNode.run(Studio())
+        } else if release == "values" {
+            try await ApusNode.run(ValueKinds())
         } else {
             try await ApusNode.run(Shop())
         }

@@ -74,6 +74,7 @@ package final class TypeProbe {
 
     func inferShape<Value: Decodable>(of type: Value.Type) -> ProbeResult<Value> {
         let id = ObjectIdentifier(type)
+        if recordsNames, let scalar = Self.namedScalar(type) { return scalar }
         if let builtIn = Self.builtInTypes[id] {
             let shape: TypeShape = hasDefaults == nil ? builtIn.shape : .formatted("\(type)")
             return ProbeResult(shape: shape, value: builtIn.value as? Value)
@@ -115,6 +116,20 @@ package final class TypeProbe {
         if let number = referenceNumbers[id] { definitions[number] = result.shape }
         if references == referenceCount, incompleteTypes == earlier { completeResults[id] = result }
         return result
+    }
+
+    /// Describes the scalars for which clients need more than the JSON type: timestamps, and numbers other
+    /// than `Int` and `Double`.
+    private static func namedScalar<Value>(_ type: Value.Type) -> ProbeResult<Value>? {
+        if type == Timestamp.self {
+            return ProbeResult(shape: .formatted("date-time"), value: Timestamp(rawValue: 0) as? Value)
+        }
+        guard type != Int.self, type != Double.self, let builtIn = builtInTypes[ObjectIdentifier(type)],
+            builtIn.shape == .integer || builtIn.shape == .number
+        else { return nil }
+        // The module and the runtime name of `Decimal` differ between platforms.
+        let name = type == Decimal.self ? "Foundation.Decimal" : String(reflecting: type)
+        return ProbeResult(shape: .named(builtIn.shape, name), value: builtIn.value as? Value)
     }
 
     private func derive<Value: Decodable>(_ type: Value.Type, _ hints: TypeHints?) -> ProbeResult<Value> {

@@ -61,7 +61,9 @@ package enum SQLDate {
             }
         }
         guard let offset = utcOffset(rest) else { return nil }
-        return Date(timeIntervalSinceReferenceDate: Double(seconds - offset) + fraction)
+        // The sum can round up. Keep it within its second, so that the end of a day stays in that day.
+        let whole = Double(seconds - offset)
+        return Date(timeIntervalSinceReferenceDate: min(whole + fraction, (whole + 1).nextDown))
     }
 
     /// Parses the same texts as `date(from:)`, and returns milliseconds since 1970.

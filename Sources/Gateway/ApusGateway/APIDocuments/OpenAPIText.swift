@@ -36,7 +36,7 @@ package struct OpenAPIText {
         return encode(document, .prettyPrinted)
     }
 
-    /// The JSON Schema of one type, without references.
+    /// The JSON Schema of one type, without references and without the formats that only OpenAPI defines.
     package static func write(schemaOf shape: TypeShape) -> [UInt8] {
         encode(shape.render(named: "") { node, _ in schema(node) }, [])
     }
@@ -103,9 +103,19 @@ package struct OpenAPIText {
     /// Returns the schema, in which each named type is a reference to a component.
     private mutating func schema(_ shape: TypeShape, _ name: String) -> JSONValue {
         shape.render(named: name) { node, name in
-            let schema: JSONValue = Self.schema(node)
+            let schema: JSONValue = Self.schemaWithFormats(node)
             let component: String? = name.map { schemas.identifier($0, for: schema, isType: true) }
             return component.map { ["$ref": .string("#/components/schemas/" + $0)] } ?? schema
+        }
+    }
+
+    /// Adds OpenAPI's formats, without which many generators choose 32-bit numbers and treat bytes as text.
+    private static func schemaWithFormats(_ node: TypeNode<JSONValue>) -> JSONValue {
+        switch node {
+        case .scalar("integer", let format): ["type": "integer", "format": .string(format ?? "int64")]
+        case .scalar("number", let format): ["type": "number", "format": .string(format ?? "double")]
+        case .scalar(_, "base64"): ["type": "string", "format": "byte", "contentEncoding": "base64"]
+        default: schema(node)
         }
     }
 
@@ -113,12 +123,18 @@ package struct OpenAPIText {
         switch node {
         case .unknown: return [:]
         case .schema(let schema): return .encoded(schema)
-        case .scalar(let type, nil), .scalar(let type, "base64"): return ["type": .string(type)]
-        case .scalar(let type, let format?): return ["type": .string(type), "format": .string(format)]
+        case .scalar(_, "base64"): return ["type": "string", "description": "Base64"]
+        case .scalar("string", let format?): return ["type": "string", "format": .string(format)]
+        case .scalar(let type, _): return ["type": .string(type)]
         case .strings(let texts): return ["enum": .array(texts.map(JSONValue.string))]
         case .numbers(let constants): return ["type": "number", "enum": .array(constants.map(\.value))]
         case .union(let schemas): return ["anyOf": .array(schemas)]
         case .array(let element): return ["type": "array", "items": element]
+        case .pairs(let key, let value):
+            return [
+                "type": "array", "items": ["anyOf": [key, value]],
+                "description": "Alternating keys and values",
+            ]
         case .map(let value): return ["type": "object", "additionalProperties": value]
         case .object(let fields, let isWhole):
             // Additional properties are allowed by default, but an explicit value helps form generators.

@@ -10,12 +10,22 @@ enum TypeNode<Rendered> {
     case numbers([TypeShape.Constant])
     case union([Rendered])
     case array(Rendered)
+    /// An array of alternating keys and values.
+    case pairs(key: Rendered, value: Rendered)
     case map(Rendered)
     case object([(name: String, type: Rendered, isOptional: Bool)], isWhole: Bool)
     case schema([UInt8])
 }
 
 extension TypeShape {
+    /// The formats of Swift's number types. A number without a format is an `Int` or a `Double`.
+    private static let numberFormats: [String: String] = [
+        "Swift.Int8": "int8", "Swift.Int16": "int16", "Swift.Int32": "int32", "Swift.Int64": "int64",
+        "Swift.UInt8": "uint8", "Swift.UInt16": "uint16", "Swift.UInt32": "uint32", "Swift.UInt64": "uint64",
+        "Swift.UInt": "uint64", "Swift.Int128": "int128", "Swift.UInt128": "uint128", "Swift.Float": "float",
+        "Foundation.Decimal": "decimal",
+    ]
+
     /// Renders the shape from its leaves to its root. All generators share this traversal.
     ///
     /// `write` receives a name for each object, dictionary and enum. It is the name of the Swift type if that
@@ -32,6 +42,8 @@ extension TypeShape {
         }
         return switch self {
         case .unknown, .reference, .optional(.unknown), .optional(.reference): write(.unknown, nil)
+        case .named(.integer, let type): write(.scalar("integer", format: Self.numberFormats[type]), nil)
+        case .named(.number, let type): write(.scalar("number", format: Self.numberFormats[type]), nil)
         case .named(let shape, let type): shape.render(named: Self.withoutModules(type), with: write)
         case .described(.string, "Base64"): write(.scalar("string", format: "base64"), nil)
         case .described(let shape, _): nested(shape)
@@ -44,7 +56,7 @@ extension TypeShape {
         case .array(let element): write(.array(nested(element, "item")), nil)
         case .map(let value): write(.map(nested(value, "value")), name)
         case .pairs(let key, let value):
-            write(.array(write(.union([nested(key, "key"), nested(value, "value")]), nil)), nil)
+            write(.pairs(key: nested(key, "key"), value: nested(value, "value")), nil)
         case .object(let fields, let isWhole): object(fields, isWhole: isWhole, named: name)
         case .cases(let all): write(.union(all.map { object([$0], named: "\(name) \($0.name) case") }), name)
         }

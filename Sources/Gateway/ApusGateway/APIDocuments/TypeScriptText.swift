@@ -5,7 +5,10 @@ package enum TypeScriptText {
     package static func render(_ kinds: [DeclaredKind]) -> String {
         """
         /** A program's actors: `createClient<Actors>(url)` checks names, inputs and outputs by it. */
-        export type Actors = {
+        export type Actors = ActorsWith<number>
+
+        /** Use `ActorsWith<number | bigint>` if a Swift `Int` of the program can reach 2^53. */
+        export type ActorsWith<_Int> = {
         \(kinds.map(render).joined(separator: "\n"))
         }
         """
@@ -47,26 +50,43 @@ package enum TypeScriptText {
 
     /// Renders a type that starts on a line indented by `indent` spaces.
     private static func render(_ shape: TypeShape, _ indent: Int) -> String {
-        shape.render(named: "") { node, _ in render(node) }
+        shape.render(named: "") { node, name in render(node, named: name) }
             .replacing("\n", with: "\n" + String(repeating: " ", count: indent))
     }
 
-    private static func render(_ node: TypeNode<String>) -> String {
+    private static func render(_ node: TypeNode<String>, named name: String?) -> String {
         switch node {
         case .unknown, .schema: return "unknown"
-        case .scalar(let type, _): return type == "integer" ? "number" : type
+        case .scalar(let type, let format): return scalar(type, format: format)
         case .strings(let texts):
             return texts.isEmpty ? "never" : texts.map(\.sourceLiteral).joined(separator: " | ")
         case .numbers(let constants): return constants.map(\.text).joined(separator: " | ")
         case .union(let types): return types.joined(separator: " | ")
         case .array(let element): return "Array<\(element)>"
+        case .pairs(let key, let value): return "Array<\(key) | \(value)>"
         case .map(let value): return "Record<string, \(value)>"
-        case .object(let fields, let isWhole):
+        case .object(var fields, let isWhole):
+            // A blob's size is always a safe integer, and the type must match the client's `BlobReference`.
+            let isBlob = name == "Blob" && fields.map(\.name).starts(with: ["id", "kind"])
+            if isBlob, let size = fields.firstIndex(where: { $0.name == "size" }) {
+                fields[size].type = "number"
+            }
             let lines: [String] =
                 fields.map { "\(quotedIfNeeded($0.name))\($0.isOptional ? "?" : ""): \($0.type)" }
                 + (isWhole ? [] : ["[more: string]: unknown"])
             guard !lines.isEmpty else { return "Record<string, never>" }
             return "{\n\(lines.joined(separator: "\n"))".replacing("\n", with: "\n  ") + "\n}"
+        }
+    }
+
+    private static func scalar(_ type: String, format: String?) -> String {
+        switch format {
+        case "int64", "uint64", "int128", "uint128": "number | bigint"
+        // The last alternative is the client's `Decimal`. Spelling it out keeps the file free of imports.
+        case "decimal": "number | bigint | (Number & { readonly digits: string })"
+        // The underscore prevents an error about an unused parameter in a program without an `Int`.
+        case nil where type == "integer": "_Int"
+        default: type == "integer" ? "number" : type
         }
     }
 

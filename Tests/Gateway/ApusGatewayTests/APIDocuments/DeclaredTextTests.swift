@@ -1,10 +1,20 @@
 import ApusBase
 import ApusGateway
+import Foundation
 import Testing
 
 private struct Line: Codable {
     var sku: String
     var price: Double?
+}
+
+private struct Payment: Codable {
+    var amount: Decimal
+    var serial: UInt64
+    var count: Int
+    var level: Int8
+    var receipt: Data
+    var payers: [UUID: String]
 }
 
 @Suite("Generated client declarations")
@@ -23,7 +33,10 @@ struct DeclaredTextTests {
         #expect(
             TypeScriptText.render(shop) == #"""
                 /** A program's actors: `createClient<Actors>(url)` checks names, inputs and outputs by it. */
-                export type Actors = {
+                export type Actors = ActorsWith<number>
+
+                /** Use `ActorsWith<number | bigint>` if a Swift `Int` of the program can reach 2^53. */
+                export type ActorsWith<_Int> = {
                   order: {
                     state: {
                       sku: string
@@ -31,7 +44,7 @@ struct DeclaredTextTests {
                     }
                     actions: {
                       "pay \"now\"": (input: "a\u2028\n") => void
-                      get: () => number | null
+                      get: () => _Int | null
                     }
                     queues: {
                       "a/b": (body: unknown) => Record<string, string>
@@ -60,6 +73,30 @@ struct DeclaredTextTests {
                 request_a_b = typed.Request[typing.Any, dict[str, str]]("a/b")
             """#
         #expect(PythonText.render(shop).hasSuffix("\n\n" + expected))
+    }
+
+    @Test("Each document distinguishes decimals, wide integers, bytes and alternating keys and values")
+    func scalarsKeepTheirFormats() throws {
+        let state = TypeProbe(recordsNames: true).shape(of: Payment.self)
+        let kinds = [
+            DeclaredKind(name: "till", state: state, input: nil, actions: [], queues: [], events: [])
+        ]
+
+        let python = PythonText.render(kinds)
+        #expect(python.contains(#""amount": decimal.Decimal,"#))
+        #expect(python.contains(#""serial": int,"#))
+        #expect(python.contains(#"[list[uuid.UUID | str], "alternating", uuid.UUID, str]"#))
+
+        let typeScript = TypeScriptText.render(kinds)
+        #expect(typeScript.contains("serial: number | bigint\n"))
+        #expect(typeScript.contains("level: number\n"))
+
+        let schemas = try JSONValue(OpenAPIText.write(kinds))["components"]?["schemas"]
+        let properties = try #require(schemas?["Payment"]?["properties"])
+        let formats = ["amount", "serial", "count", "receipt"].compactMap {
+            properties[$0]?["format"]?.string
+        }
+        #expect(formats == ["decimal", "uint64", "int64", "byte"])
     }
 
     @Test("A Swift type whose name is a keyword of Python gets another name")

@@ -43,8 +43,17 @@ struct Actions: Feature {
                 "an MCP tool runs unless its actor is parked", "\(response)")
             if !actor.isParked { expectedValues.append(id) }
         case .appendAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
-        case .pad: _ = try await actor.call(Self.self, operation)
+        case .pad:
+            if try await actor.call(Self.self, operation) { try await checkDates(actor) }
         }
+    }
+
+    private func checkDates(_ actor: TestActor) async throws {
+        let date = "2026-12-31T23:59:59.999999Z"
+        let echo = try await actor.post("actions/echoDate", "\"\(date)\"")
+        try verify(echo.body["output"]?.string == date, "a date returns unchanged", "\(echo)")
+        let unixTime = try await actor.post("actions/echoDate", "1798761600000")
+        try verify(unixTime.errorCode == "validation_error", "a Unix time is not a date", "\(unixTime)")
     }
 
     func check(_ actor: TestActor) async throws {

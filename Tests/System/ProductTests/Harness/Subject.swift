@@ -39,6 +39,7 @@ struct Subject: DurableActor {
             try await context.turn { try call.runTurn(&$0) }
             for value in try await context.state.lists[call.feature] ?? [] { try await stream.yield(value) }
         }
+        let echoDate = QueryWithInput<Date, Date> { _, date in date }
         let countAbove = QueryWithInput<Int, Int> { view, limit in
             view.state.lists[StreamedReplies.name, default: []].count { $0 > limit }
         }
