@@ -18,15 +18,27 @@ extension ProcessTests {
         private static let linuxReleases = [
             (commit: "c61d97e8", program: "ThirdReleasedProgram"),
             (commit: "63f6237f", program: "FourthReleasedProgram"),
+            (commit: "ba50a294", program: "FifthReleasedProgram"),
         ]
         #else
         private static let linuxReleases: [(commit: String, program: String)] = []
         #endif
 
-        /// The environment of each deploy that fills the data. The fourth program has two earlier deploys,
-        /// whose data its default deploy migrates.
+        /// The environment of each deploy that fills the data, as the program's header describes.
         private static func fillingDeploys(of program: String) -> [[String: String]] {
-            program == "FourthReleasedProgram" ? [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]] : [[:]]
+            switch program {
+            case "FourthReleasedProgram": [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]]
+            case "FifthReleasedProgram":
+                [["BASELINE_DEPLOY": "1", "APUS_SHARDS": "1"], ["APUS_SHARDS": "1"]]
+            default: [[:]]
+            }
+        }
+
+        /// Extracts an archive of `Tests/Released`.
+        static func unpack(_ name: String, into directory: String) async throws {
+            let archive = URL(filePath: #filePath).appending(path: "../../../Released/\(name)").standardized
+            let tar = try ChildProcess("/bin/tar", ["-xzf", archive.path, "-C", directory])
+            try #require(try await tar.waitForExit() == .exited(0), "\(tar.output.text)")
         }
 
         private static func run(
@@ -41,11 +53,7 @@ extension ProcessTests {
         @Test("Data stored by a released program is fully readable", arguments: releases)
         func releasedDataIsReadable(commit: String, program: String) async throws {
             try await ProcessFixture.with(program: program) { fixture in
-                let archive = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-                    .deletingLastPathComponent().deletingLastPathComponent()
-                    .appendingPathComponent("Released/\(commit)/data.tar.gz")
-                let tar = try ChildProcess("/bin/tar", ["-xzf", archive.path, "-C", fixture.directory])
-                try #require(try await tar.waitForExit() == .exited(0), "\(tar.output.text)")
+                try await Self.unpack("\(commit)/data.tar.gz", into: fixture.directory)
                 try await fixture.startNode(data: fixture.directory + "/base-data")
                 let url = "http://127.0.0.1:\(try await fixture.port())"
                 let output = try await Self.run(program, ["check", url])
