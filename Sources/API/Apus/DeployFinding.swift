@@ -22,7 +22,8 @@ package struct DeployFinding: Hashable, Sendable {
     /// The finding to report if the code is an earlier release, which the operator must not change.
     package var inRollback: DeployFinding {
         var finding: DeployFinding = self
-        (finding.reason, finding.severity) = (rollbackReason, rollbackSeverity)
+        finding.reason = rollbackReason
+        finding.severity = rollbackSeverity
         return finding
     }
 
@@ -63,44 +64,80 @@ package struct DeployFinding: Hashable, Sendable {
         isResult: Bool = false
     ) -> [DeployFinding] {
         let json = state?.withCurrentNames(stored) ?? stored
-        do { return try compare(json, with: type, subject, state, isResult) } catch {
+        do {
+            return try compare(json, with: type, subject: subject, state: state, isResult: isResult)
+        } catch {
             return [Self("\(subject) cannot be decoded as \(type): \(PayloadCoding.explain(error))")]
         }
     }
 
+    /// Decodes `json` as `type`, and reports each way in which the decoded value differs from the stored one.
     private static func compare<Value: Codable>(
-        _ json: [UInt8], with type: Value.Type, _ subject: String, _ state: StateCoding?, _ isResult: Bool
+        _ json: [UInt8], with type: Value.Type, subject: String, state: StateCoding?, isResult: Bool
     ) throws -> [DeployFinding] {
         let value = try PayloadCoding.decodeWithPaths(type, from: json)
-        let isExact: Bool = (try? PayloadCoding.encode(value)) == json
-        if isExact && !isResult || value is NoInput || value is NoOutput { return [] }
+        if value is NoInput || value is NoOutput { return [] }
+        let roundTrips = (try? PayloadCoding.encode(value)) == json
+        if roundTrips, !isResult { return [] }
+
         let trace = try PayloadCoding.trace(type, in: json)
-        // A nil is not stored, so a rollback cannot tell it from a property that the later release removed.
-        let absent = isResult ? trace.all.flatMap { $0.missingNames.subtracting($0.children.keys) } : []
-        var found = Set(absent).sorted().map { name in
+        var found = isResult ? absentOptionals(trace, subject: subject) : []
+        if roundTrips { return found }
+        found += try unreadProperties(in: json, decodedAs: value, trace, subject: subject, state: state)
+        found += changedValues(in: json, trace, subject: subject)
+        found += defaultedProperties(trace, subject: subject)
+        return found
+    }
+
+    /// Reports the optional properties without a stored value. A nil is not stored, so a rollback cannot tell
+    /// it from a property that the later release removed.
+    private static func absentOptionals(_ trace: DecodingTrace, subject: String) -> [DeployFinding] {
+        let names = trace.all.flatMap { $0.missingNames.subtracting($0.children.keys) }
+        return Set(names).sorted().map { name in
             let reason = "\(subject) lacks \"\(name)\", which is nil or was removed by the later release"
             return Self(reason, .compatible(), inRollback: .undecided(name))
         }
-        if isExact { return found }
+    }
+
+    /// Reports the stored properties that the code neither reads nor declares as removed.
+    private static func unreadProperties<Value: Codable>(
+        in json: [UInt8], decodedAs value: Value, _ trace: DecodingTrace, subject: String, state: StateCoding?
+    ) throws -> [DeployFinding] {
         var unread = try UnreadValues(in: json, trace, removed: state?.removals ?? [])
         // Ignore the members that the type encodes without decoding them.
-        let plain = try? PayloadCoding.encode(trace.value as? Value ?? value)
-        let lost = plain.flatMap { try? unread.reattach(to: $0, of: type, isTurn: false) } ?? []
-        let unidentified = Set(lost + (unread.tree?.unidentifiedPaths ?? []).map(\.dotted))
-        found += unidentified.union(unread.paths).sorted().map { path in
-            let finding = Self(unread: path, in: subject, missing: Set(trace.all.flatMap(\.missingNames)))
-            return state == nil ? finding : finding.inState(type, path, isKept: !unidentified.contains(path))
+        var setAsidePaths: [String] = []
+        if let plain = try? PayloadCoding.encode(trace.value as? Value ?? value) {
+            setAsidePaths = (try? unread.reattach(to: plain, of: Value.self, isTurn: false)) ?? []
         }
-        for path in Set(trace.changedPaths(in: json).map { $0.isEmpty ? "value" : $0.dotted }).sorted() {
+        let unidentifiedPaths = unread.tree?.unidentifiedPaths.map(\.dotted) ?? []
+        let pathsAtRisk = Set(setAsidePaths + unidentifiedPaths)
+        let missingNames = Set(trace.all.flatMap(\.missingNames))
+        return pathsAtRisk.union(unread.paths).sorted().map { path in
+            let finding = Self(unread: path, in: subject, missing: missingNames)
+            guard state != nil else { return finding }
+            return finding.inState(Value.self, path, isKept: !pathsAtRisk.contains(path))
+        }
+    }
+
+    /// Reports the values that differ after they are decoded and encoded again.
+    private static func changedValues(
+        in json: [UInt8], _ trace: DecodingTrace, subject: String
+    ) -> [DeployFinding] {
+        let paths = trace.changedPaths(in: json).map { $0.isEmpty ? "value" : $0.dotted }
+        return Set(paths).sorted().map { path in
             let reason = "the code may read \"\(path)\" in \(subject) as another value than was stored"
-            found.append(Self(reason, .undecided(path)))
+            return Self(reason, .undecided(path))
         }
-        // A missing property is new, except in a rollback, where the later release may have erased it.
-        for name in Set(trace.all.flatMap { $0.missingNames.intersection($0.children.keys) }).sorted() {
+    }
+
+    /// Reports the missing properties that take their default value. Such a property is new, except in a
+    /// rollback, where the later release may have erased it.
+    private static func defaultedProperties(_ trace: DecodingTrace, subject: String) -> [DeployFinding] {
+        let names = trace.all.flatMap { $0.missingNames.intersection($0.children.keys) }
+        return Set(names).sorted().map { name in
             let reason = "\(subject) lacks \"\(name)\", so the code reads its default"
-            found.append(Self(reason, .warning, inRollback: .undecided(name)))
+            return Self(reason, .warning, inRollback: .undecided(name))
         }
-        return found
     }
 
     /// Judges a stored property that the code does not read. If the code also requests `missing` members, the

@@ -38,19 +38,36 @@ final class DecodingTrace {
     /// number or the fallback for an unknown enum case.
     /// - Parameter encoded: The value in the new encoding of its enclosing object, if there is one.
     func changedPaths(in stored: [UInt8], encoded: [UInt8]? = nil, at path: [String] = []) -> [[String]] {
-        guard let new = encoded ?? (value as? any Encodable).flatMap({ try? PayloadCoding.encode($0) }),
-            new != stored, stored != Payload.null.bytes
-        else { return [] }
-        guard let old = JSONContainer(stored), let now = JSONContainer(new),
-            old.names == nil ? now.names == nil && now.values.count == old.values.count : now.names != nil
-        else { return PayloadCoding.isSameScalar(stored, new) ? [] : [path] }
-        return old.values.enumerated().flatMap { index, value -> [[String]] in
-            guard let name = old.names?[index] else {
-                return children["\(index)"]?.changedPaths(in: value, at: path + ["*"]) ?? []
-            }
-            guard children[name] != nil || now[name] != nil else { return [] }
-            return (children[name] ?? DecodingTrace()).changedPaths(
-                in: value, encoded: now[name] ?? Payload.null.bytes, at: path + [form == .plain ? name : "*"])
+        guard let new = encoded ?? encodedValue, new != stored, stored != Payload.null.bytes else {
+            return []
         }
+        guard let before = JSONContainer(stored), let after = JSONContainer(new),
+            Self.canCompareByParts(before, after)
+        else { return PayloadCoding.isSameScalar(stored, new) ? [] : [path] }
+        guard let names = before.names else {
+            // The elements of a set may have a new order, so each element is encoded separately.
+            return before.values.enumerated().flatMap { index, element -> [[String]] in
+                children["\(index)"]?.changedPaths(in: element, at: path + ["*"]) ?? []
+            }
+        }
+        return zip(names, before.values).flatMap { name, member -> [[String]] in
+            // A member that is neither decoded nor encoded is unread, not changed.
+            guard children[name] != nil || after[name] != nil else { return [] }
+            let child = children[name] ?? DecodingTrace()
+            let memberPath = path + [form == .plain ? name : "*"]
+            return child.changedPaths(in: member, encoded: after[name] ?? Payload.null.bytes, at: memberPath)
+        }
+    }
+
+    /// The JSON of the decoded value, or nil if it cannot be encoded.
+    private var encodedValue: [UInt8]? {
+        guard let value = value as? any Encodable else { return nil }
+        return try? PayloadCoding.encode(value)
+    }
+
+    /// Whether both values are objects, or arrays of the same length.
+    private static func canCompareByParts(_ before: JSONContainer, _ after: JSONContainer) -> Bool {
+        guard before.isArray else { return !after.isArray }
+        return after.isArray && after.values.count == before.values.count
     }
 }

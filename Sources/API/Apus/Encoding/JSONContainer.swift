@@ -6,6 +6,8 @@ struct JSONContainer {
     private(set) var names: [String]?
     var values: [[UInt8]]
 
+    var isArray: Bool { names == nil }
+
     /// Creates an empty object.
     init() {
         names = []

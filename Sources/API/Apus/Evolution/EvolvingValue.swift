@@ -8,6 +8,7 @@ struct EvolvingValue<Value: Codable> {
 
     /// Decodes a stored value and collects its unread members, which `encode` then adds to each new value.
     mutating func load(_ stored: [UInt8]) throws -> Value {
+        // Only objects can have unread members.
         guard stored.contains(UInt8(ascii: "{")) else { return try decode(stored) }
         if !coding.renames.isEmpty { try coding.validate(kind: "\(Value.self)") }
         let loaded = try coding.read(Value.self, from: stored)
@@ -15,10 +16,13 @@ struct EvolvingValue<Value: Codable> {
         return loaded.state
     }
 
+    /// Decodes a stored value for read-only use, without collecting its unread members.
     func decode(_ stored: [UInt8]) throws -> Value {
         try PayloadCoding.decodeWithPaths(Value.self, from: coding.withCurrentNames(stored))
     }
 
+    /// Returns the stored form of `value` with the unread members. Set-aside values are kept only as far as
+    /// the result fits in `limit` bytes.
     mutating func encode(_ value: Value, limit: Int = RecordedValue.bytesMax) throws -> [UInt8] {
         let plain = try PayloadCoding.encode(value)
         try unreadValues?.reattach(to: plain, of: Value.self)
@@ -29,6 +33,7 @@ struct EvolvingValue<Value: Codable> {
 extension StateCoding {
     private static let byType: Mutex<[ObjectIdentifier: StateCoding]> = Mutex([:])
 
+    /// Returns the cached coding of a loop state or a connection state, which applies no migrations.
     package static func shared(for type: Any.Type) -> StateCoding {
         if let coding = byType.withLock({ $0[ObjectIdentifier(type)] }) { return coding }
         // `propertyChanges` is user code and may trap, so it must not run under the lock.

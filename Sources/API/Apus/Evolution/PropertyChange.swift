@@ -34,7 +34,34 @@ public struct PropertyChange: Sendable {
         path.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
     }
 
+    /// Whether this change applies to the property at the path `other`.
     package func matches(_ other: [String]) -> Bool {
         path.elementsEqual(other) { $0 == "*" || $0 == $1 }
+    }
+
+    /// Whether the path ends at a named property, and the former name is not a path.
+    var isWellFormed: Bool {
+        let namesProperty = !path.contains("") && path.last != "*"
+        let isFormerNameAPath = formerName?.contains(".") == true
+        return namesProperty && !isFormerNameAPath
+    }
+
+    /// Whether a later rename uses this rename's current name, or has the same former name in the same
+    /// object.
+    func sharesName(with later: PropertyChange) -> Bool {
+        let laterParent = Array(later.path.dropLast())
+        let laterFormerPath = laterParent + [later.formerName ?? ""]
+        if matches(later.path) || matches(laterFormerPath) { return true }
+        return formerName == later.formerName && path.dropLast().elementsEqual(laterParent)
+    }
+
+    /// Whether any object in `json` has the property at `path`.
+    func hasValue(in json: [UInt8]) -> Bool {
+        guard let name = path.last else { return false }
+        var isFound = false
+        _ = JSONContainer.editing(json, at: path.dropLast()) { object in
+            if object[name] != nil { isFound = true }
+        }
+        return isFound
     }
 }

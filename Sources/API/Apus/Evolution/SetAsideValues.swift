@@ -16,25 +16,39 @@ package struct SetAsideValues: Sendable {
 
     /// Whether a stored value has values that were set aside.
     package static func exist(in stored: [UInt8]) -> Bool {
-        stored.contains(UInt8(ascii: "$")) && stored.firstRange(of: #""\#(name)":{"dropped":"#.utf8) != nil
+        // Searching for one byte is much faster, and rules out most values.
+        guard stored.contains(UInt8(ascii: "$")) else { return false }
+        return stored.firstRange(of: #""\#(name)":{"dropped":"#.utf8) != nil
     }
 
     /// Reads the stored members, and erases the objects whose unread members are all `removed`.
     init(_ members: [[UInt8]] = [], removed: [PropertyChange] = []) {
         let members = members.compactMap(JSONContainer.init)
-        droppedCount = (try? PayloadCoding.decode(Int.self, from: members.first?["dropped"] ?? [])) ?? 0
-        objects = members.flatMap { JSONContainer($0["objects"] ?? [])?.values ?? [] }.filter { object in
-            let paths = try? PayloadCoding.decode(
-                [[String]].self, from: JSONContainer(object)?["unread"] ?? [])
-            return paths?.allSatisfy { path in removed.contains { $0.matches(path) } } != true
+        if let dropped = members.first?["dropped"] {
+            droppedCount = (try? PayloadCoding.decode(Int.self, from: dropped)) ?? 0
+        }
+        for member in members {
+            guard let json = member["objects"], let list = JSONContainer(json) else { continue }
+            objects += list.values.filter { !Self.isErased($0, by: removed) }
         }
     }
 
+    /// Whether all unread members of a set-aside object are declared as removed. A malformed object is kept.
+    private static func isErased(_ object: [UInt8], by removals: [PropertyChange]) -> Bool {
+        guard let json = JSONContainer(object)?["unread"],
+            let paths = try? PayloadCoding.decode([[String]].self, from: json)
+        else { return false }
+        return paths.allSatisfy { path in removals.contains { $0.matches(path) } }
+    }
+
+    /// Sets a whole value aside, with its location and the paths of its unread members.
     mutating func add(_ value: ValueTree) {
+        let unreadPaths = Set(value.unreadPaths).sorted { $0.dotted < $1.dotted }
         var object = JSONContainer()
-        (object["key"], object["value"]) = (value.key, value.mergedJSON)
+        object["key"] = value.key
+        object["value"] = value.mergedJSON
         object["path"] = try? PayloadCoding.encode(value.path.dotted)
-        object["unread"] = try? PayloadCoding.encode(Set(value.unreadPaths).sorted { $0.dotted < $1.dotted })
+        object["unread"] = try? PayloadCoding.encode(unreadPaths)
         objects.append(object.json)
     }
 
@@ -43,13 +57,20 @@ package struct SetAsideValues: Sendable {
     mutating func member(within freeBytes: Int) -> [UInt8]? {
         var room = min(Self.bytesMax, freeBytes - Self.overheadBytes)
         guard !isEmpty, room >= 0 else { return nil }
-        let fitting = objects.filter { object in
-            guard object.count < room else { return false }
-            room -= object.count + 1
-            return true
+        var fitting: [[UInt8]] = []
+        for object in objects {
+            let sizeWithComma = object.count + 1
+            guard sizeWithComma <= room else { continue }
+            room -= sizeWithComma
+            fitting.append(object)
         }
-        (objects, droppedCount) = (fitting, min(droppedCount, .max / 2) + objects.count - fitting.count)
-        return #"{"dropped":\#(droppedCount),"objects":["#.utf8 + Array(objects.joined(separator: ",".utf8))
-            + "]}".utf8
+        // The count was read from storage, so clamp it to prevent an overflow.
+        droppedCount = min(droppedCount, .max / 2) + objects.count - fitting.count
+        objects = fitting
+
+        var json = Array(#"{"dropped":\#(droppedCount),"objects":["#.utf8)
+        json += objects.joined(separator: ",".utf8)
+        json += "]}".utf8
+        return json
     }
 }

@@ -41,6 +41,12 @@ package final class StateCoding: Sendable {
     /// Throws if the migrations do not form a chain that ends at the state type, or if a property change is
     /// malformed.
     func validate(kind: String) throws {
+        try validateMigrationChain(kind: kind)
+        try validatePaths(kind: kind)
+        try validateRenamesAreIndependent(kind: kind)
+    }
+
+    private func validateMigrationChain(kind: String) throws {
         let expected: [any DurableState.Type] = migrations.dropFirst().map { $0.source } + [type]
         for (migration, next) in zip(migrations, expected) where migration.target != next {
             throw EvolutionError(
@@ -49,22 +55,22 @@ package final class StateCoding: Sendable {
                 \(migration.target)
                 """)
         }
-        for change in renames + removals
-        where change.path.contains("") || change.path.last == "*" || change.formerName?.contains(".") == true
-        {
+    }
+
+    private func validatePaths(kind: String) throws {
+        for change in renames + removals where !change.isWellFormed {
             throw EvolutionError(
                 """
                 \(kind): the property change "\(change.path.dotted)" is invalid; write a path such as \
                 "items.*.name", and a former name without a path
                 """)
         }
-        // Renames apply in order, so a rename must not touch a name that an earlier one has assigned or used.
+    }
+
+    /// Renames apply in order, so a rename must not touch a name that an earlier one has assigned or used.
+    private func validateRenamesAreIndependent(kind: String) throws {
         for (index, later) in renames.enumerated() {
-            let former = later.path.dropLast() + [later.formerName ?? ""]
-            for earlier in renames[..<index]
-            where earlier.matches(later.path) || earlier.matches(Array(former))
-                || earlier.formerName == later.formerName && earlier.path.dropLast() == later.path.dropLast()
-            {
+            for earlier in renames[..<index] where earlier.sharesName(with: later) {
                 throw EvolutionError(
                     """
                     \(kind): the renames of "\(earlier.path.dotted)" and "\(later.path.dotted)" use the same \
@@ -79,7 +85,8 @@ package final class StateCoding: Sendable {
     /// Decodes and migrates a stored state for read-only use. Members that the type does not decode are
     /// dropped.
     func decode<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> State {
-        guard Self.version(of: stored) >= migrations.count else {
+        let hasPendingMigrations = Self.version(of: stored) < migrations.count
+        if hasPendingMigrations {
             return try load(State.self, from: stored).state
         }
         return try PayloadCoding.decode(State.self, from: withCurrentNames(stored))
@@ -108,7 +115,7 @@ package final class StateCoding: Sendable {
     /// they can be preserved.
     func load<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
         let version = Self.version(of: stored)
-        guard version != migrations.count else { return try read(State.self, from: stored) }
+        if version == migrations.count { return try read(State.self, from: stored) }
         guard version < migrations.count else {
             throw EvolutionError(
                 """
@@ -116,20 +123,29 @@ package final class StateCoding: Sendable {
                 deploy the newer release
                 """)
         }
-        func readSource<Source: DurableState>(_: Source.Type) throws -> (any DurableState, UnreadValues?) {
-            let loaded = try reader(of: stored).read(Source.self, from: stored)
-            return (loaded.state, loaded.unreadValues)
+        return try migrate(stored, from: migrations[version].source, through: migrations[version...])
+    }
+
+    /// Decodes `stored` as `source`, and applies the `pending` migrations. Throws if that would erase a
+    /// member that `source` does not decode, because no migration has seen its value.
+    private func migrate<Source: DurableState, State: DurableState>(
+        _ stored: [UInt8], from source: Source.Type, through pending: ArraySlice<StateMigration>
+    ) throws -> LoadedState<State> {
+        let original = try reader(of: stored).read(source, from: stored)
+        var converted: any DurableState = original.state
+        for migration in pending {
+            converted = try migration.convert(converted)
         }
-        let source = migrations[version].source
-        var (old, unread) = try readSource(source)
-        for migration in migrations[version...] { old = try migration.convert(old) }
-        guard let state = old as? State else {
+        guard let state = converted as? State else {
             throw EvolutionError("the last state migration must return \(State.self)")
         }
         let plain = try PayloadCoding.encode(state)
-        let paths = Set(unread?.paths ?? [])
-        let setAside = try unread?.reattach(to: plain, of: State.self, isTurn: false) ?? []
-        if let lost = paths.subtracting(setAside + (unread?.paths ?? [])).min() {
+        guard var unread = original.unreadValues else { return LoadedState(state: state, nativeJSON: plain) }
+
+        let pathsBefore = Set(unread.paths)
+        let setAsidePaths = try unread.reattach(to: plain, of: State.self, isTurn: false)
+        let lostPaths = pathsBefore.subtracting(setAsidePaths + unread.paths)
+        if let lost = lostPaths.min() {
             throw EvolutionError(
                 """
                 the state migration would erase "\(lost)"; add that property to \(source), or declare it as \
@@ -139,6 +155,7 @@ package final class StateCoding: Sendable {
         return LoadedState(state: state, nativeJSON: plain, unreadValues: unread)
     }
 
+    /// Decodes a stored value without migrating it, and collects the members that `State` does not decode.
     func read<State: Codable>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
         let json = withCurrentNames(stored)
         var loaded = LoadedState(
@@ -147,10 +164,22 @@ package final class StateCoding: Sendable {
         do {
             loaded.nativeJSON =
                 try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections) ?? json
-        } catch { (loaded.nativeJSON, loaded.collections) = ([], nil) }
+        } catch {
+            // A state that cannot be encoded can still be read.
+            loaded.nativeJSON = []
+            loaded.collections = nil
+        }
         // If encoding reproduces the stored bytes, the type decoded every member, so skip the slow trace.
         let plain = loaded.nativeJSON
         if plain == json || Self.unorderedHash(of: plain) == Self.unorderedHash(of: json) { return loaded }
+        return try addingUnreadValues(in: json, to: loaded)
+    }
+
+    /// Decodes `json` again with a trace, to find the members that `State` ignores.
+    private func addingUnreadValues<State: Codable>(
+        in json: [UInt8], to decoded: LoadedState<State>
+    ) throws -> LoadedState<State> {
+        var loaded = decoded
         let trace = try PayloadCoding.trace(State.self, in: json)
         var unread = try UnreadValues(in: json, trace, removed: removals)
         guard !unread.isEmpty else { return loaded }
@@ -158,6 +187,7 @@ package final class StateCoding: Sendable {
         if let state = trace.value as? State, let plain = try? PayloadCoding.encode(state) {
             loaded = LoadedState(state: state, nativeJSON: plain)
         }
+        // The type may encode members that it does not decode. Those need no preserving.
         if !loaded.nativeJSON.isEmpty {
             try unread.reattach(to: loaded.nativeJSON, of: State.self, isTurn: false)
         }
@@ -171,14 +201,15 @@ package final class StateCoding: Sendable {
             .reduce(0) { $0 &+ $1.hashValue }
     }
 
+    /// Returns the number of applied migrations. A malformed number counts as newer than any code.
     private static func version(of stored: [UInt8]) -> Int {
         guard stored.starts(with: versionPrefix) else { return 0 }
-        let digits = stored[versionPrefix.count...].prefix { 0x30...0x39 ~= $0 }
+        let digits = stored[versionPrefix.count...].prefix { UInt8(ascii: "0")...UInt8(ascii: "9") ~= $0 }
         return Int(String(decoding: digits, as: UTF8.self)) ?? .max
     }
 
-    // Converts stored JSON to the current property names. If an earlier release renamed a property without
-    // declaring it, both names can have a value. Swap the two members so that neither value is lost.
+    /// Converts stored JSON to the current property names. If an earlier release renamed a property without
+    /// declaring it, both names can have a value. The two members are swapped so that neither value is lost.
     func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
         var json = stored
         if Self.version(of: stored) > 0 {
@@ -197,15 +228,10 @@ package final class StateCoding: Sendable {
 
     /// Whether a stored state has a pending migration or a removed property. Runs no user code.
     package func isOutdated(_ stored: [UInt8]) -> Bool {
-        var isOutdated = !migrations.isEmpty && Self.version(of: stored) < migrations.count
-        guard !isOutdated, !removals.isEmpty else { return isOutdated }
+        if !migrations.isEmpty, Self.version(of: stored) < migrations.count { return true }
+        guard !removals.isEmpty else { return false }
         let json = withCurrentNames(stored)
-        for removal in removals {
-            _ = JSONContainer.editing(json, at: removal.path.dropLast()) { object in
-                if let name = removal.path.last, object[name] != nil { isOutdated = true }
-            }
-        }
-        return isOutdated
+        return removals.contains { $0.hasValue(in: json) }
     }
 
     // MARK: Writing
@@ -216,16 +242,21 @@ package final class StateCoding: Sendable {
         for rename in renames.reversed() {
             guard let name = rename.path.last, let former = rename.formerName else { continue }
             json = JSONContainer.editing(json, at: rename.path.dropLast()) { object in
-                let other = object[former]
-                object[former] = object[name] ?? other.map { _ in Payload.null.bytes }
-                object[name] = other
+                // Undo the swap of `withCurrentNames`. It swaps only if the former name is present, so
+                // a nil property needs an explicit null when there is a displaced value.
+                let displaced = object[former]
+                let placeholder = displaced == nil ? nil : Payload.null.bytes
+                object[former] = object[name] ?? placeholder
+                object[name] = displaced
             }
         }
         guard !migrations.isEmpty else { return json }
         guard json.first == UInt8(ascii: "{") else {
             throw EvolutionError("a state with migrations must be encoded as a JSON object")
         }
-        return Self.versionPrefix + "\(migrations.count)\(json.count > 2 ? "," : "")".utf8 + json.dropFirst()
+        let hasMembers = json.count > "{}".utf8.count
+        let separator = hasMembers ? "," : ""
+        return Self.versionPrefix + "\(migrations.count)\(separator)".utf8 + json.dropFirst()
     }
 
     // MARK: Reporting
@@ -233,6 +264,9 @@ package final class StateCoding: Sendable {
     /// Records that the problem at `path` was reported, and returns whether the caller should log it. Returns
     /// false for repeats, and after `reportedPathsMax` distinct paths.
     package func markReported(path: String) -> Bool {
-        reportedPaths.withLock { $0.count < Self.reportedPathsMax && $0.insert(path).inserted }
+        reportedPaths.withLock { paths in
+            guard paths.count < Self.reportedPathsMax else { return false }
+            return paths.insert(path).inserted
+        }
     }
 }

@@ -44,8 +44,10 @@ package struct StoredNames: Sendable {
     /// Throws if a rename makes a name ambiguous.
     static func checkUnambiguous(_ renames: [String: String], among stored: [String], in place: String) throws
     {
-        for (current, former) in renames.sorted(by: <)
-        where stored.contains(current) || stored.count(where: { $0 == former }) > 1 {
+        for (current, former) in renames.sorted(by: <) {
+            // `stored` lists the renamed declaration itself once, under its former name.
+            let isFormerNameReused = stored.count(where: { $0 == former }) > 1
+            guard stored.contains(current) || isFormerNameReused else { continue }
             throw EvolutionError(
                 """
                 \(place): "\(current)" was formerly "\(former)", so no other declaration can use either name
@@ -61,6 +63,7 @@ extension [String: String] {
 }
 
 extension KindDefinition {
+    /// Throws if any rename, removal or state migration that the kind declares is invalid.
     func checkEvolution() throws {
         let actions = DeclarationTable<Definition.Actions>.shared.members.map(\.name)
         try StoredNames.checkUnambiguous(storedNames.actions, among: actions, in: "\(name).Actions")

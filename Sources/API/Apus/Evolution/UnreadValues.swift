@@ -7,6 +7,7 @@ struct UnreadValues: Sendable {
     private(set) var tree: ValueTree?
     private var setAside: SetAsideValues
 
+    /// Collects the members of stored JSON that `trace` did not access, except the `removed` properties.
     init(in json: [UInt8], _ trace: DecodingTrace, removed: [PropertyChange]) throws {
         tree = try ValueTree(json, trace, removed: removed)
         setAside = SetAsideValues(tree?.all.compactMap(\.setAsideMember) ?? [], removed: removed)
@@ -23,31 +24,51 @@ struct UnreadValues: Sendable {
         to new: [UInt8], of type: Value.Type, isTurn: Bool = true
     ) throws -> [String] {
         // Tracing is slow, and only nested members need it.
-        if isTurn, let old = tree, old.children.values.allSatisfy(\.unreadPaths.isEmpty),
-            old.ignoresUnknownMembers || setAside.isEmpty, tree?.replace(by: new) == true
-        {
-            return []
+        if isTurn, concernsOnlyRoot {
+            let isReplaced = tree?.replace(by: new) ?? false
+            if isReplaced { return [] }
         }
         let old = exchange(&tree, with: try ValueTree(encoded: new, by: type))
         guard let old else { return [] }
-        let (lost, added) = tree?.adopt(old) ?? ([old], [])
-        // An object was certainly deleted if the turn added no object that it could have become.
-        let ids = Dictionary(grouping: added.flatMap(\.all), by: \.type).mapValues { Set($0.map(\.id)) }
-        func maySurvive(_ object: ValueTree) -> Bool {
-            !isTurn || ids[object.type].map { object.id == nil || $0.contains(object.id) } == true
+        let unmatched = tree?.adopt(old) ?? ValueTree.Unmatched(lost: [old])
+        let uncertain = Self.valuesToSetAside(among: unmatched, isTurn: isTurn)
+        for value in uncertain {
+            setAside.add(value)
         }
-        let uncertain = lost.filter { $0.all.contains { !$0.unread.isEmpty && maySurvive($0) } }
-        for value in uncertain { setAside.add(value) }
         return uncertain.flatMap(\.unreadPaths).map(\.dotted)
+    }
+
+    /// Whether no nested object has unread members or is needed to store the set-aside values.
+    private var concernsOnlyRoot: Bool {
+        guard let tree, tree.children.values.allSatisfy(\.unreadPaths.isEmpty) else { return false }
+        return tree.ignoresUnknownMembers || setAside.isEmpty
+    }
+
+    /// Returns the lost values in which an object with unread members may have been edited or moved. An
+    /// object was certainly deleted only if a turn added no object that it could have become.
+    private static func valuesToSetAside(among unmatched: ValueTree.Unmatched, isTurn: Bool) -> [ValueTree] {
+        let addedByType = Dictionary(grouping: unmatched.added.flatMap(\.all), by: \.type)
+        let addedIDsByType = addedByType.mapValues { Set($0.map(\.id)) }
+        func maySurvive(_ object: ValueTree) -> Bool {
+            guard isTurn else { return true }
+            guard let addedIDs = addedIDsByType[object.type] else { return false }
+            return object.id == nil || addedIDs.contains(object.id)
+        }
+        return unmatched.lost.filter { value in
+            value.all.contains { !$0.unread.isEmpty && maySurvive($0) }
+        }
     }
 
     /// Returns `plain`, the value's JSON, in its stored form with the unread and set-aside members.
     mutating func storedForm(of plain: [UInt8], _ coding: StateCoding, limit: Int) throws -> [UInt8] {
         let stored = try coding.storedForm(tree?.mergedJSON ?? plain)
-        if var tree, let member = setAside.member(within: limit - stored.count), tree.attach(member) {
-            return try coding.storedForm(tree.mergedJSON)
+        let setAsideMember = setAside.member(within: limit - stored.count)
+        if var tree, let setAsideMember {
+            let isAttached = tree.attach(setAsideMember)
+            if isAttached { return try coding.storedForm(tree.mergedJSON) }
         }
-        // If a collection has no object left, the owners of its set-aside values were deleted too.
+        // There is no room for the set-aside values, or no object to store them in. If a collection has no
+        // object left, the owners of its set-aside values were deleted too.
         setAside = SetAsideValues()
         return stored
     }

@@ -2,40 +2,73 @@ import ApusProtocol
 
 /// A JSON object or array with its Swift structure and its unread members.
 struct ValueTree: Sendable {
+    /// The values that have no certain counterpart in the other version of a tree.
+    struct Unmatched {
+        /// The values of the old version.
+        var lost: [ValueTree] = []
+        /// The values of the new version.
+        var added: [ValueTree] = []
+    }
+
+    /// Distinguishes a value from its siblings.
+    private enum Label: Hashable {
+        /// A part of a dictionary entry. `isKey` marks a key that is itself an object or an array.
+        case entry(key: [UInt8], id: [UInt8]?, isKey: Bool)
+        /// An object with an `id`, or a collection in a named property.
+        case member(name: [UInt8]?, id: [UInt8]?)
+        /// The whole value, which any edit changes.
+        case content(name: [UInt8]?, json: [UInt8])
+    }
+
     /// The value without its unread members.
     private var container: JSONContainer
     /// The value's path, in the notation of `PropertyChange`.
     let path: [String]
     let form: DecodingTrace.Form
+    /// The Swift type that decoded this value, or else the nearest enclosing value.
     let type: ObjectIdentifier?
+    /// Whether this is an object whose decoder never lists its keys, so that an extra member is harmless.
     let ignoresUnknownMembers: Bool
+    /// The JSON of the members that the type does not decode, by name.
     private(set) var unread: [String: [UInt8]] = [:]
+    /// The stored form of the `SetAsideValues`, if this object contained it.
     private(set) var setAsideMember: [UInt8]?
     /// The nested objects and arrays, keyed by their position in `container`.
     private(set) var children: [Int: ValueTree] = [:]
+    /// The JSON of the object's `id` member, unless that is missing or null.
     private(set) var id: [UInt8]?
     /// The value's key as JSON, if it is in a dictionary.
     private(set) var key: [UInt8]?
     /// The JSON with sorted sets and dictionaries, which are encoded in hash order.
     private var content: [UInt8] = []
     /// Identifies the value among its siblings even after an edit, or nil if only `content` does.
-    private var identity: [[UInt8]?]?
+    private var identity: Label?
 
-    var isCollection: Bool { container.names == nil || form == .dictionary }
+    var isCollection: Bool { container.isArray || form == .dictionary }
+    /// This value and all its descendants.
     var all: [ValueTree] { [self] + children.values.flatMap(\.all) }
+    /// The paths of the unread members at every depth.
     var unreadPaths: [[String]] { unread.keys.map { path + [$0] } + children.values.flatMap(\.unreadPaths) }
 
     /// The paths of the members that are identified only by the unchanged content of an enclosing object.
     var unidentifiedPaths: [[String]] {
-        Dictionary(grouping: children.values, by: \.identity).flatMap { identity, group in
-            group.flatMap { identity != nil && group.count == 1 ? $0.unidentifiedPaths : $0.unreadPaths }
+        var paths: [[String]] = []
+        for (identity, siblings) in Dictionary(grouping: children.values, by: \.identity) {
+            let isIdentified = identity != nil && siblings.count == 1
+            paths += siblings.flatMap { isIdentified ? $0.unidentifiedPaths : $0.unreadPaths }
         }
+        return paths
     }
 
+    /// The value's JSON, including the unread members at every depth.
     var mergedJSON: [UInt8] {
         var merged = container
-        for (index, child) in children { merged.values[index] = child.mergedJSON }
-        for (name, member) in unread { merged[name] = member }
+        for (index, child) in children {
+            merged.values[index] = child.mergedJSON
+        }
+        for (name, member) in unread {
+            merged[name] = member
+        }
         return merged.json
     }
 
@@ -44,7 +77,13 @@ struct ValueTree: Sendable {
         try self.init(json, PayloadCoding.trace(type, in: json), removed: nil)
     }
 
-    /// - Parameter removed: For stored JSON, the unread members to drop. If nil, no member is unread.
+    /// Builds the tree of a JSON object or array. Returns nil for a scalar.
+    /// - Parameters:
+    ///   - json: The value.
+    ///   - trace: The record of how a type decoded `json`.
+    ///   - removed: For stored JSON, the unread members to drop. If nil, no member is unread.
+    ///   - path: The value's path from the root.
+    ///   - outer: The type of the enclosing value.
     init?(
         _ json: [UInt8], _ trace: DecodingTrace?, removed: [PropertyChange]?, path: [String] = [],
         outer: ObjectIdentifier? = nil
@@ -54,38 +93,79 @@ struct ValueTree: Sendable {
         self.path = path
         form = trace?.form ?? .plain
         type = trace?.type ?? outer
-        ignoresUnknownMembers = parsed.names != nil && trace?.listsKeys == false
-        if parsed.names == nil, trace?.entryCount ?? .max < parsed.values.count / 2 {
+        ignoresUnknownMembers = !parsed.isArray && trace?.listsKeys == false
+        // A dictionary can be encoded as an array of alternating keys and values. If decoding it gave fewer
+        // entries, storing it again would lose the others.
+        if parsed.isArray, let entryCount = trace?.entryCount, entryCount < parsed.values.count / 2 {
             throw EvolutionError("this code decodes several keys of \"\(path.dotted)\" as the same key")
         }
-        for (name, value) in zip(parsed.names ?? [], parsed.values) {
-            guard let removed, let trace, trace.children[name] == nil else { continue }
+        if let removed, let trace { extractUnreadMembers(trace, removed: removed) }
+
+        var canonical = try addChildren(trace, removed: removed)
+        let isInHashOrder = form != .plain && container.isArray
+        if isInHashOrder { canonical.sort(groupsOf: form == .set ? 1 : 2) }
+        content = canonical.json
+        if !isCollection, canonical["id"] != Payload.null.bytes { id = canonical["id"] }
+    }
+
+    /// Moves the members that the decoder never accessed to `unread`. Drops nulls and `removed` properties.
+    private mutating func extractUnreadMembers(_ trace: DecodingTrace, removed: [PropertyChange]) {
+        for (name, value) in zip(container.names ?? [], container.values) where trace.children[name] == nil {
             container[name] = nil
-            let isErased = value == Payload.null.bytes || removed.contains { $0.matches(path + [name]) }
+            let memberPath = path + [name]
+            let isErased = value == Payload.null.bytes || removed.contains { $0.matches(memberPath) }
             if !isErased { unread[name] = value }
         }
         setAsideMember = unread.removeValue(forKey: SetAsideValues.name)
-        var sorted = container
+    }
+
+    /// Builds the tree of each nested object or array, and removes its unread members from `container`.
+    /// - Returns: A copy of `container` in which each child is replaced by its `content`.
+    private mutating func addChildren(
+        _ trace: DecodingTrace?, removed: [PropertyChange]?
+    ) throws -> JSONContainer {
+        let isStored = removed != nil
+        var canonical = container
         for (index, value) in container.values.enumerated() {
             let name = container.names?[index]
-            let inner = trace?.children[name ?? "\(index)"]
-            let place = form == .plain ? name ?? "*" : "*"
-            guard var child = try Self(value, inner, removed: removed, path: path + [place], outer: type)
+            let childTrace = trace?.children[name ?? "\(index)"]
+            let propertyName = form == .plain ? name : nil
+            let childPath = path + [propertyName ?? "*"]
+            guard var child = try Self(value, childTrace, removed: removed, path: childPath, outer: type)
             else { continue }
-            if removed != nil, let decoded = inner?.value as? any Codable { child.identify(by: decoded) }
+            if isStored, let decoded = childTrace?.value as? any Codable { child.identify(by: decoded) }
             container.values[index] = child.container.json
-            sorted.values[index] = child.content
+            canonical.values[index] = child.content
             if form == .dictionary {
-                child.key = try name.map(PayloadCoding.encode) ?? sorted.values[index - index % 2]
-                child.identity = [child.key, child.id, name == nil ? [UInt8(index % 2)] : nil]
-            } else if child.id != nil || name != nil && child.isCollection {
-                child.identity = [name.map { Array($0.utf8) }, child.id]
+                try child.identifyAsEntry(at: index, of: canonical)
+            } else {
+                child.identifyAsMember(named: name)
             }
             children[index] = child
         }
-        if form != .plain, container.names == nil { sorted.sort(groupsOf: form == .set ? 1 : 2) }
-        content = sorted.json
-        id = isCollection || sorted["id"] == Payload.null.bytes ? nil : sorted["id"]
+        return canonical
+    }
+
+    /// Identifies this value by its key. `dictionary` is an object, or an array of alternating keys and
+    /// values.
+    private mutating func identifyAsEntry(at index: Int, of dictionary: JSONContainer) throws {
+        let isKey = dictionary.isArray && index.isMultiple(of: 2)
+        let entryKey: [UInt8]
+        if let name = dictionary.names?[index] {
+            entryKey = try PayloadCoding.encode(name)
+        } else {
+            entryKey = dictionary.values[isKey ? index : index - 1]
+        }
+        key = entryKey
+        identity = .entry(key: entryKey, id: id, isKey: isKey)
+    }
+
+    /// Identifies this value by its property name and `id`. A name alone does not identify an object, because
+    /// a turn may have assigned a different object to the property.
+    private mutating func identifyAsMember(named name: String?) {
+        let isNamedCollection = name != nil && isCollection
+        guard id != nil || isNamedCollection else { return }
+        identity = .member(name: name.map { Array($0.utf8) }, id: id)
     }
 
     /// Identifies a stored value by its new encoding, which includes the defaults of added properties.
@@ -99,58 +179,83 @@ struct ValueTree: Sendable {
 
     /// Adds the set-aside values to the first object that ignores them. Returns false if there is none.
     mutating func attach(_ member: [UInt8]) -> Bool {
-        if ignoresUnknownMembers { unread[SetAsideValues.name] = member }
-        return ignoresUnknownMembers
-            || children.keys.sorted().contains { children[$0]?.attach(member) == true }
+        if ignoresUnknownMembers {
+            unread[SetAsideValues.name] = member
+            return true
+        }
+        for index in children.keys.sorted() {
+            let isAttached = children[index]?.attach(member) ?? false
+            if isAttached { return true }
+        }
+        return false
     }
 
     /// Replaces a value whose children have no unread members. Returns false if `json` has another form.
     mutating func replace(by json: [UInt8]) -> Bool {
-        guard let new = JSONContainer(json), (new.names == nil) == (container.names == nil) else {
-            return false
-        }
-        (container, children, unread) = (new, [:], unread.filter { new[$0.key] == nil })
+        guard let new = JSONContainer(json), new.isArray == container.isArray else { return false }
+        container = new
+        children = [:]
+        // A member that the type now encodes replaces the unread member of that name.
+        unread = unread.filter { new[$0.key] == nil }
         return true
     }
 
     /// Takes over the unread members of `old`, which is certainly the same value, at every depth.
     /// - Returns: The unmatched values of both versions.
-    mutating func adopt(_ old: ValueTree) -> (lost: [ValueTree], added: [ValueTree]) {
-        guard form == old.form, isCollection == old.isCollection else { return ([old], [self]) }
-        unread = old.unread.filter { container[$0.key] == nil }
-        var (remaining, lost, added): ([Int: ValueTree], [ValueTree], [ValueTree]) = (old.children, [], [])
-        let sources = matches(in: old)
-        for (index, var child) in children.sorted(by: { $0.key < $1.key }) {
-            let found = sources[index].flatMap { remaining.removeValue(forKey: $0) }.map { child.adopt($0) }
-            children[index] = child
-            lost += found?.lost ?? []
-            added += found?.added ?? [child]
+    mutating func adopt(_ old: ValueTree) -> Unmatched {
+        guard form == old.form, isCollection == old.isCollection else {
+            return Unmatched(lost: [old], added: [self])
         }
-        return (lost + remaining.sorted { $0.key < $1.key }.map(\.value), added)
+        unread = old.unread.filter { container[$0.key] == nil }
+        let oldPositions = matches(in: old)
+        var unclaimed = old.children
+        var unmatched = Unmatched()
+        for (index, var child) in children.sorted(by: { $0.key < $1.key }) {
+            guard let oldPosition = oldPositions[index], let oldChild = unclaimed[oldPosition] else {
+                unmatched.added.append(child)
+                continue
+            }
+            unclaimed[oldPosition] = nil
+            let nested = child.adopt(oldChild)
+            children[index] = child
+            unmatched.lost += nested.lost
+            unmatched.added += nested.added
+        }
+        unmatched.lost += unclaimed.sorted { $0.key < $1.key }.map(\.value)
+        return unmatched
     }
 
     /// Maps each child to the position in `old` that certainly holds the same value (W82): the only one with
     /// its identity, or else the only one with its content. An unchanged array keeps its positions.
     private func matches(in old: ValueTree) -> [Int: Int] {
-        if form == .plain, container.names == nil,
-            children.mapValues(\.content) == old.children.mapValues(\.content)
-        {
+        let isOrderedArray = form == .plain && container.isArray
+        if isOrderedArray, children.mapValues(\.content) == old.children.mapValues(\.content) {
             return Dictionary(uniqueKeysWithValues: zip(children.keys, children.keys))
         }
-        func labels(of tree: ValueTree) -> [[[UInt8]?]: [Int]] {
-            tree.children.reduce(into: [:]) { labels, child in
-                let name = tree.container.names.map { Array($0[child.key].utf8) }
-                if let identity = child.value.identity { labels[identity, default: []].append(child.key) }
-                if form != .dictionary {
-                    labels[[nil, name, child.value.content], default: []].append(child.key)
-                }
+        let candidates = old.positionsByLabel()
+        var matches: [Int: Int] = [:]
+        for (label, positions) in positionsByLabel() {
+            guard positions.count == 1, let oldPositions = candidates[label], oldPositions.count == 1 else {
+                continue
+            }
+            matches[positions[0]] = oldPositions[0]
+        }
+        return matches
+    }
+
+    /// Lists each child's position under its identity and under its content.
+    private func positionsByLabel() -> [Label: [Int]] {
+        var positions: [Label: [Int]] = [:]
+        for (index, child) in children {
+            if let identity = child.identity {
+                positions[identity, default: []].append(index)
+            }
+            // In a dictionary, equal content under another key is a different entry.
+            if form != .dictionary {
+                let name = container.names.map { Array($0[index].utf8) }
+                positions[.content(name: name, json: child.content), default: []].append(index)
             }
         }
-        let candidates = labels(of: old)
-        return labels(of: self).reduce(into: [:]) { sources, label in
-            if label.value.count == 1, let found = candidates[label.key], found.count == 1 {
-                sources[label.value[0]] = found[0]
-            }
-        }
+        return positions
     }
 }

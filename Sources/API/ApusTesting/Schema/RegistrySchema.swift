@@ -49,7 +49,9 @@ public enum RegistrySchema {
     private static func read(_ url: URL) throws -> [String: [String: String]]? {
         guard FileManager.default.fileExists(atPath: url.path) else { return nil }
         let data = try Data(contentsOf: url)
-        do { return try JSONDecoder().decode([String: [String: String]].self, from: data) } catch {
+        do {
+            return try JSONDecoder().decode([String: [String: String]].self, from: data)
+        } catch {
             throw InvalidFile(
                 description:
                     "\(url.path) is not a valid schema; resolve any merge conflict, or restore the file")

@@ -14,6 +14,7 @@ struct SchemaComparison {
     private var removals: [PropertyChange] = []
     private(set) var breakingChanges: [String] = []
 
+    /// Compares a kind's recorded description with its current schema, and fills `breakingChanges`.
     init(from recorded: [String: String], to schema: KindSchema) {
         old = recorded
         new = schema.table
@@ -32,6 +33,7 @@ struct SchemaComparison {
         new.currentPaths = state.currentPaths
         removals = coding.removals + (schema.states.last?.coding.removals ?? [])
         breakingChanges = Set(old.keys).union(new.entries.keys).sorted().compactMap(problem(at:))
+        // A migration can give a removed name a new meaning, so check for reuse only without migrations.
         guard schema.states.count == 1 else { return }
         for removal in coding.removals where state.currentPaths.values.contains(where: removal.matches) {
             breakingChanges.append(
@@ -42,6 +44,7 @@ struct SchemaComparison {
         }
     }
 
+    /// Describes the breaking change of the entry `key`, or returns nil if the entry is compatible.
     private func problem(at key: String) -> String? {
         let path = key.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         let parent = path.dropLast().joined(separator: ".")
@@ -53,20 +56,7 @@ struct SchemaComparison {
         }
         let fallback = path[0] == "state" ? "add a StateMigration" : "decode both forms in `init(from:)`"
         switch (old[key], new.entries[key]) {
-        case (nil, let type?):
-            if path.count == 2, key.hasPrefix("action "), path[1] == "input", !type.hasSuffix("?") {
-                return
-                    "\(parent) now requires an input, which existing schedules and clients lack; "
-                    + "make it optional"
-            }
-            // Allow new required properties in outputs and events, because existing clients ignore them.
-            let isResponse =
-                key.hasPrefix("event ") || key.hasPrefix("action ") && path.dropFirst().first == "output"
-            guard new.requiredKeys.contains(key), !isResponse else { return nil }
-            return """
-                \(key) is new and required, so existing values cannot be decoded; make it optional, or give \
-                it a default and conform its type to Defaulted
-                """
+        case (nil, let type?): return additionProblem(of: key, path, parent: parent, type: type)
         case ("case"?, nil):
             return """
                 the case \(key) was removed, so existing values cannot be decoded; keep its raw value or \
@@ -85,6 +75,26 @@ struct SchemaComparison {
         }
     }
 
+    /// Describes why existing values or clients cannot provide a new entry, or returns nil if they need not.
+    private func additionProblem(of key: String, _ path: [String], parent: String, type: String) -> String? {
+        let isInAction = key.hasPrefix("action ")
+        let isActionInput = isInAction && path.count == 2 && path[1] == "input"
+        if isActionInput, !type.hasSuffix("?") {
+            return "\(parent) now requires an input, which existing schedules and clients lack; "
+                + "make it optional"
+        }
+        // Allow new required properties in outputs and events, because existing clients ignore them.
+        let isInOutput = isInAction && path.dropFirst().first == "output"
+        let isResponse = isInOutput || key.hasPrefix("event ")
+        guard new.requiredKeys.contains(key), !isResponse else { return nil }
+        return """
+            \(key) is new and required, so existing values cannot be decoded; make it optional, or give \
+            it a default and conform its type to Defaulted
+            """
+    }
+
+    /// Describes the effect of a removed entry, or returns nil for a state property that is declared as
+    /// removed.
     private func removalProblem(of key: String, _ path: [String], parent: String) -> String? {
         let name = path[path.count - 1]
         if let current = new.currentPaths[parent].map({ $0 + [name] }) {
@@ -114,13 +124,20 @@ struct SchemaComparison {
 
     private static func nonOptional(_ type: String) -> String { String(type.prefix { $0 != "?" }) }
 
+    /// Whether the type named `after` decodes every value of the type named `before`.
     private static func canDecode(_ before: String, as after: String) -> Bool {
         let source = nonOptional(before)
         let target = nonOptional(after)
         // Assume that a type with a custom decoder is compatible, because only real data could show
         // otherwise.
         if source == "unknown" || target == "unknown" { return true }
-        guard source == before || target != after else { return false }
-        return source == target || widenings.contains { $0.drop { $0 != source }.contains(target) }
+        let wasOptional = source != before
+        let isOptional = target != after
+        if wasOptional, !isOptional { return false }
+        if source == target { return true }
+        return widenings.contains { types in
+            let widerTypes = types.drop { $0 != source }
+            return widerTypes.contains(target)
+        }
     }
 }
