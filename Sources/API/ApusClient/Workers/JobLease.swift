@@ -10,16 +10,31 @@ import Synchronization
 final class JobLease: Sendable {
     typealias Handler = @Sendable (WorkerJob, Payload) async throws -> Payload
 
+    /// The reason that a job ends.
+    private enum End: Sendable {
+        case outcome(JobRequest.Outcome)
+        case leaseLost
+    }
+
+    /// The progress reports that the handler has made.
+    private struct Reports {
+        /// The number of emitted values, which is the offset of the next one.
+        var valueCount: Int = 0
+        /// Sends the latest report, after all earlier ones.
+        var lastDelivery: Task<Void, any Error>?
+    }
+
     let id: Lease
     let actor: ActorAddress
     /// How often the node has offered this lease.
-    let offers: Atomic<Int> = Atomic(1)
+    private let offerCount: Atomic<Int> = Atomic(1)
     private let connection: ApusConnection
     private let isLost: Atomic<Bool> = Atomic(false)
-    private let hasExited: Atomic<Bool> = Atomic(false)
-    /// The first element ends the job. It is nil if the lease was lost.
-    private let ends = AsyncStream<JobRequest.Outcome?>.makeStream()
-    private let reports: Mutex<(valueCount: Int, last: Task<Void, any Error>?)> = Mutex((0, nil))
+    private let hasHandlerExited: Atomic<Bool> = Atomic(false)
+    /// The first element ends the job; later ones are ignored.
+    private let ends: (stream: AsyncStream<End>, continuation: AsyncStream<End>.Continuation) =
+        AsyncStream.makeStream()
+    private let reports: Mutex<Reports> = Mutex(Reports())
 
     init(_ id: Lease, _ actor: ActorAddress, _ connection: ApusConnection) {
         self.id = id
@@ -29,68 +44,98 @@ final class JobLease: Sendable {
 
     /// Runs the job and reports its outcome. Returns the handler's task if it was cancelled and still runs.
     func run(_ handler: @escaping Handler) async -> Task<Void, Never>? {
-        guard let facts = await start()?.members, !isLost.load(ordering: .relaxed) else { return nil }
-        let millis: UInt64? = ["leaseMs", "timeoutMs"].compactMap { facts[$0]?.integer }.min()
-        let period: Duration = .milliseconds(max(300, millis ?? 30_000)) / 3
-        let renewals: RepeatedTask = connection.loop.scheduleRepeatedTask(
-            initialDelay: TimeAmount(period), delay: TimeAmount(period)
-        ) { [self] _ in
+        let response = await start()
+        guard let assignment = response?.members, !isLost.load(ordering: .relaxed) else { return nil }
+        let job = WorkerJob(lease: self, assignment: assignment)
+        let renewals = scheduleRenewals(every: job.renewalPeriod)
+        let handlerTask = launch(handler, for: job)
+
+        let end = await ends.stream.first { _ in true }
+        handlerTask.cancel()
+        renewals.cancel()
+        if case .outcome(let outcome) = end { await finish(with: outcome) }
+        return hasHandlerExited.load(ordering: .relaxed) ? nil : handlerTask
+    }
+
+    /// Renews the lease from the event loop, so that a handler that blocks its thread does not lose it.
+    private func scheduleRenewals(every period: Duration) -> RepeatedTask {
+        let interval = TimeAmount(period)
+        return connection.loop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [self] _ in
             let beat: JobRequest = .beat(id, JobRequest.Beat())
             let call: RequestFrame.Operation = .call(action: beat.definition.action, input: beat.document)
-            connection.submit(actor, call, timeout: max(period, .seconds(5))) {
-                if case .failure(.actor(.leaseLost)) = $0 { self.lose() }
+            connection.submit(actor, call, timeout: max(period, .seconds(5))) { result in
+                if case .failure(.actor(.leaseLost)) = result { self.lose() }
             }
         }
-        let task: Task<Void, Never> = Task.detached { [self] in
-            let job = WorkerJob(lease: self, facts: facts)
-            let input = facts["input"] ?? .null
+    }
+
+    /// Runs the handler on the global executor, where it cannot block the event loop. Its outcome ends the
+    /// job.
+    private func launch(_ handler: @escaping Handler, for job: WorkerJob) -> Task<Void, Never> {
+        Task.detached { [self] in
             let outcome: JobRequest.Outcome
-            do { outcome = .output(try await handler(job, input)) } catch { outcome = failure(error) }
-            hasExited.store(true, ordering: .relaxed)
-            ends.continuation.yield(outcome)
+            do {
+                outcome = .output(try await handler(job, job.input))
+            } catch {
+                outcome = failure(error)
+            }
+            hasHandlerExited.store(true, ordering: .relaxed)
+            ends.continuation.yield(.outcome(outcome))
         }
-        let outcome: JobRequest.Outcome? = await ends.stream.first { _ in true } ?? nil
-        task.cancel()
-        renewals.cancel()
-        if let outcome {
-            do { try await send(.finish(id, outcome)) } catch let rejection as ActorError {
-                _ = try? await send(.finish(id, failure(Unretryable(rejection.message))))
-            } catch {}
+    }
+
+    /// Reports the outcome. If the node rejects it, for example as too large, the step fails without a retry.
+    private func finish(with outcome: JobRequest.Outcome) async {
+        do {
+            try await send(.finish(id, outcome))
+        } catch let rejection as ActorError {
+            _ = try? await send(.finish(id, failure(Unretryable(rejection.message))))
+        } catch {
+            // The lease is lost or will expire, so the node ends the attempt.
         }
-        return hasExited.load(ordering: .relaxed) ? nil : task
+    }
+
+    /// Records that the node has offered this lease again, so that a rejected start is repeated.
+    func countRepeatedOffer() {
+        offerCount.add(1, ordering: .relaxed)
     }
 
     /// Cancels the handler, because the node has revoked the lease.
     func lose() {
         isLost.store(true, ordering: .relaxed)
-        ends.continuation.yield(nil)
+        ends.continuation.yield(.leaseLost)
     }
 
     /// Cancels the handler, and returns the job to the node unless it has an outcome.
-    func release() { ends.continuation.yield(.released) }
+    func release() { ends.continuation.yield(.outcome(.released)) }
 
     /// Sends reports in order. After one has failed, all later ones fail, so the stream has no gap.
     func report(_ values: [Payload], _ checkpoint: Payload?) async throws {
         try Task.checkCancellation()
-        try await reports.withLock { reports in
-            var beat: JobRequest.Beat = JobRequest.Beat()
-            (beat.values, beat.offset) = (values, UInt64(reports.valueCount))
+        let delivery: Task<Void, any Error> = reports.withLock { reports in
+            var beat = JobRequest.Beat()
+            beat.values = values
+            beat.offset = UInt64(reports.valueCount)
             beat.checkpoint = checkpoint
             beat.isProgress = true
-            let task: Task<Void, any Error> = Task { [beat, previous = reports.last] in
+            let task: Task<Void, any Error> = Task { [beat, previous = reports.lastDelivery] in
                 try await previous?.value
                 try await send(.beat(id, beat))
             }
-            reports = (reports.valueCount + values.count, task)
+            reports.valueCount += values.count
+            reports.lastDelivery = task
             return task
-        }.value
+        }
+        try await delivery.value
     }
 
     /// Repeats a request through any outage, because a new owner grants each lease a full period.
     @discardableResult
     func send(_ request: JobRequest) async throws -> Payload {
         while !isLost.load(ordering: .relaxed) {
-            do { return try await connection.perform(.job(request), on: actor) } catch {
+            do {
+                return try await connection.perform(.job(request), on: actor)
+            } catch {
                 switch error {
                 case .actor(.leaseLost):
                     // An offer that was withdrawn can return, so only `start` keeps the lease.
@@ -106,24 +151,29 @@ final class JobLease: Sendable {
         throw CancellationError()
     }
 
+    /// Accepts the offer, and returns the job's assignment. Returns nil if the node rejects the start.
     private func start() async -> Payload? {
-        var tried: Int = 0
+        var triedOffers = 0
         // The node can withdraw an offer and repeat it while a request is in flight.
-        while tried < offers.load(ordering: .relaxed) {
-            tried = offers.load(ordering: .relaxed)
-            if let facts = try? await send(.start(id)) { return facts }
+        while triedOffers < offerCount.load(ordering: .relaxed) {
+            triedOffers = offerCount.load(ordering: .relaxed)
+            let assignment = try? await send(.start(id))
+            if let assignment { return assignment }
         }
         return nil
     }
 
+    /// Converts an error into an outcome with its retry advice. Logs it, unless the job was cancelled.
     private func failure(_ error: any Error) -> JobRequest.Outcome {
         if !Task.isCancelled { connection.logger.warning("task \(id.task) failed for \(actor): \(error)") }
         let advice: RetryAdvice? = (error as? any RetryAdvising)?.retryAdvice
-        let delay: UInt64? = if case .after(let delay) = advice { delay.wholeMilliseconds } else { nil }
+        var delayMillis: UInt64?
+        if case .after(let delay) = advice {
+            delayMillis = min(delay.wholeMilliseconds, JobRequest.delayMillisMax)
+        }
         return .error(
             type: "\(type(of: error))", message: String("\(error)".prefix(4_000)),
-            isRetryable: advice != .never,
-            retryAfterMillis: delay.map { min($0, JobRequest.delayMillisMax) })
+            isRetryable: advice != .never, retryAfterMillis: delayMillis)
     }
 }
 

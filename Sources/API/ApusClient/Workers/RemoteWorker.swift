@@ -53,28 +53,50 @@ public struct RemoteWorker: Sendable {
     /// - Parameter handlesSignals: Whether SIGTERM and SIGINT stop the worker.
     /// - Throws: `ActorError` if a task's name or slots are invalid, or a node rejects the token.
     public func run(handlesSignals: Bool = true) async throws {
-        try await withTaskExecutorPreference(subscriptions.values.first) { try await serve(handlesSignals) }
+        // Each subscription runs tasks on the same event loop, which handlers cannot block.
+        let executor = subscriptions.values.first
+        try await withTaskExecutorPreference(executor) {
+            try await serve(handlesSignals: handlesSignals)
+        }
     }
 
-    private func serve(_ handlesSignals: Bool) async throws {
-        let (stops, stop) = AsyncStream<ActorError?>.makeStream()
-        let sources: [any DispatchSourceSignal] = (handlesSignals ? [SIGTERM, SIGINT] : []).map { number in
+    private enum StopReason: Sendable {
+        case signal
+        case rejected(ActorError)
+    }
+
+    /// Replaces the default action of SIGTERM and SIGINT with `handler`.
+    private static func observeStopSignals(
+        _ handler: @escaping @Sendable () -> Void
+    ) -> [any DispatchSourceSignal] {
+        [SIGTERM, SIGINT].map { number in
             signal(number, SIG_IGN)
             let source = DispatchSource.makeSignalSource(signal: number, queue: .init(label: "apus-signals"))
-            source.setEventHandler { @Sendable in stop.yield(nil) }
+            source.setEventHandler { @Sendable in handler() }
             source.resume()
             return source
         }
-        for subscription in subscriptions.values { await subscription.open { stop.yield($0) } }
-        let rejection: ActorError? = await stops.first { _ in true } ?? nil
+    }
+
+    /// Receives jobs until a signal, a rejection or cancellation, and then drains all tasks in parallel.
+    private func serve(handlesSignals: Bool) async throws {
+        let (stops, stop) = AsyncStream<StopReason>.makeStream()
+        let signalSources = handlesSignals ? Self.observeStopSignals { stop.yield(.signal) } : []
+        for subscription in subscriptions.values {
+            await subscription.open { stop.yield(.rejected($0)) }
+        }
+        let reason = await stops.first { _ in true }
+
         // A second signal ends the process.
-        for source in sources { signal(Int32(source.handle), SIG_DFL) }
+        for source in signalSources {
+            signal(Int32(source.handle), SIG_DFL)
+        }
         await withDiscardingTaskGroup { group in
             for subscription in subscriptions.values {
                 group.addTask { await subscription.drain(within: drainTimeout) }
             }
         }
         await connection.close()
-        if let rejection { throw rejection }
+        if case .rejected(let error) = reason { throw error }
     }
 }

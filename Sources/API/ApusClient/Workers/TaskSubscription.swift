@@ -14,8 +14,11 @@ actor TaskSubscription: TaskExecutor {
     private let worker: String
     private let connection: ApusConnection
     private let handler: JobLease.Handler
+    /// The jobs that wait or run.
     private var leases: [Lease: JobLease] = [:]
+    /// The offers that have no slot yet, oldest first.
     private var waiting: [JobLease] = []
+    /// The number of slots in use, including those of `lingering` handlers.
     private var occupied: Int = 0
     /// The cancelled handlers that still run. The node regards their slots as free.
     private var lingering: Int = 0
@@ -39,6 +42,7 @@ actor TaskSubscription: TaskExecutor {
         self.handler = handler
     }
 
+    /// Starts to receive offers. Calls `onRejection` for an error that reconnecting cannot resolve.
     func open(onRejection: @escaping @Sendable (ActorError) -> Void) {
         self.onRejection = onRejection
         reconnect()
@@ -49,71 +53,109 @@ actor TaskSubscription: TaskExecutor {
         isDraining = true
         reconnect()
         await waitForJobs(upTo: timeout)
-        for lease in leases.values { lease.release() }
+        for lease in leases.values {
+            lease.release()
+        }
+        // Allow time for the releases to reach the node.
         await waitForJobs(upTo: .seconds(5))
         onRejection = nil
         listener?.cancel()
     }
 
+    /// Returns when all slots are free, or after `timeout`.
     private func waitForJobs(upTo timeout: Duration) async {
         let deadline: Duration = connection.now + timeout
-        while occupied > 0, connection.now < deadline { await connection.loop.sleep(for: .milliseconds(20)) }
+        while occupied > 0, connection.now < deadline {
+            await connection.loop.sleep(for: .milliseconds(20))
+        }
     }
 
-    /// Advertises the current number of slots.
+    /// Advertises the current number of slots. Only the request that opens a stream can carry that number.
     private func reconnect() {
         listener?.cancel()
-        if let onRejection { listener = Task(executorPreference: self) { await self.listen(onRejection) } }
+        guard let onRejection else { return }
+        listener = Task(executorPreference: self) { await self.listen(onRejection) }
     }
 
+    /// Receives the task's events, and reopens the stream until it is cancelled or permanently rejected.
     private func listen(_ reject: @Sendable (ActorError) -> Void) async {
         guard let address = ActorAddress(task: task), 1...JobRequest.slotsMax ~= slots else {
-            return reject(
-                .badRequest("task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"))
+            reject(.badRequest("task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"))
+            return
         }
         while !Task.isCancelled {
-            let request: JobRequest = .work(worker: worker, slots: isDraining ? 0 : slots - lingering)
+            // A draining worker stays connected without slots, so that it still receives cancellations.
+            let usableSlots = isDraining ? 0 : slots - lingering
+            let request: JobRequest = .work(worker: worker, slots: usableSlots)
             let events = connection.stream(address, request.definition.action, request.document)
             do {
-                for try await event in events { try receive(event.payload) }
+                for try await event in events {
+                    try receive(event.payload)
+                }
             } catch {
                 guard !Task.isCancelled else { return }
-                // A provider can return a valid token later.
-                let canRenew: Bool = connection.configuration.accessTokenProvider != nil
-                let rejections: [ActorError.Code] = canRenew ? [.forbidden] : [.forbidden, .unauthenticated]
-                if let error = error as? ActorError, rejections.contains(error.typedCode) {
-                    return reject(error)
+                if let error = error as? ActorError, isPermanent(error) {
+                    reject(error)
+                    return
                 }
                 connection.logger.notice("reconnecting for jobs of task \(task): \(error)")
             }
+            // The random delay keeps workers from reconnecting all at once.
             await connection.loop.sleep(for: .milliseconds(Int.random(in: 250...750)))
         }
     }
 
+    /// Whether the node would reject every later request too.
+    private func isPermanent(_ error: ActorError) -> Bool {
+        switch error.typedCode {
+        case .forbidden: true
+        // A provider can return a valid token later.
+        case .unauthenticated: connection.configuration.accessTokenProvider == nil
+        default: false
+        }
+    }
+
+    /// Handles an offer or a cancellation. Other events are ignored.
     private func receive(_ json: Payload) throws {
-        let event: WorkEvent = try PayloadCoding.decode(WorkEvent.self, from: json.bytes)
+        let event = try PayloadCoding.decode(WorkEvent.self, from: json.bytes)
         guard let id = Lease(event.lease) else { return }
-        if event.type == "cancel" { leases.removeValue(forKey: id)?.lose() }
+        if event.type == "cancel" {
+            let cancelled = leases.removeValue(forKey: id)
+            cancelled?.lose()
+        }
         let actor = try ActorAddress(kind: ActorKind(event.kind ?? ""), key: ActorKey(event.key ?? []))
         if let reason = event.reason { connection.logger.info("task \(task) ended for \(actor): \(reason)") }
-        guard event.type == "offer", leases[id]?.offers.add(1, ordering: .relaxed) == nil else { return }
-        let lease: JobLease = JobLease(id, actor, connection)
+        if event.type == "offer" { receiveOffer(id, from: actor) }
+    }
+
+    /// Queues an offered job for a slot, unless it already waits or runs.
+    private func receiveOffer(_ id: Lease, from actor: ActorAddress) {
+        if let known = leases[id] {
+            known.countRepeatedOffer()
+            return
+        }
+        let lease = JobLease(id, actor, connection)
         leases[id] = lease
         waiting.append(lease)
         fillSlots()
     }
 
+    /// Starts waiting jobs in the free slots.
     private func fillSlots() {
         while !isDraining, occupied < slots, !waiting.isEmpty {
             occupied += 1
-            Task(executorPreference: self) { [lease = waiting.removeFirst()] in await self.work(on: lease) }
+            let lease = waiting.removeFirst()
+            Task(executorPreference: self) { await self.work(on: lease) }
         }
     }
 
+    /// Runs a job, and frees its slot when the handler has exited.
     private func work(on lease: JobLease) async {
         let cancelledHandler: Task<Void, Never>? = await lease.run(handler)
+        // After a cancellation, a new offer may have taken the same ID.
         if leases[lease.id] === lease { leases[lease.id] = nil }
         if let cancelledHandler {
+            // The node regards this slot as free, so advertise one fewer until the handler exits.
             lingering += 1
             reconnect()
             await cancelledHandler.value

@@ -6,18 +6,27 @@ import ApusProtocol
 public struct WorkerJob: Sendable {
     let lease: JobLease
     /// The output of `apus:job-start`.
-    let facts: [String: Payload]
+    let assignment: [String: Payload]
+
+    var input: Payload { assignment["input"] ?? .null }
+
+    /// A third of the lease or of the step's timeout, whichever is shorter, so that one renewal can fail.
+    var renewalPeriod: Duration {
+        let limitsMillis: [UInt64] = ["leaseMs", "timeoutMs"].compactMap { assignment[$0]?.integer }
+        let shortestMillis = limitsMillis.min() ?? 30_000
+        return max(.milliseconds(100), .milliseconds(shortestMillis) / 3)
+    }
 
     /// The actor whose run contains the step.
     public var actor: ActorAddress { lease.actor }
     /// The step's path in its run.
-    public var step: String { facts["step"]?.string ?? "" }
+    public var step: String { assignment["step"]?.string ?? "" }
     /// The number of this attempt, starting at 1.
-    public var attempt: Int { Int(clamping: facts["attempt"]?.integer ?? 1) }
+    public var attempt: Int { Int(clamping: assignment["attempt"]?.integer ?? 1) }
     /// A key that is the same for all attempts of the step.
-    public var idempotencyKey: String { facts["idempotencyKey"]?.string ?? "" }
+    public var idempotencyKey: String { assignment["idempotencyKey"]?.string ?? "" }
     /// The W3C trace context of the attempt, if the node has a tracer.
-    public var traceparent: String? { facts["traceparent"]?.string }
+    public var traceparent: String? { assignment["traceparent"]?.string }
     /// Reads the blobs that the input refers to, and stores blobs that commit with the output.
     public var blobs: BlobStore {
         BlobStore(isBinary: false) { request, _ in try await lease.send(.blob(lease.id, request)) }
@@ -25,7 +34,7 @@ public struct WorkerJob: Sendable {
 
     /// Returns the last checkpoint of an earlier attempt, or throws if it does not decode as `type`.
     public func checkpoint<Value: Codable & Sendable>(as type: Value.Type) throws -> Value? {
-        try facts["checkpoint"].map { try PayloadCoding.decodeInput(type, from: $0.bytes) }
+        try assignment["checkpoint"].map { try PayloadCoding.decodeInput(type, from: $0.bytes) }
     }
 
     /// Appends a value to the step's progress stream, and returns when it and the checkpoint are stored.
