@@ -11,8 +11,8 @@ extension Turn where Definition: ChatAgent {
     mutating func setDeadline(of exchange: Int, after timeout: Duration) throws {
         let deadline = try Transcript(db: db).exchange(exchange)?.notes?.deadline ?? now + timeout
         try AnswerNotes.update(of: exchange, in: db) { $0.deadline = deadline }
-        let request = SubAgentRequest.poll(id: "\(SubAgentRequest.deadlinePrefix)\(exchange)", stops: true)
-        scheduleRequest(request, after: deadline.since(now), named: Self.deadlineSchedule)
+        scheduleRequest(
+            .deadline(exchange: exchange), after: deadline.since(now), named: Self.deadlineSchedule)
     }
 
     /// Fails an answer whose deadline has passed, unless it has already ended.

@@ -2,7 +2,9 @@ import Apus
 import ApusBase
 
 /// The input of the action through which a chat and its sub-agents coordinate. Clients cannot call it.
-enum SubAgentRequest: Codable, Sendable, InternalMessage {
+enum SubAgentRequest: Sendable, InternalMessage {
+    /// Scheduled by a chat for itself, to fail an answer that exceeds its timeout.
+    case deadline(exchange: Int)
     /// Sent to the parent chat, which fetches and stores the status of the delegated task `id`. If `stops` is
     /// true, the task is also stopped. `failures` counts earlier failed attempts.
     case poll(id: String, stops: Bool, failures: Int = 0)
@@ -21,9 +23,6 @@ enum SubAgentRequest: Codable, Sendable, InternalMessage {
         var usage: Usage = .init()
     }
 
-    /// The start of a `poll` ID that ends with the number of an exchange whose deadline has passed. Release
-    /// 0.4 ignores a `poll` of an unknown task, but reports the run as stalled if it cannot decode a request.
-    static let deadlinePrefix: String = "deadline-"
     static let actionName: String = "chat-sub-agent"
     /// The maximum number of retries of a request. The delay doubles each time, so they span about three
     /// days.
@@ -32,17 +31,59 @@ enum SubAgentRequest: Codable, Sendable, InternalMessage {
     var call: ActionCall<Status> { ActionCall(Self.actionName, self) }
 }
 
+extension SubAgentRequest: Codable {
+    /// The released encoding. It represents a deadline as a `poll`, because release 0.4 ignores a `poll` of
+    /// an unknown task, but reports the run as stalled if it cannot decode a request.
+    private enum Stored: Codable {
+        case poll(id: String, stops: Bool, failures: Int = 0)
+        case notify(id: String, failures: Int = 0)
+        case status(id: String, caller: String, stops: Bool)
+        case decide(approval: Approval, user: [UInt8]?)
+    }
+
+    /// The start of the `poll` ID of a deadline. The number of the exchange follows.
+    private static let deadlinePrefix: String = "deadline-"
+
+    init(from decoder: any Decoder) throws {
+        switch try Stored(from: decoder) {
+        case .poll(let id, let stops, let failures):
+            if id.hasPrefix(Self.deadlinePrefix), let exchange = Int(id.dropFirst(Self.deadlinePrefix.count))
+            {
+                self = .deadline(exchange: exchange)
+            } else {
+                self = .poll(id: id, stops: stops, failures: failures)
+            }
+        case .notify(let id, let failures): self = .notify(id: id, failures: failures)
+        case .status(let id, let caller, let stops): self = .status(id: id, caller: caller, stops: stops)
+        case .decide(let approval, let user): self = .decide(approval: approval, user: user)
+        }
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        let stored: Stored =
+            switch self {
+            case .deadline(let exchange): .poll(id: "\(Self.deadlinePrefix)\(exchange)", stops: true)
+            case .poll(let id, let stops, let failures): .poll(id: id, stops: stops, failures: failures)
+            case .notify(let id, let failures): .notify(id: id, failures: failures)
+            case .status(let id, let caller, let stops): .status(id: id, caller: caller, stops: stops)
+            case .decide(let approval, let user): .decide(approval: approval, user: user)
+            }
+        try stored.encode(to: encoder)
+    }
+}
+
 extension ActionContext where Definition: ChatAgent {
     func perform(_ request: SubAgentRequest) async throws -> SubAgentRequest.Status {
         guard caller == nil else {
             throw ActorError(.forbidden, "only agents may call \(SubAgentRequest.actionName)")
         }
         switch request {
-        case .poll(let id, _, _) where id.hasPrefix(SubAgentRequest.deadlinePrefix):
-            guard let exchange = Int(id.dropFirst(SubAgentRequest.deadlinePrefix.count)) else { break }
+        case .deadline(let exchange):
             try await turn { try $0.expireAnswer(exchange) }
         case .poll(let id, let stops, let failures):
-            do { try await poll(id, stops: stops) } catch is ActorError {
+            do {
+                try await poll(id, stops: stops)
+            } catch is ActorError {
                 try await retry(.poll(id: id, stops: stops, failures: failures + 1), after: failures)
             }
         case .notify(let id, let failures):
@@ -50,7 +91,9 @@ extension ActionContext where Definition: ChatAgent {
                 let caller = try await db.first(
                     String.self, "SELECT address FROM agent_callers WHERE id = \(id)")
             else { break }
-            do { try await send(.poll(id: id, stops: false), to: caller) } catch is ActorError {
+            do {
+                try await send(.poll(id: id, stops: false), to: caller)
+            } catch is ActorError {
                 try await retry(.notify(id: id, failures: failures + 1), after: failures)
             }
         case .status(let id, let caller, let stops):
