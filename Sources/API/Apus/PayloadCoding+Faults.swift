@@ -7,20 +7,22 @@ extension PayloadCoding {
     package static func decodeInput<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8]
     ) throws(ActorError) -> Value {
-        do { return try decodeWithPaths(type, from: bytes, isInput: true) } catch let error as DecodingError {
+        do {
+            return try decodeWithPaths(type, from: bytes, isInput: true)
+        } catch {
             throw validationError(error, in: bytes)
-        } catch { throw .validation("the value cannot be decoded", field: "") }
+        }
     }
 
     /// Decodes JSON from a third-party service. Throws the same errors as `decodeInput`.
     static func decodeForeign<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8]
     ) throws(ActorError) -> Value {
-        do { return try decode(type, from: bytes, using: ForeignJSON.decoder) } catch let error
-            as DecodingError
-        {
+        do {
+            return try decode(type, from: bytes, using: ForeignJSON.decoder)
+        } catch {
             throw validationError(error, in: bytes)
-        } catch { throw .validation("the value cannot be decoded", field: "") }
+        }
     }
 
     /// Returns a readable description of a decoding error.
@@ -28,7 +30,8 @@ extension PayloadCoding {
         (error as? DecodingError).map { validationError($0, in: []).message } ?? "\(error)"
     }
 
-    private static func validationError(_ error: DecodingError, in json: [UInt8]) -> ActorError {
+    private static func validationError(_ error: any Error, in json: [UInt8]) -> ActorError {
+        guard let error = error as? DecodingError else { return .rejectedByDecoder() }
         switch error {
         case .keyNotFound(let key, let context):
             let name = fieldPath(context.codingPath + [key])
@@ -43,10 +46,14 @@ extension PayloadCoding {
                 field: name)
         case .dataCorrupted(let context):
             let name = fieldPath(context.codingPath)
-            return .validation(
-                "\(fieldDescription(name)) cannot be decoded: \(context.debugDescription)", field: name)
+            let message = "\(fieldDescription(name)) cannot be decoded: \(context.debugDescription)"
+            // An unknown enum case is a type mismatch. The standard library reports it as corrupted data,
+            // and only its description distinguishes it.
+            let isUnknownCase = context.debugDescription.hasPrefix("Cannot initialize")
+            if isUnknownCase { return .validation(message, field: name) }
+            return .rejectedByDecoder(message, field: name)
         @unknown default:
-            return .validation("the value cannot be decoded", field: "")
+            return .rejectedByDecoder()
         }
     }
 
@@ -124,12 +131,20 @@ extension PayloadCoding {
 }
 
 extension ActorError {
+    private static let decoderRejection: String = "rejected_by_decoder"
+
+    /// Returns the validation error for a value that has the expected JSON type, but invalid content.
+    fileprivate static func rejectedByDecoder(
+        _ message: String = "the value cannot be decoded", field: String = ""
+    ) -> ActorError {
+        var error = validation(message, field: field)
+        error.metadata["reason"] = decoderRejection
+        return error
+    }
+
     /// Whether this error from `PayloadCoding.decodeInput` means that the value was encoded from a different
     /// type. It is false if a custom decoder rejected the value, because a deploy would not fix that.
     package var isTypeMismatch: Bool {
-        guard typedCode == .validationFailed else { return false }
-        // An unknown enum case is also a mismatch, although Swift reports it as corrupted data ("Cannot
-        // initialize").
-        return !message.contains("cannot be decoded") || message.contains("decoded: Cannot initialize")
+        typedCode == .validationFailed && metadata["reason"] != Self.decoderRejection
     }
 }

@@ -25,7 +25,9 @@ extension ActorReference {
     private func waitForOutput() async throws -> Payload {
         try requireUnambiguous(read: "awaitRun")
         while true {
-            do { return try await connection.perform(.awaitRun, on: address) } catch {
+            do {
+                return try await connection.perform(.awaitRun, on: address)
+            } catch {
                 guard case .actor(let error) = error else { throw error }
                 switch error.typedCode {
                 case .runCancelled:
@@ -39,7 +41,7 @@ extension ActorReference {
                 case .actorDestroyed: throw ActorError.notFound(address)
                 // Fall back to a subscription if the node is too old, or if the token lacks the call scope.
                 case .actionNotFound, .upgradePending: return try await observeEnd()
-                case .forbidden where error.message.hasSuffix("scope: call"): return try await observeEnd()
+                case .forbidden where error.requiresOnlyCallScope: return try await observeEnd()
                 case _ where error.isTransient: try await Task.sleep(for: .milliseconds(250))
                 default: throw error
                 }

@@ -164,9 +164,7 @@ final class DatabasePart: ActorPart {
     }
 
     private static func reject(_ request: ShardRequest, _ error: any Error, _ host: any TurnHost) {
-        let shown = (error as? DatabaseError).map {
-            ActorError($0.reason.rawValue, $0.description, group: "database")
-        }
+        let shown = (error as? DatabaseError).map(ActorError.init(database:))
         host.replyToRead(
             request, with: .failure(shown ?? host.turns.publicError(error, of: "a database request")))
     }

@@ -102,10 +102,12 @@ extension ActorError {
     static func outOfScope(_ scope: AccessScopes, _ caller: Caller) -> ActorError {
         let wider = ["follow": "read or follow", "cancel": "operate or cancel"]
         let missing = caller.scopes.allow(scope) ? [] : scope.names.map { wider[$0] ?? $0 }
-        return ActorError(
-            .forbidden,
-            missing.isEmpty
-                ? "the token does not grant access to this actor"
-                : "the token lacks the required scope: \(missing.joined(separator: " and "))")
+        guard !missing.isEmpty else {
+            return ActorError(.forbidden, "the token does not grant access to this actor")
+        }
+        var error = ActorError(
+            .forbidden, "the token lacks the required scope: \(missing.joined(separator: " and "))")
+        error.requiredScopes = scope.names
+        return error
     }
 }

@@ -53,9 +53,12 @@ extension NodeConnection {
 
     func replaceDatabase(of address: ActorAddress, with source: ImportSource) async throws(OperatorFailure) {
         for attempt in 1...Self.importAttemptsMax {
-            do { return try await upload(source, to: address) } catch {
+            do {
+                try await upload(source, to: address)
+                return
+            } catch {
                 guard attempt < Self.importAttemptsMax, case .refused(let refusal) = error,
-                    refusal.message.hasSuffix("expected offset 0")
+                    refusal.requiresImportRestart
                 else { throw error }
             }
         }

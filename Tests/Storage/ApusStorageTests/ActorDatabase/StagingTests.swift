@@ -199,6 +199,16 @@ struct StagingTests {
         #expect(!database.isTransferring)
     }
 
+    @Test("A chunk of an unknown upload reports that the import must restart")
+    func unknownUploadExpectsFirstChunk() throws {
+        let database = ActorDatabase(source: try table(rows: 1))
+        let chunk = DatabaseDocuments.Chunk(offset: 4_096, size: 8_192, version: "v", bytes: [])
+        let error = #expect(throws: DatabaseError.self) { try database.receive(chunk) }
+        #expect(error?.expectedChunkOffset == 0)
+        // Released versions of `apus` match this text.
+        #expect(error?.message.hasSuffix("expected offset 0") == true)
+    }
+
     @Test("The marker has a stable encoding")
     func goldenMarker() throws {
         let marker = StagingMarker(isCommitted: true, pagesBefore: 2, pagesAfter: 300)

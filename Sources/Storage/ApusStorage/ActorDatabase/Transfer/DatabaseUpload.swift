@@ -57,6 +57,9 @@ final class DatabaseUpload {
     private static let notADatabase = DatabaseError(.value, "the file is not an SQLite database")
 
     static func outOfOrderError(_ offset: Int, expected: Int) -> DatabaseError {
-        DatabaseError(.value, "the chunk at offset \(offset) is out of order; expected offset \(expected)")
+        let message = "the chunk at offset \(offset) is out of order; expected offset \(expected)"
+        var error = DatabaseError(.value, message)
+        error.expectedChunkOffset = expected
+        return error
     }
 }

@@ -1,0 +1,39 @@
+import ApusBase
+import ApusProtocol
+import Testing
+
+@testable import ApusGateway
+
+@Suite("Error metadata")
+struct ErrorMetadataTests {
+    @Test("A missing call scope is recognized without the error's message")
+    func missingScopeIsTyped() {
+        let reader = Caller(scopes: .read)
+        var error = ActorError.outOfScope(.call, reader)
+        #expect(error.typedCode == .forbidden)
+        #expect(error.metadata == ["requiredScopes": "call"])
+        // Released clients match this text.
+        #expect(error.message == "the token lacks the required scope: call")
+        error.message = "reworded"
+        #expect(error.requiresOnlyCallScope)
+        #expect(!ActorError.outOfScope([.read, .call], reader).requiresOnlyCallScope)
+        #expect(!ActorError.outOfScope(.call, Caller(scopes: .call)).requiresOnlyCallScope)
+    }
+
+    @Test(
+        "An import restarts only if the node expects the first chunk", arguments: [0, 4_096, nil] as [Int?])
+    func expectedOffsetIsTyped(offset: Int?) {
+        var cause = DatabaseError(.value, "reworded")
+        cause.expectedChunkOffset = offset
+        let error = ActorError(database: cause)
+        #expect(error.typedCode == .databaseValue)
+        #expect(error.requiresImportRestart == (offset == 0))
+    }
+
+    @Test("The errors of an older node are recognized by their messages")
+    func olderNodeFallsBackToText() {
+        #expect(ActorError(.forbidden, "the token lacks the required scope: call").requiresOnlyCallScope)
+        let message = "the chunk at offset 9 is out of order; expected offset 0"
+        #expect(ActorError(.databaseValue, message).requiresImportRestart)
+    }
+}
