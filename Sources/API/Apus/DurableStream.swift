@@ -129,7 +129,9 @@ extension StepAttempt {
             throw Unretryable("cannot write to stream \"\(stream.name)\" outside of a step")
         }
         let json: [UInt8]
-        do { json = try PayloadCoding.encode(value) } catch {
+        do {
+            json = try PayloadCoding.encode(value)
+        } catch {
             throw Unretryable("the value for stream \"\(stream.name)\" cannot be stored: \(error)")
         }
         try await control.emit(json, to: stream.settings, attempt: number)

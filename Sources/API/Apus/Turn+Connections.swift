@@ -71,7 +71,11 @@ extension Turn {
     /// Applies `body` to the turn's pending connection changes. If `body` throws, the turn fails at its end.
     mutating func changeConnections(_ body: (inout ConnectionDraft) throws -> Void) {
         var draft = connectionDraft.take() ?? instance.connectionDraft(for: caller)
-        do { try body(&draft) } catch { deferredError = error }
+        do {
+            try body(&draft)
+        } catch {
+            deferredError = error
+        }
         connectionDraft = draft
     }
 

@@ -39,6 +39,10 @@ extension Turn {
     }
 
     private mutating func post(_ call: () throws -> OutgoingCall) {
-        do { effects.posts.append(OutgoingPost(oneWay: try call())) } catch { deferredError = error }
+        do {
+            effects.posts.append(OutgoingPost(oneWay: try call()))
+        } catch {
+            deferredError = error
+        }
     }
 }

@@ -133,7 +133,11 @@ extension Turn {
             }
             let rule = try rule()
             let next: Timestamp? =
-                if case .once(let time) = rule { max(time, now) } else { rule.next(after: now) }
+                if case .once(let time) = rule {
+                    max(time, now)
+                } else {
+                    rule.next(after: now)
+                }
             guard let next else {
                 throw ActorError(
                     .scheduleInvalid, "the schedule \(rule.description) would never fire")
@@ -166,5 +170,8 @@ package enum ScheduleChange: Sendable {
         }
     }
 
-    var isSet: Bool { if case .set = self { true } else { false } }
+    var isSet: Bool {
+        guard case .set = self else { return false }
+        return true
+    }
 }

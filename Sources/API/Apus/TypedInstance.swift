@@ -189,7 +189,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             return nil
         }
         var collections: EncodedCollections? = before.collections ?? EncodedCollections()
-        var (encoded, unread): ([UInt8]?, UnreadValues?) = (nil, nil)
+        var encoded: [UInt8]?
+        var unread: UnreadValues?
         if before.unreadValues == nil, kind.stateCoding.storesNativeJSON {
             encoded = try PayloadCoding.encode(state, previous: before.encoded, &collections)
         } else if let plain = try PayloadCoding.encode(state, previous: [], &collections) {

@@ -86,7 +86,8 @@ public struct Webhook<Definition: DurableActor>: Sendable {
             kind: kind, name: name, queue: try queue(), scheme: signature.scheme,
             acceptsClients: acceptsClients
         ) { raw in try await WebhookBlobs.$kind.withValue(kind.name) { try await handle(raw) } }
-        (route.bodyBytesMax, route.handlesVerification) = (bodyBytesMax, verify != nil)
+        route.bodyBytesMax = bodyBytesMax
+        route.handlesVerification = verify != nil
         return route
     }
 
@@ -122,7 +123,11 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
         // Reject an empty ID, because all such events would be dropped as duplicates of the first one.
         guard !eventID.isEmpty else { throw ActorError.validation("the event ID is empty", field: "eventID") }
         let actorKey: ActorKey
-        do { actorKey = try ActorKey(key) } catch { throw ActorError.validation("\(error)", field: "key") }
+        do {
+            actorKey = try ActorKey(key)
+        } catch {
+            throw ActorError.validation("\(error)", field: "key")
+        }
         guard blobs.allSatisfy({ $0.blob.key == key }) else {
             throw ActorError.validation("the key was changed after blobs were stored", field: "key")
         }

@@ -74,9 +74,9 @@ extension Workflow {
         let call = OutgoingCall(
             OperationDefinition.awaitRun.action, limit ?? Payload.null.bytes, of: target)
         let output: [UInt8]?
-        do { output = try await driver.call(name, in: scope, call, within: timeout) } catch let error
-            as ActorError
-        {
+        do {
+            output = try await driver.call(name, in: scope, call, within: timeout)
+        } catch let error as ActorError {
             // The target also enforces the timeout. Its error can arrive first if this run was paused.
             if timeout != nil, error == .deadlineExceeded { return nil }
             try await driver.releaseChild(target)

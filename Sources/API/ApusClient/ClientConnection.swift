@@ -94,7 +94,9 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     }
 
     private func values(_ topic: () throws -> ConnectionInbox.Topic) -> ConnectionInbox.Values {
-        do { return follower.inbox.values(of: try topic()) } catch {
+        do {
+            return follower.inbox.values(of: try topic())
+        } catch {
             return AsyncThrowingStream { $0.finish(throwing: error) }
         }
     }

@@ -133,7 +133,11 @@ final class ConnectionInbox: Sendable {
     private func publish(presence: [ExactString: Payload], _ state: inout State) {
         state.presence = presence
         state.partialPresence = nil
-        state.presenceReaders.removeAll { if case .terminated = $0.yield(presence) { true } else { false } }
+        state.presenceReaders.removeAll {
+            let result = $0.yield(presence)
+            guard case .terminated = result else { return false }
+            return true
+        }
         publish(Item(), to: .opened, &state)
     }
 

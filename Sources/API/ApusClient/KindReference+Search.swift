@@ -148,6 +148,10 @@ private struct ListedState<State: Decodable>: Decodable { var state: State }
 
 extension JSONValue {
     fileprivate var text: String {
-        if case .large(let number) = self { "\(number)" } else { string ?? Payload(encoding: self).text }
+        if case .large(let number) = self {
+            "\(number)"
+        } else {
+            string ?? Payload(encoding: self).text
+        }
     }
 }

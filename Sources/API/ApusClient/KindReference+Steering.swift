@@ -74,7 +74,11 @@ extension KindReference {
                     let outcome = try await connection.steer(
                         address, steering.limited(to: search.filter, run: actor.run?.id))
                     if outcome.isSkipped { report.skipped.append(address.key) }
-                    if outcome.changed { report.changed += 1 } else { report.unchanged += 1 }
+                    if outcome.changed {
+                        report.changed += 1
+                    } else {
+                        report.unchanged += 1
+                    }
                     progress(address.key, .success(outcome))
                 } catch {
                     guard case .actor(let refusal) = error else { throw error }

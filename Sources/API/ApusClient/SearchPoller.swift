@@ -26,7 +26,8 @@ actor SearchPoller {
                 let rejection = error as? ActorError ?? (error as? ClientError)?.wrappedError
                 let isOutage = error as? ClientError == .timedOut || rejection?.isTransient == true
                 // Keep polling through an outage, unless no search has succeeded yet: the URL may be wrong.
-                guard Task.isCancelled || isOutage && lastResponse != nil else { throw error }
+                let keepsPolling = isOutage && lastResponse != nil
+                guard Task.isCancelled || keepsPolling else { throw error }
             }
         }
         return nil

@@ -38,9 +38,8 @@ final class ContentDecoder {
             var status = Z_OK
             let piece = [UInt8](unsafeUninitializedCapacity: Self.pieceBytesMax) { output, count in
                 input.withUnsafeMutableBufferPointer { [stream] source in
-                    (stream.pointee.next_in, stream.pointee.avail_in) = (
-                        source.baseAddress, uInt(source.count)
-                    )
+                    stream.pointee.next_in = source.baseAddress
+                    stream.pointee.avail_in = uInt(source.count)
                     stream.pointee.next_out = output.baseAddress
                     stream.pointee.avail_out = uInt(Self.pieceBytesMax)
                     status = inflate(stream, Z_NO_FLUSH)

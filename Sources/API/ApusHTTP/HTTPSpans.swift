@@ -18,7 +18,11 @@ extension TraceSpan {
     func end(_ outcome: Result<Void, any Error>, status: Int?) {
         annotate { $0["http.response.status_code"] = status }
         if let status, status >= 400 { return end(error: "\(status)") }
-        if case .failure(let error) = outcome { end(throwing: error) } else { end() }
+        if case .failure(let error) = outcome {
+            end(throwing: error)
+        } else {
+            end()
+        }
     }
 }
 

@@ -83,7 +83,9 @@ public final class HTTPStream: Sendable {
             let chunk: [UInt8]?
             // For an error response, ignore a truncated or damaged body, because the status alone determines
             // whether the step retries.
-            do { chunk = try await read() } catch  where status >= 400 && !(error is CancellationError) {
+            do {
+                chunk = try await read()
+            } catch  where status >= 400 && !(error is CancellationError) {
                 break
             }
             guard let chunk else { break }
@@ -124,7 +126,9 @@ public final class HTTPStream: Sendable {
         mutating func next(isolation actor: isolated (any Actor)?) async throws -> ServerSentEvent? {
             while pendingEvents.isEmpty {
                 guard let chunk = try await stream.read() else { return nil }
-                do { pendingEvents = try parser.parse(chunk)[...] } catch {
+                do {
+                    pendingEvents = try parser.parse(chunk)[...]
+                } catch {
                     throw Unretryable("a server-sent event exceeds the limit of \(stream.bytesMax) bytes")
                 }
             }

@@ -65,9 +65,8 @@ package final class HTTPTransport: Sendable {
         if check == .anyHost, clients.withLock({ $0.keys.contains { $0.hostnameCheck == ownPool } }) {
             check = ownPool
         }
-        if address.server.isSecure,
-            proxy != nil && ownPool == .unnecessary || address.server.host.contains("_")
-        {
+        let sharesProxyPool = proxy != nil && ownPool == .unnecessary
+        if address.server.isSecure, sharesProxyPool || address.server.host.contains("_") {
             check = .replacing(address.server.host)
         }
         var refusals = 0
@@ -183,7 +182,8 @@ extension HTTPCall {
     /// servers, and would turn a `POST` into a `GET`, so that a step succeeds without its effect.
     fileprivate func redirected(by response: HTTPStream, from address: ServiceAddress) -> HTTPCall? {
         let isRead = method == "GET" || method == "HEAD"
-        guard [303, 307, 308].contains(response.status) || isRead && [301, 302].contains(response.status),
+        let followedStatuses = isRead ? [301, 302, 303, 307, 308] : [303, 307, 308]
+        guard followedStatuses.contains(response.status),
             let location = response.header("Location"), let target = address.resolve(location),
             target.server.isSecure || !address.server.isSecure
         else { return nil }

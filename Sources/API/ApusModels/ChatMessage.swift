@@ -32,12 +32,18 @@ public struct ChatMessage: Hashable, Sendable, Codable {
 
     /// The concatenation of all text parts.
     public var text: String {
-        parts.compactMap { if case .text(let text) = $0 { text } else { nil } }.joined()
+        parts.compactMap { part -> String? in
+            guard case .text(let text) = part else { return nil }
+            return text
+        }.joined()
     }
 
     /// The tool calls in `parts`, in order.
     public var toolCalls: [ToolCall] {
-        parts.compactMap { if case .toolCall(let call) = $0 { call } else { nil } }
+        parts.compactMap {
+            guard case .toolCall(let call) = $0 else { return nil }
+            return call
+        }
     }
 
     /// Whether the message contains a call or a result of a tool that Anthropic runs itself.
@@ -56,6 +62,9 @@ public struct ChatMessage: Hashable, Sendable, Codable {
 
     /// The tool results in `parts`, in order.
     public var toolResults: [ToolResult] {
-        parts.compactMap { if case .toolResult(let result) = $0 { result } else { nil } }
+        parts.compactMap {
+            guard case .toolResult(let result) = $0 else { return nil }
+            return result
+        }
     }
 }

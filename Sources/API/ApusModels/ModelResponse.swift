@@ -38,7 +38,9 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     ///   refused.
     public func output<Value>(_ schema: TypedSchema<Value>) throws(ModelError) -> Value {
         if let failure { throw failure }
-        do { return try schema.decode(message.text) } catch {
+        do {
+            return try schema.decode(message.text)
+        } catch {
             var mismatch = ModelError(.invalidResponse, "\(Self.mismatchPrefix) \(Value.self): \(error)")
             mismatch.isSchemaMismatch = true
             throw mismatch

@@ -74,7 +74,8 @@ extension RawJSON {
         if !isDecodable {
             if let allowed = self["enum"],
                 allowed.elements?.contains(where: {
-                    $0 == value || $0.string != nil && $0.string == value.string
+                    let isSameString = $0.string != nil && $0.string == value.string
+                    return $0 == value || isSameString
                 }) == false
             {
                 return "\(subject) must be one of \(allowed)"

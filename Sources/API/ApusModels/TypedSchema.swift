@@ -32,7 +32,9 @@ public struct TypedSchema<Value: Codable>: Sendable {
     /// - Throws: ``SchemaMismatch``, whose description helps the model to correct itself.
     public func decode(_ text: String) throws(SchemaMismatch) -> Value {
         let (value, whole) = try parse(text)
-        do { return try PayloadCoding.decode(Value.self, from: value.bytes) } catch {
+        do {
+            return try PayloadCoding.decode(Value.self, from: value.bytes)
+        } catch {
             throw json.violation(by: whole, root: json, isDecodable: false).map { SchemaMismatch($0) }
                 ?? SchemaMismatch(error, root: isWrapped ? ["value"] : [])
         }

@@ -61,7 +61,9 @@ struct ProviderEndpoint: Sendable {
         var parser = EventStreamParser(eventBytesMax: call.answerBytesMax)
         while !decoder.hasEnded {
             let chunk: [UInt8]?
-            do { chunk = try await chunks.next(isolation: #isolation) } catch let error as HTTPCallError {
+            do {
+                chunk = try await chunks.next(isolation: #isolation)
+            } catch let error as HTTPCallError {
                 // The stream was interrupted. Keep the response if its finish reason has arrived, because
                 // only the token usage can be missing.
                 guard let response = try? decoder.response() else { throw Self.mapError(error) }

@@ -117,7 +117,10 @@ final class RestartableHost: ActorService {
     func shutDown() {
         let (instance, activityWaiters) = state.withLock { state in
             // Set the number to -1, so that crashing the store below does not start a new host.
-            defer { (state.instance.number, state.activityWaiters) = (-1, [:]) }
+            defer {
+                state.instance.number = -1
+                state.activityWaiters = [:]
+            }
             return (state.instance, Array(state.activityWaiters.values))
         }
         for waiter in activityWaiters { waiter.resume(returning: nil) }

@@ -42,8 +42,8 @@ final class StepFaults: Sendable {
     /// Starts a new incarnation, and cancels the delayed attempts of the previous one.
     func begin(incarnation: Int) {
         let lost = state.withLock { state in
-            defer { (state.sleepers, state.incarnation) = ([], incarnation) }
-            return state.sleepers
+            state.incarnation = incarnation
+            return exchange(&state.sleepers, with: [])
         }
         for sleeper in lost { sleeper.continuation.resume(throwing: CancellationError()) }
     }

@@ -80,7 +80,11 @@ final class UserLink: ActorService {
             stream.yield($0)
         }
         let start = stream.attach { [weak channel] signal in
-            if case .credit(let credit) = signal { channel?.grant(credit) } else { channel?.close() }
+            if case .credit(let credit) = signal {
+                channel?.grant(credit)
+            } else {
+                channel?.close()
+            }
         }
         channel.grant(start.credit)
         return channel

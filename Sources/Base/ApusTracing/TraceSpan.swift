@@ -126,7 +126,9 @@ extension TraceSpan? {
     package func enclosingTurn<Value>(_ body: () throws -> Value) throws -> Value {
         guard let self else { return try body() }
         defer { self.end() }
-        do { return try self.bindInTurn(body) } catch {
+        do {
+            return try self.bindInTurn(body)
+        } catch {
             self.end(throwing: error)
             throw error
         }
@@ -135,7 +137,9 @@ extension TraceSpan? {
     /// Runs `body` with this span as the current span, and then ends the span, recording any error.
     package func enclosing<Value>(_ body: () async throws -> Value) async throws -> Value {
         defer { self?.end() }
-        do { return try await asCurrent(body) } catch {
+        do {
+            return try await asCurrent(body)
+        } catch {
             self?.end(throwing: error)
             throw error
         }

@@ -33,7 +33,11 @@ private struct TraceHeaders {
         }
 
         func extract(key: String, from headers: TraceHeaders) -> String? {
-            key == "traceparent" ? headers.parent : key == "tracestate" ? headers.state : nil
+            switch key {
+            case "traceparent": headers.parent
+            case "tracestate": headers.state
+            default: nil
+            }
         }
     }
 }

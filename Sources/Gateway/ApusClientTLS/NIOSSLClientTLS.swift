@@ -13,7 +13,9 @@ package final class NIOSSLClientTLS: ClientTLS {
         var configuration = TLSConfiguration.client(caFile: caFile)
         // Use a short timeout, so that `close()` does not wait long for a node that has failed.
         configuration.shutdownTimeout = .milliseconds(250)
-        do { context = try NIOSSLContext(configuration: configuration) } catch {
+        do {
+            context = try NIOSSLContext(configuration: configuration)
+        } catch {
             throw .tls(TLSProblem.unreadableCAMessage(caFile))
         }
     }

@@ -41,7 +41,8 @@ struct ActorRouteParser {
         guard rest.count >= 2, let last = rest.last else { return 0 }
         let previous = rest.count >= 3 ? rest[rest.endIndex - 2] : ""
         if Self.takesName(previous) { return 2 }
-        if last == "history" || isRead && last == "database" { return 1 }
+        if last == "history" { return 1 }
+        if isRead, last == "database" { return 1 }
         if isRead { return previous == "events" && !last.isEmpty ? 2 : 0 }
         guard method == "POST" else { return 0 }
         if last == "await" || Steering.names.contains(last) { return 1 }
@@ -99,21 +100,17 @@ struct ActorRouteParser {
     /// Rejects an option in the query of a request that changes an actor. Only the body is read, so ignoring
     /// `?preview=true` or `?ifRun=…` would make a change that the client wanted to prevent (A81).
     private func rejectOptionsInQuery(of definition: OperationDefinition) throws(HTTPRoute.Rejection) {
-        let options: [String] =
-            definition == .action ? ["timeoutMs", "delayMs", "dedupKey"] : OperationArguments.bodyOptions
-        for name in query.split(separator: "&").prefix(20).map({ String($0.prefix { $0 != "=" }) }) {
-            let isOption: Bool =
-                name == "timeout" || Spelling.nearest(to: name, among: options) != nil
-            guard isOption, definition != .awaitRun || name != "timeoutMs" else { continue }
-            let advice: String =
-                switch definition {
-                case .awaitRun: "use timeoutMs"
-                case .action: "use the header X-Time-Left-Ms or Idempotency-Key, or send a message"
-                case .destroy: "for conditions, use POST /delete"
-                default: "send options as members of the JSON body"
-                }
-            throw .init(error: .badRequest("the query parameter \"\(name)\" is not supported; \(advice)"))
-        }
+        let names = query.split(separator: "&").map { String($0.prefix { $0 != "=" }) }
+        guard let name = OperationArguments.firstIgnoredOption(among: names, in: .query, of: definition)
+        else { return }
+        let advice: String =
+            switch definition {
+            case .awaitRun: "use timeoutMs"
+            case .action: "use the header X-Time-Left-Ms or Idempotency-Key, or send a message"
+            case .destroy: "for conditions, use POST /delete"
+            default: "send options as members of the JSON body"
+            }
+        throw .init(error: .badRequest("the query parameter \"\(name)\" is not supported; \(advice)"))
     }
 
     /// Returns the operation that matches the request's method and path. Some operations also require a query

@@ -61,6 +61,7 @@ package struct BrowserOrigins: Hashable, Sendable {
     private static func isNumericOrLocal(_ host: String) -> Bool {
         if host.hasPrefix("[") { return true }
         let name = host.prefix { $0 != ":" }
-        return name == "localhost" || !name.isEmpty && name.allSatisfy { $0.isNumber || $0 == "." }
+        if name == "localhost" { return true }
+        return !name.isEmpty && name.allSatisfy { $0.isNumber || $0 == "." }
     }
 }

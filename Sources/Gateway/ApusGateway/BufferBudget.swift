@@ -49,16 +49,16 @@ package final class BufferBudget: Sendable {
     /// Returns a lease that replaces `old`, or `nil` if the share is used up. Shrinking always succeeds.
     fileprivate func lease(_ bytes: Int, _ direction: Direction, replacing old: Lease?) -> Lease? {
         let shrinking: Lease? = old.flatMap { bytes <= $0.bytes ? $0 : nil }
-        let share: Share =
-            shrinking?.share
-            ?? (direction == .output ? .responses : bytes > Self.smallBytesMax ? .large : .small)
+        let requestShare: Share = bytes > Self.smallBytesMax ? .large : .small
+        let share: Share = shrinking?.share ?? (direction == .output ? .responses : requestShare)
         // Small requests get a fifth of the budget, and the other two shares two fifths each.
         let limit: Int = max(1, bytesMax / 5) * (share == .small ? 1 : 2)
         // A WebSocket can accumulate many replies, so one connection's output needs a bound of its own.
         let isOversized: Bool = share == .responses && bytes > max(limit, 32 << 20)
         let own: Int = old.flatMap { $0.share == share ? $0.bytes : nil } ?? 0
         let isAdmitted: Bool = usedBytes.withLock { used in
-            guard shrinking != nil || !isOversized && used[share.rawValue] - own < limit else { return false }
+            let hasRoom = !isOversized && used[share.rawValue] - own < limit
+            guard shrinking != nil || hasRoom else { return false }
             used[share.rawValue] += bytes
             return true
         }

@@ -69,7 +69,10 @@ final class EventStream: StreamedBody {
     /// `nil` if nothing is buffered.
     func takeOutput() -> (bytes: ByteBuffer, units: Int)? {
         guard outputEventCount > 0 else { return nil }
-        defer { (output, outputEventCount) = (ByteBuffer(), 0) }
+        defer {
+            output = ByteBuffer()
+            outputEventCount = 0
+        }
         return (output, outputEventCount)
     }
 

@@ -64,7 +64,8 @@ struct GatewayResponse {
         else { return self }
         let text = Array("retry: \((retryAfterSeconds ?? 1) * 1_000)\n: ".utf8) + body + Array("\n\n".utf8)
         var answer = GatewayResponse(status: .ok, body: text)
-        (answer.contentType, answer.headers) = (Self.eventStreamType, [("cache-control", "no-store")])
+        answer.contentType = Self.eventStreamType
+        answer.headers = [("cache-control", "no-store")]
         return answer
     }
 

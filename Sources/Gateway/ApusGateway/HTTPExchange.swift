@@ -270,9 +270,11 @@ final class HTTPExchange {
         if definition == .action, let position = streamPosition, !ReplyPart.isValid(position: position) {
             throw .invalidPosition
         }
-        if method == .DELETE, raw == nil { try rejectOptionsInBody(of: definition) }
         let field = definition == .action || definition == .getOrCreate ? "input" : "body"
         let input = definition.example == nil || method == .GET ? nil : try payload(field: field)
+        if method == .DELETE, raw == nil, let json = input ?? (try? payload(field: field)) {
+            try rejectOptions(inBody: json, of: definition)
+        }
         var operation = try definition.parse(OperationArguments(input ?? .null, texts: values))
         if case .http(let head) = operation, let raw {
             operation = .http(raw.request(target: head.target, body: body))
@@ -284,13 +286,12 @@ final class HTTPExchange {
     }
 
     /// Rejects an option in the body of a `DELETE` request, because the deletion would ignore it (A81).
-    private func rejectOptionsInBody(of definition: OperationDefinition) throws(ActorError) {
-        guard let names = (try? payload(field: "body"))?.members?.keys else { return }
-        for name in names.sorted().prefix(20)
-        where Spelling.nearest(to: name, among: OperationArguments.bodyOptions) != nil {
-            let advice: String = definition == .destroy ? "; for conditions, use POST /delete" : ""
-            throw .validation("DELETE does not support \"\(name)\"\(advice)", field: name)
-        }
+    private func rejectOptions(inBody json: Payload, of definition: OperationDefinition) throws(ActorError) {
+        guard let names = json.members?.keys.sorted(),
+            let name = OperationArguments.firstIgnoredOption(among: names, in: .deleteBody, of: definition)
+        else { return }
+        let advice: String = definition == .destroy ? "; for conditions, use POST /delete" : ""
+        throw .validation("DELETE does not support \"\(name)\"\(advice)", field: name)
     }
 
     /// Returns the `timeoutMs` of a wait for a run, from the query or the body.

@@ -97,8 +97,17 @@ struct HTTPRouter {
             }
         case .success(.access), .success(.backup), .success(.limits), .success(.audit): serveAdminRoute()
         case .success(.search), .success(.attributes): search()
-        case .success(.bulkCommand): do { try serveBulkCommand() } catch { respond(GatewayResponse(error)) }
-        case .success(.mcp): do { try serveMCP() } catch { respond(GatewayResponse(error)) }
+        case .success(.bulkCommand): respondingToError(serveBulkCommand)
+        case .success(.mcp): respondingToError(serveMCP)
+        }
+    }
+
+    /// Runs `serve`, and responds with its error if it throws.
+    private func respondingToError(_ serve: () throws(ActorError) -> Void) {
+        do {
+            try serve()
+        } catch {
+            respond(GatewayResponse(error))
         }
     }
 

@@ -54,7 +54,8 @@ struct RawExchange {
         head.headers.replaceOrAdd(name: "x-content-type-options", value: "nosniff")
         // Respond as HTTP/1.0 to disable chunking. For HEAD, NIO would otherwise send an unexpected final
         // chunk.
-        if exchange.isHTTP10 || exchange.method == .HEAD && !head.headers.contains(name: "content-length") {
+        let isHeadWithoutLength = exchange.method == .HEAD && !head.headers.contains(name: "content-length")
+        if exchange.isHTTP10 || isHeadWithoutLength {
             head.version = .http1_0
         }
         if !exchange.keepAlive || head.version == .http1_0 {

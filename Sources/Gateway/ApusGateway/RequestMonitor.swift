@@ -39,7 +39,12 @@ final class RequestMonitor: Sendable {
         if let trace = span?.trace { request.context?.trace = trace }
         return service.submit(request) { [self] result in
             let micros = UInt64(clamping: (NIODeadline.now() - start).nanoseconds / 1_000)
-            let error: ActorError? = if case .failure(let error) = result { error } else { nil }
+            let error: ActorError? =
+                if case .failure(let error) = result {
+                    error
+                } else {
+                    nil
+                }
             series.withLock { series in
                 series[operation, default: Series()].durations.observe(micros: micros)
                 if error != nil { series[operation]?.errorCount += 1 }
@@ -47,7 +52,11 @@ final class RequestMonitor: Sendable {
             observer?(.requests, operation, micros)
             // Rename the span only for known kinds and actions, because tracing backends index span names.
             if let name, error?.isUnknownName != true { span?.rename(to: name) }
-            if let error { span?.end(throwing: error) } else { span?.end() }
+            if let error {
+                span?.end(throwing: error)
+            } else {
+                span?.end()
+            }
             reply(result)
         }
     }

@@ -69,12 +69,20 @@ final class RequestSequencer: ChannelDuplexHandler, RemovableChannelHandler {
     private func readIfPending() { if exchange(&isReadPending, with: false) { context?.read() } }
 
     func read(context: ChannelHandlerContext) {
-        if holdsInput { isReadPending = true } else { context.read() }
+        if holdsInput {
+            isReadPending = true
+        } else {
+            context.read()
+        }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard mode != .discarding else { return }
-        if holdsInput { backlog.append(.part(data)) } else { context.fireChannelRead(data) }
+        if holdsInput {
+            backlog.append(.part(data))
+        } else {
+            context.fireChannelRead(data)
+        }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

@@ -92,12 +92,17 @@ final class ReplyBody: StreamedBody {
         hasKnownLength = header("content-length") != nil
         // A download buffers three chunks. `onRequest` can keep its whole body until the client has read it.
         let limit: Int =
-            if case .success(.download) = exchange.route { 3 * BlobRecord.chunkBytes } else { 16 << 20 }
+            if case .success(.download) = exchange.route {
+                3 * BlobRecord.chunkBytes
+            } else {
+                16 << 20
+            }
         bufferBytes = min(header("content-length").flatMap { Int($0) } ?? 0, limit)
         let isPlainEventStream =
             header("content-type")?.hasPrefix("text/event-stream") == true
             && header("content-encoding") == nil
-        isEventStream = !isRaw || isPlainEventStream && !hasKnownLength
+        let isOpenEnded = isPlainEventStream && !hasKnownLength
+        isEventStream = !isRaw || isOpenEnded
     }
 
     var acceptsComment: Bool { isEventStream && tail == [0x0A, 0x0A] && output.readableBytes == 0 }
@@ -107,7 +112,11 @@ final class ReplyBody: StreamedBody {
         if case .part(exchange.number, let part) = delivery { append(part) }
         guard case .reply(exchange.number, let result) = delivery else { return nil }
         exchange.token = nil
-        do { finish(with: try result.get()) } catch { return .over(error) }
+        do {
+            finish(with: try result.get())
+        } catch {
+            return .over(error)
+        }
         return .over(nil)
     }
 
@@ -125,7 +134,12 @@ final class ReplyBody: StreamedBody {
     /// Appends the `end` event, by which the client distinguishes a completed stream from a lost connection.
     private func finish(with reply: ActorReply) {
         guard !isRaw else { return }
-        let json = if case .output(let output) = reply { output } else { Payload.null }
+        let json =
+            if case .output(let output) = reply {
+                output
+            } else {
+                Payload.null
+            }
         output.writeEvent(json: json.bytes, name: "end")
     }
 
@@ -140,7 +154,10 @@ final class ReplyBody: StreamedBody {
     func takeOutput() -> (bytes: ByteBuffer, units: Int)? {
         guard output.readableBytes > 0 || outputCost > 0 else { return nil }
         unwrittenCost += outputCost
-        defer { (output, outputCost) = (ByteBuffer(), 0) }
+        defer {
+            output = ByteBuffer()
+            outputCost = 0
+        }
         return (output, outputCost)
     }
 

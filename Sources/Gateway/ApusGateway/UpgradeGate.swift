@@ -105,7 +105,9 @@ final class UpgradeGate: ChannelInboundHandler, RemovableChannelHandler {
                 upgraders: [upgrader], httpEncoder: encoder,
                 extraHTTPHandlers: otherHandlers + [self, decoderHandler],
                 upgradeCompletionHandler: { _ in })
-            do { try context.pipeline.syncOperations.addHandler(upgrade, position: .after(self)) } catch {
+            do {
+                try context.pipeline.syncOperations.addHandler(upgrade, position: .after(self))
+            } catch {
                 return context.fireErrorCaught(error)
             }
         case .end: isRequestComplete = true

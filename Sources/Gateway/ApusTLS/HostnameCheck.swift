@@ -28,7 +28,8 @@ package enum HostnameCheck: Hashable, Sendable {
         package func covers(_ host: String) -> Bool {
             let host = host.hasSuffix(".") ? host.dropLast() : host[...]
             let parent = host.drop { $0 != "." }
-            return names.contains { $0 == host || !parent.isEmpty && $0 == "*" + parent }
+            if names.contains(where: { $0 == host }) { return true }
+            return !parent.isEmpty && names.contains { $0 == "*" + parent }
         }
     }
 

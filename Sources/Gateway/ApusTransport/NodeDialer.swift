@@ -35,7 +35,11 @@ package final class NodeDialer: Sendable {
         to address: NodeAddress, on loop: any EventLoop, within limit: Duration
     ) -> EventLoopFuture<any Channel> {
         let tls: (any ClientTLS)?
-        do { tls = address.isSecure ? try loadTLS() : nil } catch { return loop.makeFailedFuture(error) }
+        do {
+            tls = address.isSecure ? try loadTLS() : nil
+        } catch {
+            return loop.makeFailedFuture(error)
+        }
         let deadline = NIODeadline.now() + TimeAmount(limit)
         // Add handlers only after connecting. If a host has several addresses, a channel initializer would
         // also run for each failed connection attempt.
@@ -79,7 +83,9 @@ package final class NodeDialer: Sendable {
             channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: json))), promise: nil)
             channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
         }.cascadeFailure(to: response)
-        do { return try await response.futureResult.get() } catch {
+        do {
+            return try await response.futureResult.get()
+        } catch {
             switch error {
             case let failure as HTTPFailure: throw failure
             case ChannelError.ioOnClosedChannel, HTTPParserError.invalidEOFState: throw .closedByPeer

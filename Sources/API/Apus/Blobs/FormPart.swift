@@ -51,7 +51,8 @@ public struct FormPart: Hashable, Sendable {
     fileprivate static let fieldsMax: Int = 10_000
 
     private static func unescaped(_ text: ArraySlice<UInt8>, plus: UInt8 = 0x20) -> [UInt8] {
-        var (bytes, rest): ([UInt8], ArraySlice<UInt8>) = ([], text)
+        var bytes: [UInt8] = []
+        var rest: ArraySlice<UInt8> = text
         func digit(_ offset: Int) -> Int? {
             Character(Unicode.Scalar(rest[rest.startIndex + offset])).hexDigitValue
         }
@@ -126,7 +127,9 @@ public struct FormPart: Hashable, Sendable {
                 case "\"": isQuoted.toggle()
                 case "\\" where isQuoted && (rest.first == "\"" || rest.first == "\\"):
                     text.unicodeScalars.append(rest.removeFirst())
-                case "=" where name == nil: (name, text) = (text.lowercased(), "")
+                case "=" where name == nil:
+                    name = text.lowercased()
+                    text = ""
                 default: if isQuoted || !scalar.properties.isWhitespace { text.unicodeScalars.append(scalar) }
                 }
             }
@@ -218,7 +221,13 @@ extension ActorHTTPRequest {
         let length = delimiter.count
         while offset < count, matched < length {
             let byte = body[offset]
-            matched = byte == 0x0D ? 1 : matched > 0 && byte == delimiter[matched] ? matched + 1 : 0
+            if byte == 0x0D {
+                matched = 1
+            } else if matched > 0, byte == delimiter[matched] {
+                matched += 1
+            } else {
+                matched = 0
+            }
             offset += 1
         }
         return matched == length ? offset : nil

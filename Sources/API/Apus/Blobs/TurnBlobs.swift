@@ -46,7 +46,10 @@ public struct TurnBlobs: Sendable {
 
     /// Deletes a blob of this actor, if it exists.
     public mutating func delete(_ blob: Blob) {
-        changes.removeAll { if case .store(let content) = $0 { content.blob.id == blob.id } else { false } }
+        changes.removeAll {
+            guard case .store(let content) = $0 else { return false }
+            return content.blob.id == blob.id
+        }
         do {
             if let record = try source.record(of: blob.id) { changes.append(.delete(record)) }
         } catch { self.error = error }
@@ -65,6 +68,9 @@ extension Turn {
                 kind: instance.kind.name, key: key, source: instance.blobs, changes: effects.blobs,
                 error: deferredError)
         }
-        set { (effects.blobs, deferredError) = (newValue.changes, newValue.error) }
+        set {
+            effects.blobs = newValue.changes
+            deferredError = newValue.error
+        }
     }
 }

@@ -71,12 +71,14 @@ package enum NearMisses {
 
         func isMisdeclared(in members: [TypeMember]) -> Bool {
             let similar = members.filter { $0.name.lowercased() == name.lowercased() }
-            return similar.contains {
-                $0.mentions(["Turn", "Workflow"]) || $0.isMethod && $0.shape.hasPrefix("()")
+            let isIntended = similar.contains { member in
+                let takesNoArguments = member.isMethod && member.shape.hasPrefix("()")
+                return member.mentions(["Turn", "Workflow"]) || takesNoArguments
             }
-                && !similar.contains {
-                    $0.name == name && $0.isMethod && !$0.isStatic && $0.shape.hasPrefix(shape)
-                }
+            let isDeclared = similar.contains {
+                $0.name == name && $0.isMethod && !$0.isStatic && $0.shape.hasPrefix(shape)
+            }
+            return isIntended && !isDeclared
         }
     }
 
@@ -129,7 +131,8 @@ package enum NearMisses {
         var found = check(
             "retention", "RetentionPolicy", isDefault: definition.retention.shortestPeriod == nil
         ) {
-            $0.mentions(["RetentionPolicy"]) || $0.name == "retention" && $0.shape == "Duration"
+            let isPlainDuration = $0.name == "retention" && $0.shape == "Duration"
+            return $0.mentions(["RetentionPolicy"]) || isPlainDuration
         }
         found += check("migrations", "[SQL]", isDefault: definition.migrations.isEmpty) {
             ["migration", "migrations"].contains($0.name.lowercased())

@@ -178,7 +178,9 @@ struct UsageLedger {
             let usage = try usage(of: name).including(reserved[name])
             let steps = usage.steps + callers + (isRetry ? 0 : 1)
             let stepsMax = budget.steps ?? .max
-            if usage.totalTokens >= budget.tokens ?? .max || !isRetry && steps > stepsMax {
+            let tokensMax = budget.tokens ?? .max
+            let exceedsSteps = !isRetry && steps > stepsMax
+            if usage.totalTokens >= tokensMax || exceedsSteps {
                 return .denied(error: BudgetExceeded(budget: budget, usage: usage))
             }
             if runsTools, steps >= stepsMax, stepsMax > 1, !request.tools.isEmpty,
@@ -208,9 +210,15 @@ struct UsageLedger {
         case .success: try settle(attempt, as: .completed, outcome.cost)
         case .failure(let reason):
             let result: Result =
-                if reason.isInterruption { .interrupted } else if reason.code == .unreachable {
+                if reason.isInterruption {
+                    .interrupted
+                } else if reason.code == .unreachable {
                     .unsent
-                } else if reason.isRejection { .rejected } else { .failed }
+                } else if reason.isRejection {
+                    .rejected
+                } else {
+                    .failed
+                }
             try settle(attempt, as: result, outcome.cost, error: reason.message.text)
         }
     }

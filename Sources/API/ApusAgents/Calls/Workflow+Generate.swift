@@ -49,7 +49,9 @@ extension Workflow {
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)
         let generation = try await loop.run(name, request, in: &self)
         guard let reportFinding, let response = generation.messages.last else { return generation }
-        do { try schema.validate(response.text) } catch {
+        do {
+            try schema.validate(response.text)
+        } catch {
             reportFinding(DeployFinding("\(output) ignores part of \"\(name)\": \(error)", .undecided(name)))
         }
         return generation

@@ -66,9 +66,9 @@ extension Workflow {
                     retries.omitsReasoning = true
                     return .again
                 case .failure(let reason):
-                    do { try await loop.backOff(after: reason, &retries, options) } catch let error
-                        as ModelCallFailed
-                    {
+                    do {
+                        try await loop.backOff(after: reason, &retries, options)
+                    } catch let error as ModelCallFailed {
                         return .done(.failed(error: error))
                     }
                     return .again

@@ -37,7 +37,11 @@ struct AnswerCursor {
     init(step: MessageKey, continuing parts: [Exchange.Part]) {
         self.step = step
         sentParts = parts.map {
-            if case .tool(let use) = $0 { Self.placeholderCall(use.id, use.name) } else { $0 }
+            if case .tool(let use) = $0 {
+                Self.placeholderCall(use.id, use.name)
+            } else {
+                $0
+            }
         }
         hasStarted = true
         isStored = true

@@ -81,7 +81,8 @@ struct AnswerNotes: Codable, Sendable {
     mutating func accept(reportedTokens: Int?, adding more: [Omission]?) {
         pendingOmissions = (pendingOmissions ?? []) + (more ?? [])
         pending?.reportedTokens = reportedTokens
-        (accepted, acceptedOmissions) = (pending ?? accepted, omissions)
+        accepted = pending ?? accepted
+        acceptedOmissions = omissions
         pending = nil
         pendingOmissions = nil
     }

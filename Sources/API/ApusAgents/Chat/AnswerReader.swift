@@ -73,9 +73,11 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
             }
             let isPaused = stored?.isPaused == true
             if !isOver, hasStreamEnded, !isPaused {
-                (row.status, row.error) = (.failed, "the actor's run was cancelled, restarted or restored")
+                row.status = .failed
+                row.error = "the actor's run was cancelled, restarted or restored"
             }
-            if row.status.isFinished || isPaused && (endsAtPause || hasStreamEnded) {
+            let endsWhilePaused = isPaused && (endsAtPause || hasStreamEnded)
+            if row.status.isFinished || endsWhilePaused {
                 let answer = row.answer(text: stored?.text ?? "", usage: try await usage(of: row))
                 return try await output([.end(answer: answer)])
             }

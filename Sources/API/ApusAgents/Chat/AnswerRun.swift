@@ -132,9 +132,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 }
                 // Retry with less content. Do not remove messages just because a fallback model rejected
                 // them.
-                if reason.blamesContent == true || reason.code == .contextTooLong, !reason.isRetryable,
-                    progress.retries.fallback == nil || reason.isReasoningRejected && repair == nil
-                {
+                let blamesContent = reason.blamesContent == true || reason.code == .contextTooLong
+                let canOmitReasoning = reason.isReasoningRejected && repair == nil
+                if blamesContent, !reason.isRetryable, progress.retries.fallback == nil || canOmitReasoning {
                     progress.retries.countRedirection()
                     progress.rejection = reason
                     return .again
@@ -224,8 +224,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         let omission = error ?? "a response can have at most \(Self.callsMax) tool calls"
         for place in 0..<count {
             let isAllowed = place < reply.treatments.count
-            let state: ToolUse.State =
-                !isAllowed ? .failed : reply.treatments[place].needsApproval ? .awaitingApproval : .running
+            var state: ToolUse.State = .failed
+            if isAllowed {
+                state = reply.treatments[place].needsApproval ? .awaitingApproval : .running
+            }
             if state == .awaitingApproval { turn.count(.approvalRequested) }
             let output = isAllowed ? nil : "Not run: \(omission)."
             try turn.db.execute(

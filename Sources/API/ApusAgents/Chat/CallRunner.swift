@@ -23,7 +23,9 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     private func run(
         _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
     ) async throws {
-        do { try await perform(pending, delegations: delegations, in: &workflow) } catch {
+        do {
+            try await perform(pending, delegations: delegations, in: &workflow)
+        } catch {
             // In a deploy check, the replay of an unfinished call throws. Report the call if the new code
             // could not run it.
             if let report = workflow.reportFinding, let problem = toolbox.rejection(of: pending.call) {
@@ -83,7 +85,9 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         let isStop: @Sendable (ChatSignal) -> Bool = { $0 == .callStopped(id: key.id) }
         let outcome = try await workflow.run("tool-or-stop", until: \.chat.signals, where: isStop) {
             branch -> ToolOutput in
-            do { return try await work(&branch) } catch let failure as BranchesFailed {
+            do {
+                return try await work(&branch)
+            } catch let failure as BranchesFailed {
                 throw ToolError(failure.branches.first?.message ?? failure.description)
             }
         }

@@ -169,9 +169,19 @@ public struct Approval: Hashable, Sendable, Codable {
 }
 
 extension [Exchange.Part] {
-    var toolUses: [ToolUse] { compactMap { if case .tool(let use) = $0 { use } else { nil } } }
+    var toolUses: [ToolUse] {
+        compactMap {
+            guard case .tool(let use) = $0 else { return nil }
+            return use
+        }
+    }
 
-    var text: String { compactMap { if case .text(let text) = $0 { text } else { nil } }.joined() }
+    var text: String {
+        compactMap { part -> String? in
+            guard case .text(let text) = part else { return nil }
+            return text
+        }.joined()
+    }
 
     /// Whether the step is blocked: at least one tool call awaits approval, and no other call can make
     /// progress.

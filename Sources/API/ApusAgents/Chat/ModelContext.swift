@@ -48,12 +48,13 @@ struct ModelContext {
                 case let stored = recentMessages[index], stored.key.exchange == row.number
             else { continue }
             let isStoppedPrompt = row.status == .stopped && stored.key.position == 0
+            func wasStoppedBeforeAnyStep() throws -> Bool {
+                try isStoppedPrompt && transcript.answer(of: row).usage.steps == 0
+            }
             if row.wasRejected, stored.key.position == 0, !stored.message.files.isEmpty {
                 // A file is the likely cause. If the text was the cause, a repair omits it.
                 exclusions.files += stored.message.files.map(stored.key(of:))
-            } else if try row.wasRejected || row.finishReason == .contentFilter
-                || isStoppedPrompt && transcript.answer(of: row).usage.steps == 0
-            {
+            } else if try row.wasRejected || row.finishReason == .contentFilter || wasStoppedBeforeAnyStep() {
                 exclusions.messages.append(last..<MessageKey.start(of: row.number + 1))
             } else if isStoppedPrompt, try transcript.message(row.step)?.modelMessages.isEmpty ?? true {
                 recentMessages[index].message = .user(

@@ -66,7 +66,9 @@ extension Turn where Definition: ChatAgent {
                 (try? Self.validate(prompt)) != nil
             else { continue }
             let waiting = prompt.id(inMessage: number)
-            if id ?? waiting == waiting, try withdraw(waiting) { stopped.append(waiting) }
+            guard id == nil || id == waiting else { continue }
+            let wasWithdrawn = try withdraw(waiting)
+            if wasWithdrawn { stopped.append(waiting) }
         }
         return stopped
     }

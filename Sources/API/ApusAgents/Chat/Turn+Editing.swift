@@ -21,8 +21,9 @@ extension Turn where Definition: ChatAgent {
         try deleteExchanges(old.number...Int.max)
         let prompt = messages.first?.message
         try submit(Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id))
-        let kept = messages.dropFirst().prefix {
-            $0.key != old.step || !$0.calls.isEmpty && old.finishReason == nil
+        let kept = messages.dropFirst().prefix { message in
+            guard message.key == old.step else { return true }
+            return !message.calls.isEmpty && old.finishReason == nil
         }
         guard old.status == .failed, let last = kept.last?.key.position else { return }
         let new = try exchange(old.id)

@@ -79,9 +79,11 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
     /// Answers a prompt from the `prompts` queue, and any prompts that are queued before it.
     private func answer(_ prompt: Prompt, _ workflow: inout Workflow<Definition>) async throws -> Answer {
         let id: String
-        do { id = try await workflow.turn("submit") { try $0.submit(prompt) } } catch let failure
-            as StepFailure
-        {
+        do {
+            id = try await workflow.turn("submit") {
+                try $0.submit(prompt)
+            }
+        } catch let failure as StepFailure {
             let error = failure.error(as: ActorError.self)?.message ?? failure.message
             return Answer(id: prompt.id ?? "", status: .failed, text: "", error: error, usage: Usage())
         }

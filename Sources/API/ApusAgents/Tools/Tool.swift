@@ -28,7 +28,11 @@ public struct Tool<Definition: DurableActor>: Sendable {
         guard case .set(let name, let list) = content else { return self }
         return Tool(
             content: .set(name: name) { step, workflow in
-                do { return try await list(step, &workflow) } catch is StepFailure { return [] }
+                do {
+                    return try await list(step, &workflow)
+                } catch is StepFailure {
+                    return []
+                }
             })
     }
 

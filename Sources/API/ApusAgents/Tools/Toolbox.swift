@@ -25,9 +25,9 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 }
                 let step = "\(name)-\(setName)"
                 guard recorded.removeValue(forKey: step) != nil || recorded.isEmpty else { continue }
-                do { remaining += try await list(step, &workflow).reversed() } catch var failure
-                    as StepFailure
-                {
+                do {
+                    remaining += try await list(step, &workflow).reversed()
+                } catch var failure as StepFailure {
                     // If the history shows that the answer continued, the tool set was optional in the code
                     // that recorded it, so ignore the failure.
                     if name == "tools", recorded["answer"] != nil { continue }
@@ -71,8 +71,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         var response = response
         for case (let index, .toolCall(var call)) in response.message.parts.enumerated() {
             let isGuarded = functions[call.name]?.needsApproval != nil
-            guard !response.finishReason.isNormal || isGuarded && (try? bind(call, isNew: true)) == nil else {
-                continue
+            if response.finishReason.isNormal {
+                guard isGuarded, (try? bind(call, isNew: true)) == nil else { continue }
             }
             call.isTruncated = true
             response.message.parts[index] = .toolCall(call)
@@ -86,7 +86,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
 
     func workflowKind(of call: ToolCall) -> WorkflowToolKind? {
         guard let function = functions[call.name], function.isWorkflow else { return nil }
-        return !function.isAgent ? .workflow : function.endDelegation == nil ? .localAgent : .remoteAgent
+        guard function.isAgent else { return .workflow }
+        return function.endDelegation == nil ? .localAgent : .remoteAgent
     }
 
     func delegationCount(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.isAgent == true } }
@@ -124,14 +125,17 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         let recorded = try await workflow.remainingOperations()
         let hasBegun = ["tool", "tool-or-stop", "call", "tool-changed"].contains { recorded[$0] != nil }
         let execution: ToolFunction<Definition>.Execution
-        do { execution = try bind(call, isNew: !hasBegun) } catch {
+        do {
+            execution = try bind(call, isNew: !hasBegun)
+        } catch {
             if hasBegun { return try await abandon(site, recorded, in: &workflow) }
             return try await fail("\(error)", site, in: &workflow)
         }
-        guard site.workflowKind == nil || !isWorkflow(call) || site.workflowKind == workflowKind(of: call),
-            recorded.isEmpty
-                || hasBegun && isWorkflow(call) == (recorded["call"] != nil) && canReplay(call, recorded)
-        else {
+        let hasSameKind =
+            site.workflowKind == nil || !isWorkflow(call) || site.workflowKind == workflowKind(of: call)
+        let wasWorkflow = recorded["call"] != nil
+        let beganInSameForm = hasBegun && isWorkflow(call) == wasWorkflow
+        guard hasSameKind, recorded.isEmpty || (beganInSameForm && canReplay(call, recorded)) else {
             return try await abandon(site, recorded, in: &workflow)
         }
         let work: @Sendable (inout Workflow<Definition>) async throws -> ToolOutput = { scope in
@@ -190,7 +194,11 @@ struct Toolbox<Definition: DurableActor>: Sendable {
 
     /// Explains why the current tools cannot run a stored call; nil if they can.
     func rejection(of call: ToolCall) -> String? {
-        do { _ = try bind(call, isNew: true) } catch { return "\(error)" }
+        do {
+            _ = try bind(call, isNew: true)
+        } catch {
+            return "\(error)"
+        }
         return nil
     }
 

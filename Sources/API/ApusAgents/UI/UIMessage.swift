@@ -64,7 +64,8 @@ enum UIMessage {
             "id": .string(use.id), "approved": use.isApproved.map(RawJSON.boolean),
             "decidedBy": use.decidedBy.map(RawJSON.string), "decidedAt": use.decidedAt.map(RawJSON.string),
         ]
-        let showsApproval = use.state == .awaitingApproval || use.isApproved != nil && use.state.isFinished
+        let endedAfterDecision = use.isApproved != nil && use.state.isFinished
+        let showsApproval = use.state == .awaitingApproval || endedAfterDecision
         return .object([
             ("type", .string("tool-\(use.name)")), ("toolCallId", .string(use.id)), ("state", state),
             ("input", use.uiInput), ("output", use.state == .succeeded ? use.uiOutput : nil),

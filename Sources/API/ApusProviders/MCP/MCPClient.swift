@@ -95,9 +95,9 @@ public final class MCPClient: Sendable {
     private static let connectionsMax: Int = 1_000
 
     private func perform(_ request: MCPRequest) async throws -> RawJSON {
-        do { return try await connection(isRenewal: false).perform(request) } catch let error
-            as HTTPStatusError where error.status == 401 && credentials != nil
-        {
+        do {
+            return try await connection(isRenewal: false).perform(request)
+        } catch let error as HTTPStatusError where error.status == 401 && credentials != nil {
             return try await connection(isRenewal: true).perform(request)
         }
     }

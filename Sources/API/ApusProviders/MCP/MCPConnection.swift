@@ -23,7 +23,9 @@ final class MCPConnection: Sendable {
 
     func perform(_ request: MCPRequest) async throws -> RawJSON {
         if let known = session.withLock({ $0 }) {
-            do { return try await send(request, in: known).result } catch  where known.isRejected(by: error) {
+            do {
+                return try await send(request, in: known).result
+            } catch  where known.isRejected(by: error) {
                 // The server rejected the session without executing the request, for example after a restart.
                 // Negotiate a new session and resend.
                 session.withLock { if $0 == known { $0 = nil } }
@@ -44,7 +46,9 @@ final class MCPConnection: Sendable {
             new = try await probeStateless() ? .stateless : try await initialize()
         } else {
             // Try `initialize` first, because an older stdio server may exit or hang on any other request.
-            do { new = try await initialize() } catch let error as MCPError where error.code != nil {
+            do {
+                new = try await initialize()
+            } catch let error as MCPError where error.code != nil {
                 guard try await probeStateless() else { throw error }
                 new = .stateless
             }
@@ -110,7 +114,9 @@ final class MCPConnection: Sendable {
             "jsonrpc": "2.0", "id": id, "method": .string(request.method), "params": .object(parameters),
         ]
         let (reply, sessionID): ([String: RawJSON], String?)
-        do { (reply, sessionID) = try await transport.exchange(message, headers: headers) } catch {
+        do {
+            (reply, sessionID) = try await transport.exchange(message, headers: headers)
+        } catch {
             // Notify the server that the request is cancelled. Stateless HTTP needs no notification, because
             // closing the connection cancels the request.
             if session != nil, session != .stateless || process != nil,

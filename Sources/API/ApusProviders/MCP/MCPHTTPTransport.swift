@@ -49,7 +49,8 @@ struct MCPHTTPTransport: MCPTransport {
                 if let reply = try await read(stream, to: id, &parser, headers) { return reply }
             } catch {
                 try Task.checkCancellation()
-                (failure, failures) = (error, error is MCPError ? .max : failures + 1)
+                failure = error
+                failures = error is MCPError ? .max : failures + 1
             }
             guard let last = parser.lastEventID ?? resuming["Last-Event-ID"] else { throw failure }
             resuming["Last-Event-ID"] = last
@@ -67,9 +68,10 @@ struct MCPHTTPTransport: MCPTransport {
                 throw MCPError("a message exceeds \(Self.bytesMax) bytes")
             }
             for message in events.compactMap({ RawJSON(parsing: $0.data)?.fields }) {
+                let isErrorWithoutID = message["id"] == nil && message["error"] != nil
                 if let response = Self.response(to: message) {
                     try? await post(response, headers: headers)
-                } else if message["id"] == id || message["id"] == nil && message["error"] != nil {
+                } else if message["id"] == id || isErrorWithoutID {
                     stream.discardRemainder()
                     return message
                 }
@@ -93,7 +95,9 @@ struct MCPHTTPTransport: MCPTransport {
         call.allowsResending = false
         // Inside a step, disable the HTTP timeout and rely on the step's timeout.
         if StepAttempt.current != nil { call.timeout = nil }
-        do { return try await HTTP.stream(call) } catch let error as HTTPStatusError
+        do {
+            return try await HTTP.stream(call)
+        } catch let error as HTTPStatusError
             where [400, 404, 405, 406].contains(error.status)
         {
             let details = RawJSON(bytes: error.answer.body)?["error"]

@@ -76,7 +76,8 @@ final class MCPProcess: MCPTransport {
         var line = [UInt8]()
         while line.count <= Self.lineBytesMax {
             let count = read(socket, &buffer, 64 << 10)
-            guard count > 0 || count < 0 && errno == EINTR else { return }
+            let wasInterrupted = count < 0 && errno == EINTR
+            guard count > 0 || wasInterrupted else { return }
             for byte in buffer.prefix(max(0, count)) {
                 line.append(byte)
                 guard byte == 0x0A else { continue }
@@ -107,7 +108,8 @@ final class MCPProcess: MCPTransport {
     ) throws(MCPError) -> (process: pid_t, socket: Int32) {
         guard let program = command.first else { throw MCPError("the server's command is empty") }
         #if canImport(Darwin)
-        var (actions, attributes): (posix_spawn_file_actions_t?, posix_spawnattr_t?) = (nil, nil)
+        var actions: posix_spawn_file_actions_t?
+        var attributes: posix_spawnattr_t?
         #else
         var actions = posix_spawn_file_actions_t()
         var attributes = posix_spawnattr_t()

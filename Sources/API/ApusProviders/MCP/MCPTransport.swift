@@ -15,8 +15,10 @@ struct MCPSession: Equatable {
     func isRejected(by error: any Error) -> Bool {
         if let error = error as? HTTPStatusError { return id != nil && [401, 410].contains(error.status) }
         guard let error = error as? MCPError else { return false }
-        return error.code == -32_022 || self != .stateless && id != nil && error.status == 404
-            || error.status == 400 && error.message.lowercased().contains("session")
+        let isSessionUnknown = self != .stateless && id != nil && error.status == 404
+        // Some servers report a lost session only in the text of a 400 response.
+        let blamesSession = error.status == 400 && error.message.lowercased().contains("session")
+        return error.code == -32_022 || isSessionUnknown || blamesSession
     }
 }
 

@@ -23,7 +23,9 @@ struct AnthropicBlock: Sendable {
         self.type = type
         callID = type == "tool_use" ? fields["id"]?.nonEmptyString : nil
         name = fields["name"]?.string ?? ""
-        guard type != "tool_use" || callID != nil && !name.isEmpty else { return nil }
+        if type == "tool_use" {
+            guard callID != nil, !name.isEmpty else { return nil }
+        }
         initialJSON = json
         unknownFields.merge(json, except: ["type", "text", "thinking", "signature", "id", "name", "input"])
     }

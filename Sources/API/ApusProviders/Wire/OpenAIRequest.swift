@@ -49,7 +49,8 @@ package struct OpenAIRequest {
             let isPortable = id.count == 9 && id.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) }
             // The decoder generates IDs such as `call_2_0` if the server sends none.
             let isGenerated = id.hasPrefix("call_") && id.dropFirst(5).allSatisfy { $0.isNumber || $0 == "_" }
-            let isValid = isPortable || !(isMistral || isGenerated || id.isEmpty || isStrict && id.count > 40)
+            let isTooLong = isStrict && id.count > 40
+            let isValid = isPortable || !(isMistral || isGenerated || id.isEmpty || isTooLong)
             var valid = isValid ? id : ""
             var number = 10_000_000 + used.count
             while valid.isEmpty || !used.insert(valid).inserted {

@@ -68,10 +68,10 @@ struct OpenAIToolCalls: Sendable {
             return calls.indices.contains(index) ? index : calls.indices.last
         }
         guard let name, let known = calls[place].name else { return place }
-        let isAnother =
-            name != known || id != nil && id != calls[place].serverID
-            || hasArguments && calls[place].hasCompleteArguments
-        return isAnother ? nil : place
+        let hasOtherID = id != nil && id != calls[place].serverID
+        if name != known || hasOtherID { return nil }
+        let startsNewArguments = hasArguments && calls[place].hasCompleteArguments
+        return startsNewArguments ? nil : place
     }
 
     func toolCalls(isTruncated isCutShort: Bool) throws(ModelError) -> [ToolCall] {

@@ -25,7 +25,7 @@ package struct ResponsesDecoder: ResponseDecoder {
             return [.text(text.append(fields["delta"]))]
         case "response.reasoning_summary_text.delta", "response.reasoning_text.delta":
             return [.reasoning(reasoning.append(fields["delta"]))]
-        case "response.reasoning_summary_part.added" where fields["summary_index"]?.integer ?? 0 > 0:
+        case "response.reasoning_summary_part.added" where (fields["summary_index"]?.integer ?? 0) > 0:
             return [.reasoning(reasoning.append(text: "\n\n"))]
         case "response.output_item.added":
             try ResponseLimits.check(parts: startedCalls.count + 1)

@@ -36,10 +36,14 @@ struct UnknownFields: Sendable {
             let fields = fragment.fields
             let name = ["reasoning.text": "text", "reasoning.summary": "summary"][
                 fields["type"]?.string ?? ""]
+            // A signature ends a block, unless the fragment is empty or repeats that signature.
+            func continues(_ block: RawJSON, textName: String) -> Bool {
+                func isBlank(_ value: RawJSON?) -> Bool { value == nil || value == "" }
+                let isEmpty = isBlank(fields[textName]) && isBlank(fields["signature"])
+                return isBlank(block["signature"]) || isEmpty || block["signature"] == fields["signature"]
+            }
             if let name, let last = blocks.last, last.textName == name, last.json["index"] == fields["index"],
-                last.json["signature"] ?? "" == ""
-                    || fields[name] ?? "" == "" && fields["signature"] ?? "" == ""
-                    || last.json["signature"] == fields["signature"]
+                continues(last.json, textName: name)
             {
                 let known = (fragment.members ?? []).filter { !$0.value.isNull && $0.value != "" }
                 blocks[blocks.count - 1].json = last.json.merging(.object(known.map { ($0, $1) }))

@@ -103,7 +103,8 @@ struct APIEndpoint {
         // OpenAPI cannot select an operation by a query parameter, so such a route uses its reserved action.
         let route: OperationRoute? = definition.route?.selector == nil ? definition.route : nil
         var members: [String: TypeShape] = inputMembers(of: definition)
-        var (input, output): (TypeShape?, TypeShape) = (nil, .unknown)
+        var input: TypeShape?
+        var output: TypeShape = .unknown
         switch try? definition.parse(OperationArguments(Payload(definition.example ?? "null"))) {
         case .read(let read): output = .output(of: read)
         case .history: output = .document(HistoryDocument.self)
@@ -118,7 +119,8 @@ struct APIEndpoint {
         case .job(let request): (input, output) = shapes(of: request)
         default: if route == nil || definition.reply == .single { output = .members(["output": .unknown]) }
         }
-        let (isQuery, isJob): (Bool, Bool) = (route?.hasInputInURL == true, definition.scope == .work)
+        let isQuery = route?.hasInputInURL == true
+        let isJob = definition.scope == .work
         // An example shows only one use of an operation, so it cannot tell which members are required.
         if input == nil, !isQuery, !members.isEmpty { input = .members(optional: members) }
         return APIEndpoint(
@@ -141,12 +143,16 @@ struct APIEndpoint {
         case .work: return (.members(["worker": .string], optional: optional), .document(WorkEvent.self))
         case .start: output = .document(JobAssignment.self)
         case .beat: optional["values"] = .array(.unknown)
-        case .finish: (optional["error"], optional["released"]) = (.document(JobError.self), .boolean)
+        case .finish:
+            optional["error"] = .document(JobError.self)
+            optional["released"] = .boolean
         case .blob:
             required["op"] = .named(.literals(["get", "read", "write", "abort"]), "Apus.JobBlobOperation")
             for name in ["bytes", "name", "contentType"] { optional[name] = .string }
             // The type of the output depends on `op`.
-            (required["id"], optional["size"], output) = (.string, .integer, .unknown)
+            required["id"] = .string
+            optional["size"] = .integer
+            output = .unknown
         }
         return (.members(required, optional: optional), .members(["output": output]))
     }

@@ -40,7 +40,10 @@ extension AccessGate {
             }
             let tokens = grants.filter { !$0.scopes.isEmpty }.map { Self.document($0) }
             return Payload(
-                encoding: TokenDocument.Page { ($0.tokens, $0.revocations) = (tokens, revoked.nonEmpty) })
+                encoding: TokenDocument.Page {
+                    $0.tokens = tokens
+                    $0.revocations = revoked.nonEmpty
+                })
         case .create:
             let token = AccessToken.make()
             let grant = try Self.makeGrant(for: token, body, at: now)
@@ -138,7 +141,8 @@ extension AccessGate {
             throw .validation(
                 "use the work scope together with task names, or * for all tasks", field: "tasks")
         }
-        guard scopes != .work || grant.kinds.isEmpty && keys.isEmpty else {
+        let restrictsActors = !grant.kinds.isEmpty || !keys.isEmpty
+        if scopes == .work, restrictsActors {
             throw .validation("kinds and keys do not restrict the work scope; use tasks", field: "tasks")
         }
         guard grant.isValid else {

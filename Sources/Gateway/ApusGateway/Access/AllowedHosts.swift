@@ -22,8 +22,11 @@ package struct AllowedHosts: Hashable, Sendable {
     func allows(_ host: String) -> Bool {
         if host.hasPrefix("[") || host.utf8.allSatisfy({ 0x2E...0x3A ~= $0 }) { return true }
         let name = Self.name(in: host[...])
-        return !name.contains(".") || Self.privateSuffixes.contains(where: name.hasSuffix)
-            || names.contains { $0 == name || $0.first == "*" && name.hasSuffix($0.dropFirst()) }
+        if !name.contains(".") || Self.privateSuffixes.contains(where: name.hasSuffix) { return true }
+        return names.contains { allowed in
+            if allowed == name { return true }
+            return allowed.first == "*" && name.hasSuffix(allowed.dropFirst())
+        }
     }
 
     private static func name(in authority: Substring) -> String {

@@ -64,7 +64,7 @@ package final class AuditTrail: Sendable {
         }
         let line = Payload(encoding: document).bytes + [0x0A]
         size.withLock { size in
-            if size ?? 0 > Self.fileBytesMax {
+            if let knownSize = size, knownSize > Self.fileBytesMax {
                 rename(path, path + ".1")
                 size = nil
             }

@@ -79,7 +79,9 @@ struct SearchAccess {
         // Read the actor list directly if the search has no filters and is ordered by key. The list is
         // already in that order, so the search index is not needed.
         if search.isLegacyCompatible, !search.filter.leavesOut { return try await scan(search) }
-        do { return try await result(of: search).page(for: search) } catch  where error.is(.upgradePending) {
+        do {
+            return try await result(of: search).page(for: search)
+        } catch  where error.is(.upgradePending) {
             guard search.isLegacyCompatible else { throw asked.isLegacyCompatible ? forbidden(scope) : error }
             return try await scan(search)
         }

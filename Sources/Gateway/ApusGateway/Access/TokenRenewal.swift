@@ -8,9 +8,11 @@ extension AccessGate {
     /// token must have the same name, permissions and claims.
     /// - Returns: The frame to send to the client. It includes `expiresInMs` if the new token has an expiry.
     func renew(_ credentials: inout ClientAuth, as renewed: ClientAuth, id: UInt64) -> ServerFrame {
-        let (old, new): (Caller, Caller)
+        let old: Caller
+        let new: Caller
         do throws(ActorError) {
-            (old, new) = (try authenticate(credentials), try authenticate(renewed))
+            old = try authenticate(credentials)
+            new = try authenticate(renewed)
         } catch {
             return .error(id: id, error)
         }

@@ -37,7 +37,13 @@ package struct BlobDownload: Hashable, Sendable {
         guard let blob = Blob(description.blobOutput) else { throw .internalError }
         let response = BlobResponse(blob, head, forcesDownload: forcesDownload)
         let (signals, continuation) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
-        _ = channel.attach { if $0 == .closed { continuation.finish() } else { continuation.yield() } }
+        _ = channel.attach {
+            if $0 == .closed {
+                continuation.finish()
+            } else {
+                continuation.yield()
+            }
+        }
         channel.yield(.head(status: response.status, headers: response.headers))
         var unsent = response.range
         var credits = signals.makeAsyncIterator()

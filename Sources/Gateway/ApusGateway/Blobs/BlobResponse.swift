@@ -32,7 +32,8 @@ struct BlobResponse {
             range = 0..<0
             return
         }
-        if request.method == .GET, request.headers.first(name: "if-range") ?? tag == tag, blob.size > 0,
+        let requiredTag = request.headers.first(name: "if-range")
+        if request.method == .GET, requiredTag == nil || requiredTag == tag, blob.size > 0,
             let requested = request.headers.first(name: "range").flatMap({ Self.range($0, size: blob.size) })
         {
             status = requested.isEmpty ? 416 : 206

@@ -162,7 +162,8 @@ struct MCPCall {
     func result(from answer: GatewayResponse) -> GatewayResponse {
         let isError = answer.status.code >= 400
         let group = isError ? Payload(answer.body).members?["error"]?.members?["group"]?.string : nil
-        if group == "node" || group == "access" && answer.status != .forbidden { return answer }
+        let failedAuthentication = group == "access" && answer.status != .forbidden
+        if group == "node" || failedAuthentication { return answer }
         let body =
             startsRun && !isError ? Array(#"{"created":\#(answer.status == .created)}"#.utf8) : answer.body
         let content: [JSONMembers] = [["type": "text", "text": Payload(body).text]]

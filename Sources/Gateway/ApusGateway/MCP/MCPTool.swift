@@ -64,11 +64,19 @@ package struct MCPTool: Sendable {
     }
 
     private var isReadOnly: Bool {
-        if case .action(_, let isQuery) = operation { isQuery } else { operation == .awaitRun }
+        if case .action(_, let isQuery) = operation {
+            isQuery
+        } else {
+            operation == .awaitRun
+        }
     }
 
     private var awaitsCompletion: Bool {
-        if case .send(_, let awaitsReply) = operation { awaitsReply } else { operation == .awaitRun }
+        if case .send(_, let awaitsReply) = operation {
+            awaitsReply
+        } else {
+            operation == .awaitRun
+        }
     }
 
     // MARK: Definition
@@ -153,7 +161,9 @@ package struct MCPTool: Sendable {
         guard let parts = single.map({ [$0] }) ?? key?.strings else {
             throw .validation("key must be a string or an array of strings", field: "key")
         }
-        do { return ActorAddress(kind: kind, key: try ActorKey(parts)) } catch {
+        do {
+            return ActorAddress(kind: kind, key: try ActorKey(parts))
+        } catch {
             throw .validation(error.description, field: "key")
         }
     }

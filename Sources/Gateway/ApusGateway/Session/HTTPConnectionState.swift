@@ -84,7 +84,8 @@ package struct HTTPConnectionState<Request, Stream> {
     package mutating func responseWritten() -> Action {
         guard case .finishing(let lingers) = phase else { return .nothing }
         phase = isReusable ? .idle : .draining
-        return isReusable ? .readNextRequest : lingers ? .linger : .close
+        if isReusable { return .readNextRequest }
+        return lingers ? .linger : .close
     }
 
     /// Records that the client has closed its sending side. It may still be reading, or it may be gone.
@@ -112,7 +113,11 @@ package struct HTTPConnectionState<Request, Stream> {
     }
 
     package func deadlinePassed() -> Action {
-        if case .receiving = phase { .rejectSlowRequest } else { .abort }
+        if case .receiving = phase {
+            .rejectSlowRequest
+        } else {
+            .abort
+        }
     }
 
     /// Ends the connection, and returns the last phase, whose request or stream the caller must release.

@@ -18,7 +18,9 @@ extension SignatureScheme {
     /// - Returns: The secret that signed the request, or `nil` if a public key verified it.
     @discardableResult
     package func verify(_ request: RawRequest, now: UInt64) throws(ActorError) -> [UInt8]? {
-        do { return try verifySignature(of: request, now: now) } catch {
+        do {
+            return try verifySignature(of: request, now: now)
+        } catch {
             // Shopify's review of an app requires status 401 for a wrong signature.
             guard case .header(let name, _) = format, name.starts(withLowercase: "x-shopify-"),
                 error.is(.invalidSignature)
@@ -102,7 +104,13 @@ extension SignatureScheme {
 
     /// The header name prefix for Slack or Zoom. Apart from this prefix, their signature schemes are
     /// identical.
-    private var headerPrefix: String { if case .slack = format { "X-Slack" } else { "X-Zm" } }
+    private var headerPrefix: String {
+        if case .slack = format {
+            "X-Slack"
+        } else {
+            "X-Zm"
+        }
+    }
 
     /// Returns the signature headers that the provider would send with `body`. Used in tests.
     package func headers(signing body: [UInt8], now: UInt64) -> [RawHeader] {
@@ -160,7 +168,8 @@ extension SignatureScheme {
             return header.value
         }
         func values(after prefix: String, in text: String) -> [String] {
-            text.split { $0 == " " || $0 == "," && !prefix.contains(",") }.filter { $0.hasPrefix(prefix) }
+            let separators: [Character] = prefix.contains(",") ? [" "] : [" ", ","]
+            return text.split { separators.contains($0) }.filter { $0.hasPrefix(prefix) }
                 .map { String($0.dropFirst(prefix.count)) }
         }
         switch format {

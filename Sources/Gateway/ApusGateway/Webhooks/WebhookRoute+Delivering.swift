@@ -23,7 +23,11 @@ extension WebhookRoute {
             return json(body)
         }
         let outcome: Outcome
-        do { outcome = try await handle(raw) } catch { throw error as? ActorError ?? .internalError }
+        do {
+            outcome = try await handle(raw)
+        } catch {
+            throw error as? ActorError ?? .internalError
+        }
         guard isEvent, let message = outcome.message else {
             return outcome.response ?? json(#"{"ignored":true}"#.utf8)
         }
