@@ -58,7 +58,9 @@ struct JWTTests {
 
     private static func issuer(_ keys: JWTIssuer.Keys, algorithms: [String] = []) -> JWTIssuer {
         var issuer = JWTIssuer(keys, issuer: "https://login.example/", audience: "shop")
-        (issuer.scopes, issuer.keyPatterns, issuer.algorithms) = ([.call, .follow], ["{sub}/%"], algorithms)
+        issuer.scopes = [.call, .follow]
+        issuer.keyPatterns = ["{sub}/%"]
+        issuer.algorithms = algorithms
         return issuer
     }
 

@@ -163,7 +163,8 @@ struct ChangedWorkflowTests {
                 == "abc cab")
         let rows = (abc.map { Row(id: $0, visits: 1) }, cab.map { Row(id: $0, visits: 2) })
         #expect(try await fanOut(rows.0, \.id, rows.1, \.id) == "abc cab")
-        let (texts, pairs) = ([#"\"#, #"",]"#, #"",}"#], [[1, 2], [2, 1], [3, 3]])
+        let texts = [#"\"#, #"",]"#, #"",}"#]
+        let pairs = [[1, 2], [2, 1], [3, 3]]
         #expect(try await fanOut(texts, \.self, texts.reversed(), \.self).hasPrefix(texts.joined()))
         #expect(try await fanOut(pairs, { "\($0[0])" }, pairs.reversed(), { "\($0[0])" }) == "123 321")
     }

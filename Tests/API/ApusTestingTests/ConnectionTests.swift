@@ -24,9 +24,8 @@ import Testing
     @Test("Each audience reaches exactly its connections")
     func eachAudienceReachesExactlyItsConnections() async throws {
         let node = try await makeNode()
-        let (ada, tab) = (
-            try await UserTab(node.user("ada")), try await UserTab(node.user("ada"), tag: "red")
-        )
+        let ada = try await UserTab(node.user("ada"))
+        let tab = try await UserTab(node.user("ada"), tag: "red")
         let bob = try await UserTab(node.user("bob"), tag: "red")
         for (audience, name) in [
             ("all", ""), ("others", ""), ("sender", ""), ("user", "ada"), ("tag", "red"),
@@ -251,7 +250,8 @@ import Testing
     @Test("Invalid parameters create no actor")
     func invalidParametersCreateNoActor() async throws {
         let node = try await makeNode()
-        let (lounge, input) = (node.client.lounge("a"), Payload(#"{"number":1,"parameters":{"tag":7}}"#))
+        let lounge = node.client.lounge("a")
+        let input = Payload(#"{"number":1,"parameters":{"tag":7}}"#)
         let values = node.client.connection.stream(lounge.address, "apus:connect", input)
         #expect(await thrownError { for try await _ in values {} }?.metadata["field"] == "tag")
         #expect(await thrownError { _ = try await lounge.snapshot() }?.is(.actorNotFound) == true)

@@ -156,9 +156,8 @@ struct CooperationTests {
     @Test("Only schedules and actors call an internal action, under any of its names")
     func onlySchedulesAndActorsCallInternalActions() async throws {
         let node = try await TestNode(Firm())
-        let (ledger, address) = (
-            node.client.ledger("acme", "1"), try #require(ActorAddress(path: "ledger/acme/1"))
-        )
+        let ledger = node.client.ledger("acme", "1")
+        let address = try #require(ActorAddress(path: "ledger/acme/1"))
         try await ledger.create("new")
         for name in ["add", "append", "addKey"] {
             let error = await #expect(throws: ClientError.self) {

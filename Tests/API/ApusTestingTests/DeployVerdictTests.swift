@@ -239,9 +239,8 @@ struct DeployVerdictTests {
     private func compare(
         _ found: [DeployFinding], _ seen: String?, _ type: Any.Type, isState: Bool, _ place: String
     ) {
-        let (isUnchanged, comment): (Bool, Comment) = (
-            seen == Original().meaning, "\(type) in \(place): \(found)"
-        )
+        let isUnchanged: Bool = seen == Original().meaning
+        let comment: Comment = "\(type) in \(place): \(found)"
         // A state must declare a removal, because it looks like a rename once the defaults are stored.
         let needsDeclaration = isState && type == Dropped.self
         let forward = found.filter { $0.severity != .compatible() }
@@ -392,7 +391,8 @@ struct DeployVerdictTests {
     @Test("W83: a changed error type passes exactly if a caught error keeps its value", arguments: 0..<6)
     func changedErrorIsReported(index: Int) async throws {
         let types: [any Quote.Type] = [AddedOptional.self, Renamed.self, Retyped.self]
-        let (type, isStoppable): (any Quote.Type, Bool) = (types[index % 3], index >= 3)
+        let type: any Quote.Type = types[index % 3]
+        let isStoppable = index >= 3
         try await deploy(errorWith: type, isStoppable: isStoppable)
     }
 

@@ -65,7 +65,11 @@ struct StateCodingTests {
         let identified = "{'open':[\(item("a", 1, id: 1))]}"
         #expect(try tags(identified) { $0.open[0].name = "z" } == ["z1"])
         #expect(try tags(identified) { $0.open[0].id = 2 } == ["a"])
-        #expect(try tags(identified) { ($0.open, $0.done) = ([], $0.open) } == ["(a1)", "a"])
+        let afterMove = try tags(identified) {
+            $0.done = $0.open
+            $0.open = []
+        }
+        #expect(afterMove == ["(a1)", "a"])
     }
 
     @Test("Added defaults do not separate an element from its unread properties")
@@ -119,7 +123,11 @@ struct StateCodingTests {
             'slot':{'item':{'_0':\(item("c", 3))}},'unique':[\(item("d", 4)),\(item("e", 5))]}
             """
         #expect(try tags(stored) { $0.byName["a"] = nil }.sorted() == ["b2", "c3", "d4", "e5"])
-        #expect(try tags(stored) { ($0.slot, $0.unique) = (.empty, []) } == ["a1", "b2"])
+        let afterClearing = try tags(stored) {
+            $0.slot = .empty
+            $0.unique = []
+        }
+        #expect(afterClearing == ["a1", "b2"])
         #expect(
             try jsonAfterTurn(stored) { (_: inout Board) in }.contains(
                 "'old':[1.50E+000,18446744073709551617]"))

@@ -14,7 +14,8 @@ extension TestNode {
 
     /// Returns the deploy check's findings for each actor.
     func check(_ paths: [String], with registry: some Registry) async throws -> [[DeployFinding]] {
-        var (found, shared): ([[DeployFinding]], ReplayChecker?) = ([], nil)
+        var found: [[DeployFinding]] = []
+        var shared: ReplayChecker?
         for path in paths {
             let request = ActorRequest(
                 target: try #require(ActorAddress(path: path)), operation: .read(ReadSavedRun()))

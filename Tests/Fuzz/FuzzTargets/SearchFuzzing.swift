@@ -37,9 +37,8 @@ extension FuzzTarget {
     private static let encodedResult: [UInt8] = {
         var result = SearchResult()
         guard let position = SearchPosition("07~k/a") else { return [] }
-        (result.hits, result.nextPosition) = (
-            [.init(position: position, description: Payload("{}"))], position
-        )
+        result.hits = [.init(position: position, description: Payload("{}"))]
+        result.nextPosition = position
         result.groups[attributeValues + [nil]] = .init(
             count: 2, oldest: .init(since: 3, address: position.address, message: "m"))
         return result.encoded()

@@ -49,9 +49,8 @@ extension SimulationSettings {
     /// Makes one machine slow from the eighth second until the faults end. The seed chooses how and which.
     package mutating func addSlowNode() {
         measuresHealth = true
-        let (start, machine): (UInt64, Int) = (
-            min(8_000_000, faultyMicros), Int(seed / 2 % UInt64(machineCount))
-        )
+        let start: UInt64 = min(8_000_000, faultyMicros)
+        let machine: Int = Int(seed / 2 % UInt64(machineCount))
         script += Slowness.allCases[Int(seed % 2)].script(machine, from: start, to: faultyMicros)
     }
 }

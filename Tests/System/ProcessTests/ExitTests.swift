@@ -81,7 +81,8 @@ extension ProcessTests {
         @Test("D55: the exits of all nodes add up to at most three")
         func exitsAddUpAcrossNodes() async throws {
             var setup = ClusterFixture.Setup()
-            (setup.program, setup.bootstrapBody) = ("RogueNode", #"{"partitions": 8}"#)
+            setup.program = "RogueNode"
+            setup.bootstrapBody = #"{"partitions": 8}"#
             try await ClusterFixture.with(setup) { fixture in
                 try await fixture.waitUntilBalanced(HTTPClient())
                 let port = fixture.allMembers[0].port

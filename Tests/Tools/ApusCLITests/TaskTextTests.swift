@@ -6,12 +6,22 @@ import Testing
 struct TaskTextTests {
     @Test("The table shows each task's backlog, oldest wait and workers")
     func tableShowsBacklogAndWorkers() {
-        let unserved = TaskDocument { ($0.name, $0.waiting, $0.oldestWaitSeconds) = ("embed", 3, 12) }
+        let unserved = TaskDocument {
+            $0.name = "embed"
+            $0.waiting = 3
+            $0.oldestWaitSeconds = 12
+        }
         let served = TaskDocument {
             $0.name = "transcode"
             $0.running = 1
             $0.slots = 2
-            $0.workers = [TaskDocument.Worker { ($0.name, $0.running, $0.slots) = ("w-1", 1, 2) }]
+            $0.workers = [
+                TaskDocument.Worker {
+                    $0.name = "w-1"
+                    $0.running = 1
+                    $0.slots = 2
+                }
+            ]
         }
         let lines = TaskDocument.table(of: [unserved, served], listsWorkers: true)
         let expected = [
@@ -27,7 +37,10 @@ struct TaskTextTests {
             $0.key = "apus:task/embed"
             $0.waiting = 8
             $0.task = TaskDocument()
-            if isCapped { ($0.concurrency, $0.override) = (0, LimitDocument.Rule { $0.concurrency = 0 }) }
+            if isCapped {
+                $0.concurrency = 0
+                $0.override = LimitDocument.Rule { $0.concurrency = 0 }
+            }
         }
         let allowed = isCapped ? "0 at once" : "as many as the workers have slots"
         #expect(

@@ -116,17 +116,15 @@ private final class Population {
         var operations: [TurnOperation] = old == nil ? [.create(address, time: sample.createdAt)] : []
         if old == nil || pick([true, false]) {
             sample.status = pick([.completed, .completed, .completed, .waiting, .retrying, .failed])
-            (sample.statusChangedAt, sample.step) = (
-                pick(Array(1...99)) * 1_000_000, pick(["", "", "pay", "pay2"])
-            )
+            sample.statusChangedAt = pick(Array(1...99)) * 1_000_000
+            sample.step = pick(["", "", "pay", "pay2"])
             sample.error =
                 [.retrying, .failed].contains(sample.status) ? pick(["Timed out", "refused"]) : nil
             operations.append(sample.run)
         }
         if old == nil || pick([true, false]) {
-            (sample.name, sample.total) = (
-                pick([nil, "a", "a\0b", "ab", "b"]), pick([nil, -300, -1, 0, 7, 256])
-            )
+            sample.name = pick([nil, "a", "a\0b", "ab", "b"])
+            sample.total = pick([nil, -300, -1, 0, 7, 256])
             sample.tags = pick([[], ["x"], ["x", "y"], ["y", "z"]])
             operations.append(sample.attributes)
         }

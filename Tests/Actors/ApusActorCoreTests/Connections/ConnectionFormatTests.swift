@@ -63,7 +63,8 @@ struct ConnectionFormatTests {
     func pagesListEveryConnectionOnce() throws {
         var room = Room()
         for user in ["a", "b", "a", "c", "d"] { try room.join(user) }
-        var (users, document) = ([String](), #"{"limit":2}"#)
+        var users: [String] = []
+        var document = #"{"limit":2}"#
         while true {
             let page = try ConnectionPage(Payload(document)).document(of: room.table) { _ in true }.text
             #expect(page.hasPrefix(#"{"count":5,"users":4,"#))

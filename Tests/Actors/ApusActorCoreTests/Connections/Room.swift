@@ -61,7 +61,9 @@ struct RoomClient {
     private var position: String?
     private(set) var events: [String] = []
     private(set) var presence: [String: String] = [:]
-    private(set) var (gapCount, snapshotCount, largestValue) = (0, 0, 0)
+    private(set) var gapCount: Int = 0
+    private(set) var snapshotCount: Int = 0
+    private(set) var largestValue: Int = 0
 
     init(_ record: ConnectionRecord, in room: Room, after position: String? = nil) {
         self.record = record
@@ -75,11 +77,15 @@ struct RoomClient {
     mutating func read(_ room: inout Room, limit: Int = .max) throws {
         for _ in 0..<limit {
             guard let bytes = cursor.next(in: room.table, &room.feed)?.bytes else { return }
-            (position, largestValue) = (cursor.takePosition(in: room.table), max(largestValue, bytes.count))
+            position = cursor.takePosition(in: room.table)
+            largestValue = max(largestValue, bytes.count)
             let members = try JSONSlice.members(of: bytes.span)
             if members["type"]?.string(in: bytes.span) == "gap" { gapCount += 1 }
             if let payload = members["payload"] { events.append(payload.payload(in: bytes.span).text) }
-            if members["reset"] != nil { (presence, snapshotCount) = ([:], snapshotCount + 1) }
+            if members["reset"] != nil {
+                presence = [:]
+                snapshotCount += 1
+            }
             guard let users = members["users"]?.payload(in: bytes.span).bytes else { continue }
             for (user, value) in try JSONSlice.members(of: users.span) {
                 presence[user] = value.payload(in: users.span).text

@@ -118,7 +118,9 @@ private struct Limit {
         var paged = Limit(residentMax: 1 + Int(seed % 4))
         let address = try #require(ActorAddress(path: "job/a"))
         let keys = [UInt64(1), 3, 20][Int(seed % 3)]
-        var (live, holders, pagedMax): ([UInt64], [UInt64], Int) = ([], [], 0)
+        var live: [UInt64] = []
+        var holders: [UInt64] = []
+        var pagedMax: Int = 0
         for number in UInt64(1)...400 where number < 160 || !live.isEmpty {
             // Mix all operations, add a burst of arrivals in the middle, and finally drain the queue.
             let choice = number >= 160 ? 11 : 80..<100 ~= number ? 0 : random.next() % 12

@@ -12,7 +12,8 @@ struct WorkerPoolTests {
         var entry = LimitEntry(
             .init(source: PartitionID(1), number: number), actor: ActorID(rawValue: 7),
             address: try #require(ActorAddress(path: "job/a")), step: "s", cost: 1, since: 5)
-        (entry.demand, entry.secret) = (LimitDemand(), "7-x")
+        entry.demand = LimitDemand()
+        entry.secret = "7-x"
         return entry
     }
 
@@ -29,7 +30,8 @@ struct WorkerPoolTests {
         var offered = [UInt64: String]()
         var running = [UInt64: String]()
         func connect(_ worker: String, _ count: Int?) {
-            (slots[worker], offered) = (count, offered.filter { $0.value != worker })
+            slots[worker] = count
+            offered = offered.filter { $0.value != worker }
         }
         for number in UInt64(1)...300 {
             let worker = "w\(Int.random(in: 0..<4, using: &random))"
@@ -53,7 +55,9 @@ struct WorkerPoolTests {
                 } else {
                     try queue.endJob(id, as: .finished, at: now)
                 }
-                (offered[step], running[step], open) = (nil, nil, open.filter { $0 != step })
+                offered[step] = nil
+                running[step] = nil
+                open = open.filter { $0 != step }
             case 10 where number % 3 == 0:
                 queue =
                     try LimitQueue.restore(stored.map { ($0.key, $0.value) }).values.first
@@ -95,7 +99,8 @@ struct WorkerPoolTests {
 
     @Test("The encodings of format version 5 match the golden bytes")
     func goldenBytesOfVersion5() throws {
-        let (demand, address): ([UInt8], [UInt8]) = ([0, 0, 0, 0, 0, 0], [3, 106, 111, 98, 1, 1, 97])
+        let demand: [UInt8] = [0, 0, 0, 0, 0, 0]
+        let address: [UInt8] = [3, 106, 111, 98, 1, 1, 97]
         let messages: [(LimitMessage, [UInt8])] = [
             (.queueJob(step: "s", LimitDemand(), secret: "x"), [1, 7, 1, 115] + demand + [1, 120]),
             (.startJob(number: 9, worker: "w"), [1, 8, 9, 1, 119]),

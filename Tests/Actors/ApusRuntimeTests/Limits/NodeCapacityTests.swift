@@ -23,7 +23,10 @@ import WorkflowTrials
     /// Limits the node to one running step, and starts that step in actor "a". Then creates the actors in
     /// `keys`, whose steps have to wait.
     private func saturate(_ node: HarnessNode<Lab>, queueing keys: [String]) async throws {
-        node.configure { ($0.runningStepsMax, $0.waitingStepsMax) = (1, 4) }
+        node.configure {
+            $0.runningStepsMax = 1
+            $0.waitingStepsMax = 4
+        }
         let actor = LabActor(log: node.effects, oneCallScript)
         try node.deploy(TwoKinds(lab: actor, other: actor))
         try await node.create("a")

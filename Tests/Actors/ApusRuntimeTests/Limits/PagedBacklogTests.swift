@@ -27,7 +27,10 @@ import WorkflowTrials
             }
         }
         return try await runLive(script) { node in
-            node.configure { ($0.runningStepsMax, $0.residentWaitersMax) = (1, residentMax) }
+            node.configure {
+                $0.runningStepsMax = 1
+                $0.residentWaitersMax = residentMax
+            }
             node.crash()
             if hasLimit {
                 try await node.override(#"{"concurrency":0}"#)

@@ -464,7 +464,8 @@ struct RemoteStepTests {
             let start = try await node.send("start", job)
             guard start.text != Self.lost else { return #expect(!isHolder) }
             #expect(isHolder || model.holder == nil, "a step has one worker at a time")
-            (model.holder, model.attempts) = ((job, 0), model.attempts + (isHolder ? 0 : 1))
+            model.holder = (job, 0)
+            if !isHolder { model.attempts += 1 }
             return #expect(
                 start["attempt"]?.integer == model.attempts
                     && start["checkpoint"]?.integer == model.checkpoint)

@@ -12,7 +12,8 @@ extension FakeHost: StreamingHost {
 
     func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
         // `nonisolated(unsafe)` is safe here because the test uses only one thread.
-        nonisolated(unsafe) let (host, body) = (self, body)
+        nonisolated(unsafe) let host = self
+        nonisolated(unsafe) let body = body
         return { value in host.scheduleNextRound { body(value) } }
     }
 }

@@ -65,7 +65,8 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     func runTasks() { while executor.step() {} }
 
     func commitOnce() {
-        (uncommittedCount, committedRun) = (0, run.record)
+        uncommittedCount = 0
+        committedRun = run.record
         base.commit()
         runTasks()
     }

@@ -25,7 +25,8 @@ import Testing
     @Test("The table agrees with an array under random changes")
     func matchesReferenceModel() {
         var random = SplitMix64(seed: 3)
-        var (table, model) = (OrderedTable<Int, Int>(), [(key: Int, value: Int)]())
+        var table = OrderedTable<Int, Int>()
+        var model: [(key: Int, value: Int)] = []
         for value in 0..<2_000 {
             let key = Int.random(in: 0..<20, using: &random)
             let earlier = model.firstIndex { $0.key == key }.map { model.remove(at: $0).value }

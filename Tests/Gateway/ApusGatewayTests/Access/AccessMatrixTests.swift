@@ -315,7 +315,8 @@ struct AccessMatrixTests {
                 _ = try await http.request("PUT", "/actors/counter/a", headers: headers)
                 return running.service.requests.last?.caller
             }
-            let (shop, unnamed) = (#"{"may":"call","name":"shop"}"#, #"{"may":"call","keys":["a"]}"#)
+            let shop = #"{"may":"call","name":"shop"}"#
+            let unnamed = #"{"may":"call","keys":["a"]}"#
             let first = [try await caller(shop), try await caller(unnamed)]
             _ = try await http.request("DELETE", "/access/shop", headers: [Self.bearer(Self.operatorToken)])
             #expect([try await caller(shop), try await caller(unnamed)] == first)
@@ -329,7 +330,8 @@ struct AccessMatrixTests {
     @Test("Probes without a token receive only health and membership")
     func anonymousProbesAreRestricted() async throws {
         try await Self.withGateway { running, make in
-            let (http, token) = (try await running.connect(), try await make(#"{"may":"cluster"}"#))
+            let http = try await running.connect()
+            let token = try await make(#"{"may":"cluster"}"#)
             #expect(try await http.request("GET", "/cluster").body == #"{"member":false}"#)
             #expect(try await http.request("GET", "/healthz").body == #"{"status":"ok"}"#)
             #expect(

@@ -92,7 +92,8 @@ struct AccessTests {
     @Test("The encoding of a grant matches its golden bytes")
     func grantEncodingIsStable() throws {
         var grant = grant(7, name: "shop", [.read, .call])
-        (grant.kinds, grant.keys) = (["order"], [try #require(KeyPattern("o-*"))])
+        grant.kinds = ["order"]
+        grant.keys = [try #require(KeyPattern("o-*"))]
         grant.createdAt = Timestamp(rawValue: 5)
         grant.expiresAt = Timestamp(rawValue: 6)
         grant.rate = 50

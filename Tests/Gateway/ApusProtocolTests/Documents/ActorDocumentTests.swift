@@ -19,7 +19,8 @@ import Testing
             $0.waitingFor = "c"
             $0.explanation = "d\""
             $0.step = "e"
-            ($0.error, $0.failure) = (FailureDocument(), FailureDocument { $0.type = "f" })
+            $0.error = FailureDocument()
+            $0.failure = FailureDocument { $0.type = "f" }
             $0.waits = ["g"]
             $0.awaits = ["h"]
             $0.failedBranches = [FailureDocument()]

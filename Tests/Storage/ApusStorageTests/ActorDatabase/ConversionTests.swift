@@ -153,7 +153,9 @@ struct ConversionTests {
 
     @Test("Optionals and stored values keep their storage class")
     func optionalsKeepStorageClass() throws {
-        let (none, some, blob): (Int?, String?, SQLValue?) = (nil, "a", .blob([1]))
+        let none: Int? = nil
+        let some: String? = "a"
+        let blob: SQLValue? = .blob([1])
         #expect(
             try database.rows("SELECT \(none), \(some), \(blob)")[0].values == [
                 .null, .text("a"), .blob([1]),
@@ -164,7 +166,9 @@ struct ConversionTests {
     @Test("A collection in an IN list is expanded, and is JSON everywhere else")
     func collectionExpandsForINList() throws {
         try database.execute("CREATE TABLE t (id); INSERT INTO t VALUES (1), (2), (3), ('user')")
-        let (ids, none, optional): ([Int], [Int], [Int]?) = ([1, 2], [], [3])
+        let ids: [Int] = [1, 2]
+        let none: [Int] = []
+        let optional: [Int]? = [3]
         let piece: SQL = "\(ids)"
         let cases: [(condition: SQL, count: Int)] = [
             ("id IN (\(ids))", 2), ("id NOT IN (\([1]))", 3), ("id in(\(Set(ids)))", 2), ("id IN \(ids)", 2),

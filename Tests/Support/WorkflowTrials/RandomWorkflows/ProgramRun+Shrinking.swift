@@ -8,7 +8,9 @@ extension ProgramRun {
             isSmaller = false
             for candidate in smallest.shrinkCandidates {
                 do { try candidate.check() } catch {
-                    (smallest, problem, isSmaller) = (candidate, error, true)
+                    smallest = candidate
+                    problem = error
+                    isSmaller = true
                     break
                 }
             }

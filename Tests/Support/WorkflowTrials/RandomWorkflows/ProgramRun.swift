@@ -63,7 +63,8 @@ package struct ProgramRun: Hashable, Sendable {
     package func check(saved: ((String) -> Void)? = nil, inspected: ((String) -> Void)? = nil) throws {
         let world = EffectRecorder()
         var node = try RandomNode(self, world)
-        var (quiet, given): (Int, [Command]) = (0, [])
+        var quiet: Int = 0
+        var given: [Command] = []
         node.sendRequest("scripted", "a", .getOrCreate(input: nil))
         while true {
             node.runUntilIdle()

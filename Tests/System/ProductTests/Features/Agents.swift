@@ -25,7 +25,8 @@ struct Agents: Feature {
         }
     }
 
-    private static let (callsList, answersList) = ("agent-calls", "agent-answers")
+    private static let callsList: String = "agent-calls"
+    private static let answersList: String = "agent-answers"
 
     static var targets: [String] { ActorKeys.workers }
 

@@ -123,7 +123,10 @@ struct Queues: Feature {
             usedKeys = nil
         case .parentRepeated: break
         case .rewound: repeatableIDs = sentIDs
-        case .restarted: (deadlineByMessage, repeatableIDs, mayHaveEnded) = ([:], sentIDs, false)
+        case .restarted:
+            deadlineByMessage = [:]
+            repeatableIDs = sentIDs
+            mayHaveEnded = false
         case .cancelled:
             deadlineByMessage = [:]
             mayHaveEnded = true

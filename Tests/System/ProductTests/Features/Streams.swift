@@ -88,9 +88,8 @@ struct Streams: Feature {
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
-        (isUsed, receivedEntries) = (
-            isUsed || backup.isUsed, scope == .deployment ? backup.receivedEntries : receivedEntries
-        )
+        isUsed = isUsed || backup.isUsed
+        if scope == .deployment { receivedEntries = backup.receivedEntries }
     }
 
     /// Reads the stored events of the `notes` stream from `position`, without waiting for new events.

@@ -83,7 +83,9 @@ private struct Checks {
         while stableRounds < 5, last < 2_000 {
             try await Task.sleep(for: .milliseconds(10))
             let count = probe.yieldedCount.load(ordering: .relaxed)
-            (last, stableRounds) = (count, count == last && count > 0 ? stableRounds + 1 : 0)
+            let isStable = count == last && count > 0
+            stableRounds = isStable ? stableRounds + 1 : 0
+            last = count
         }
         return last
     }
