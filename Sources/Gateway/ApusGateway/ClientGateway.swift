@@ -22,7 +22,7 @@ package final class ClientGateway: Sendable {
     private let inboxes: [LoopWorkQueue]
     private let connections: ConnectionRegistry
     private let context: GatewayContext
-    private var drainTracker: DrainTracker { context.drainTracker }
+    var drainTracker: DrainTracker { context.drainTracker }
     private let stopTask = Mutex<Task<Void, Never>?>(nil)
 
     private init(

@@ -14,16 +14,26 @@ final class DrainTracker: Sendable {
 
     func begin() { isDraining.store(true, ordering: .relaxed) }
 
-    func recordRequest() { lastRequest.store(NIODeadline.now().uptimeNanoseconds, ordering: .relaxed) }
+    /// The time at which the quiet period ends, unless another request arrives.
+    var quietAt: NIODeadline {
+        NIODeadline.uptimeNanoseconds(lastRequest.load(ordering: .relaxed)) + TimeAmount(Self.quietPeriod)
+    }
 
-    /// Waits until no request has arrived for `quietPeriod`, or until `limit` has passed.
-    func awaitQuiet(within limit: Duration) async {
-        let end = ContinuousClock.now + limit
+    func recordRequest(at time: NIODeadline = .now()) {
+        lastRequest.store(time.uptimeNanoseconds, ordering: .relaxed)
+    }
+
+    /// Waits until no request has arrived for `quietPeriod`, or until `limit` has passed. Tests replace `now`
+    /// and `sleep` with a virtual clock.
+    func awaitQuiet(
+        within limit: Duration, now: () -> NIODeadline = { .now() },
+        sleep: (TimeAmount) async -> Void = { try? await Task.sleep(for: Duration($0)) }
+    ) async {
+        let deadline = now() + TimeAmount(limit)
         while true {
-            let age = NIODeadline.now().uptimeNanoseconds &- lastRequest.load(ordering: .relaxed)
-            let left = Self.quietPeriod - .nanoseconds(Int64(clamping: age))
-            guard left > .zero, ContinuousClock.now < end else { return }
-            try? await Task.sleep(for: min(left, end - .now))
+            let timeLeft: TimeAmount = min(quietAt, deadline) - now()
+            guard timeLeft > .zero else { return }
+            await sleep(timeLeft)
         }
     }
 }
