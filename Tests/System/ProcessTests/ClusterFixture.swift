@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 import Foundation
 import NIOCore
 import NIOHTTP1
@@ -274,12 +275,8 @@ final class ClusterFixture: LoadTarget {
         let deadline = ContinuousClock.now + limit
         while ContinuousClock.now < deadline {
             let answer = try await client.send(.GET, "/cluster/partitions", port: allMembers[0].port)
-            let partitions = answer.json["partitions"] as? [[String: Any]] ?? []
-            let isBalanced = partitions.allSatisfy { partition in
-                let targets = partition["targets"] as? [Int] ?? []
-                return partition["owner"] as? Int == targets.first && partition["learners"] as? [Int] == []
-            }
-            if isBalanced, !partitions.isEmpty { return }
+            let document = try JSONDecoder().decode(PartitionsDocument.self, from: Data(answer.body))
+            if document.isBalanced(nodeCount: setup.size) { return }
             try await Task.sleep(for: .milliseconds(50))
         }
         throw DeadlineExceeded(expectation: "a balanced cluster", limit: limit)

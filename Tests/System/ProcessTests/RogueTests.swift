@@ -20,7 +20,8 @@ extension ProcessTests {
             (setup.program, setup.environment, setup.logLevel) = (
                 "RogueNode", ["ROGUE_MARKS": marks], "warning"
             )
-            setup.bootstrapBody = #"{"partitions": 32}"#
+            // Place the partitions on all nodes at once. A move would interrupt the healthy actors.
+            setup.bootstrapBody = #"{"partitions": 32, "nodes": 3}"#
             try await ClusterFixture.with(setup) { fixture in
                 try await fixture.waitUntilBalanced(HTTPClient())
                 let ports = fixture.allMembers.map(\.port)
