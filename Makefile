@@ -127,6 +127,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 		Scripts/simulate Scripts/test-quietly Tests/Deploy/local-cluster
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
+	./Scripts/check-tuples $(SWIFT_SOURCES)
 	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
 
