@@ -74,7 +74,7 @@ export class ActorDatabase extends View {
       this.#mayWrite = mayWrite
       this.update()
     }
-    return h("form", { onsubmit },
+    return h("form", { key: "query", onsubmit },
       h("label", "SQL",
         h("textarea", { rows: 4, spellcheck: "false", value: this.#sql, oninput, onkeydown })),
       check(this.#mayWrite, allow,

@@ -3,7 +3,7 @@ import { commands, forMany, statusesFor } from "./commands.js"
 import { h } from "./dom.js"
 import { chipsOf, filterOf, typedCondition } from "./filter.js"
 import { menu } from "./menu.js"
-import { ask } from "./node.js"
+import { load } from "./node.js"
 import { attributeLinks, badge } from "./parts.js"
 import { attentionReasons } from "./problems.js"
 import { addressOf, link, parse, toActor, typedAddress } from "./route.js"
@@ -35,14 +35,17 @@ export class ActorList extends View {
   begin() {
     this.tick()
     this.tie(() => clearTimeout(this.#typingTimer))
-    ask("status").then(({ kinds }) => { this.#kinds = kinds }, () => {}).then(() => this.update())
-    ask("actors/attributes").then(({ kinds }) => {
+    this.tie(load("status", status => {
+      this.#kinds = status?.kinds ?? []
+      this.update()
+    }))
+    this.tie(load("actors/attributes", attributes => {
       // Text attributes come first, because the placeholder names the first one.
-      const all = Object.values(kinds).flat()
+      const all = Object.values(attributes?.kinds ?? {}).flat()
       const texts = all.filter(({ type }) => type === "string" || type === "uuid")
       this.#attributes = [...new Set([...texts, ...all].map(({ name }) => name))]
       this.update()
-    }, () => {})
+    }))
   }
 
   render() {

@@ -49,8 +49,8 @@ export class ActorPage extends View {
   #isLate = false
   /** The history of the run before this one, if that is asked for. @type {any} */
   #previous
-  /** Whether the actor's kind runs an agent. */
-  #hasChat = false
+  /** Whether the actor's kind runs an agent; undefined while loading. @type {boolean | undefined} */
+  #hasChat
   /** Whether the run contains an agent's operations. */
   #hasAgent = false
   /** Whether the tree was built with the agent's internal operations. */
@@ -60,7 +60,7 @@ export class ActorPage extends View {
     this.actor = client.actor(this.kind, this.key)
     this.tie(this.actor.observe(sight => this.#changed(sight), { history: true }))
     this.tick()
-    askTypes()?.then(document => {
+    askTypes().then(document => {
       const actions = typesOf(document, this.kind)?.actions
       this.#hasChat = ["uiMessages", "prompt", "stop", "approve"].every(name => actions?.has(name))
       this.update()
@@ -120,12 +120,20 @@ export class ActorPage extends View {
     return [
       this.#head(title, actor, error),
       h("nav.tabs", { "aria-label": "Views of the actor" }, tabs.map(([name, text]) => h("a", {
-        href: toActor(this,
-          { ...this.query, view: name || (this.#hasChat || !actor.run ? "timeline" : ""), run: "" }),
+        href: toActor(this, { ...this.query, view: name || this.#timelineView(), run: "" }),
         "aria-current": name === view && "page",
       }, text, name === "queues" && waiting(actor)))),
       this.#part(view, actor),
     ]
+  }
+
+  /**
+   * The `view` parameter that selects the timeline. It is omitted only if the timeline is known to be the
+   * default, so that a Conversation tab that loads late does not replace a timeline in use.
+   * @returns {string}
+   */
+  #timelineView() {
+    return this.#hasChat === false && this.#sight.actor?.run ? "" : "timeline"
   }
 
   #absent(isKnown) {
@@ -172,7 +180,8 @@ export class ActorPage extends View {
     if (view === "events") return h("actor-events", { ".actor": this.actor })
     if (view === "database") return h("actor-database", { ".actor": this.actor })
     if (view === "blobs") return h("actor-blobs", { tabindex: 0, ".actor": actor })
-    const select = at => location.replace(toActor(this, { ...this.query, at }))
+    const select = at =>
+      location.replace(toActor(this, { ...this.query, view: view || this.#timelineView(), at }))
     const props = { ".tree": this.tree, ".selected": this.query.at ?? "", ".select": select }
     const chosen = this.query.at && this.tree?.byPath.get(this.query.at)
     return h("div.work", { class: chosen && "chosen" },

@@ -20,7 +20,9 @@ export async function openCommand(actor, name, values, known) {
   const command = commands[name]
   const part = ["body", "input"].find(field => command.fields.includes(field))
   const hash = location.hash
+  if (part) announce("Loading the form…", { expires: false })
   const types = part ? typesOf(await askTypes(), actor.kind) : undefined
+  if (part) announce("")
   // The user has clicked twice or left the page meanwhile.
   if (document.querySelector("dialog[open]") || location.hash !== hash) return
   /** What was typed. */

@@ -42,11 +42,12 @@ addEventListener("hashchange", () => announce(""))
 /**
  * Shows the outcome of a command whose dialog has closed, until a timeout or the next navigation.
  * @param {string} text
+ * @param {{ expires?: boolean }} options `expires: false` disables the timeout
  */
-export function announce(text) {
+export function announce(text, { expires = true } = {}) {
   show(notice, text && h("p", text))
   clearTimeout(noticeTimer)
-  if (text) noticeTimer = window.setTimeout(() => announce(""), noticeMillis)
+  if (text && expires) noticeTimer = window.setTimeout(() => announce(""), noticeMillis)
 }
 
 const store = "apus inspector name"

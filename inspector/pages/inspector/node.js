@@ -51,15 +51,25 @@ export const client = createClient(base.href, { direct: false, token })
 /**
  * @param {string} path without a leading slash
  * @param {{ method?: string, body?: unknown, signal?: AbortSignal }} options
- * @returns {Promise<string>} the response body
- * @throws {ApusError}
+ * @returns {Promise<Response>}
  */
-export async function askText(path, { method = "GET", body, signal } = {}) {
+async function send(path, { method = "GET", body, signal } = {}) {
   /** @type {Record<string, string>} */
   const headers = token ? { authorization: `Bearer ${token}` } : {}
   const response = await fetch(new URL(path, base),
     { method, signal, headers, body: body === undefined ? undefined : format(body) })
   if (response.status === 401) askForToken()
+  return response
+}
+
+/**
+ * @param {string} path without a leading slash
+ * @param {{ method?: string, body?: unknown, signal?: AbortSignal }} [options]
+ * @returns {Promise<string>} the response body
+ * @throws {ApusError}
+ */
+export async function askText(path, options) {
+  const response = await send(path, options)
   const text = await response.text()
   if (!response.ok) throw ApusError.from(parseResponse(text, response.status).error)
   return text
@@ -99,19 +109,43 @@ function describeProblem(error) {
   return `${problem}. The actors and nodes shown may be out of date.`
 }
 
+/** The statuses with which a busy node, or a proxy in front of it, ends a request. @type {number[]} */
+const temporaryStatuses = [408, 429, 502, 503, 504]
+
+/**
+ * Loads a document that determines which tabs, fields or choices a page has. The request has no timeout and
+ * is repeated after temporary failures, so that a slow node never looks like a node without those features.
+ * @param {string} path without a leading slash
+ * @param {(value: any) => void} listener is called once, with undefined if the node rejects the request
+ * @returns {() => void} cancels the loading
+ */
+export function load(path, listener) {
+  /** @returns {Promise<any>} */
+  const attempt = async () => {
+    const response = await send(path)
+    const text = await response.text()
+    if (temporaryStatuses.includes(response.status)) throw new Error(`status ${response.status}`)
+    if (!response.ok) return undefined
+    // A proxy can return an HTML page for a route that it does not forward.
+    try { return parse(text) } catch { return undefined }
+  }
+  const stop = follow(attempt, (value, error) => {
+    if (error) return
+    stop()
+    listener(value)
+  }, () => ({ least: 1_000, share: 1 }))
+  return stop
+}
+
 /** @type {Promise<any> | undefined} */
 let types
 
 /**
- * What the node's actors take, as an OpenAPI document; undefined if it does not tell. A page asks for it
- * once, when it needs it first.
+ * Loads the OpenAPI document of the node's actors on first use.
+ * @returns {Promise<any>} undefined if the node does not provide the document
  */
 export function askTypes() {
-  const limit = /** @type {any} */ (AbortSignal).timeout(2_000)
-  types ??= ask("api/openapi.json", { signal: limit }).catch(error => {
-    // A node that did not answer may do so the next time.
-    if (!(error instanceof ApusError)) types = undefined
-  })
+  types ??= new Promise(resolve => load("api/openapi.json", resolve))
   return types
 }
 

@@ -1,13 +1,14 @@
 // The signed-in user, and the scopes of the user's token.
 
 import { h } from "./dom.js"
-import { ask, signOut } from "./node.js"
+import { load, signOut } from "./node.js"
 
 /** @type {{ authentication?: boolean, name?: string, subject?: string, may?: string[], kinds?: string[] }} */
 let user = {}
 
-/** Settles when the node has identified the user, or has failed to. */
-export const identified = ask("whoami").then(response => { user = response }, () => {})
+/** Settles when the node has identified the user, or has declined to. */
+export const identified = new Promise(resolve => load("whoami", resolve))
+  .then(response => { user = response ?? {} })
 
 /** @returns {string | undefined} undefined if the node requires no tokens */
 export const userName = () => user.subject ?? user.name
