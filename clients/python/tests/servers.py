@@ -4,6 +4,7 @@ import json
 import os
 import random
 import socket
+import ssl
 import subprocess
 import threading
 import time
@@ -96,9 +97,11 @@ def event_reply(text):
 class FakeNode(ThreadingHTTPServer):
     """Responds with `replies` in order. A reply can be a function; `None` closes the connection."""
 
-    def __init__(self):
+    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(("127.0.0.1", 0), FakeHandler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
         self.replies = []
         self.map = error_reply("cluster.alone", 409)
         self.health = None

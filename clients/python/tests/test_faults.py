@@ -4,10 +4,12 @@ import socket
 import threading
 import time
 
+import httpx
 import pytest
 from servers import TOKEN, FakeNode, error_reply, event_reply, json_reply, wait_until
 
 import apus
+from apus._transport import BlockingTransport
 
 
 def map_reply(owner_url, cluster="c"):
@@ -154,12 +156,21 @@ WAITS = {
 
 
 @pytest.mark.parametrize("wait", WAITS)
-def test_a_long_wait_keeps_its_node_and_the_first_time_limit(fake, wait):
+def test_a_long_wait_keeps_its_node_and_the_first_time_limit(fake, wait, monkeypatch):
+    limits: list[float] = []
+    send = BlockingTransport.open
+
+    async def record(transport: BlockingTransport, request: httpx.Request) -> httpx.Response:
+        if request.method == "POST":
+            limits.append(request.extensions["timeout"]["read"])
+        return await send(transport, request)
+
+    monkeypatch.setattr(BlockingTransport, "open", record)
     function, reply = WAITS[wait]
     with FakeNode() as other, apus.Client([fake.url, other.url], timeout=120) as client:
         fake.health, fake.replies = json_reply({}), [json_reply({"status": "timedOut"})] * 5 + [reply]
         assert function(client.actor("order", "a")) == 1
-    assert fake.headers("X-Time-Left-Ms") == ["5000"] * 6 and len(set(fake.headers("Idempotency-Key"))) == 1
+    assert limits == [5] * 6 and len(set(fake.headers("Idempotency-Key"))) == 1
     assert all("timeoutMs" in request.path + request.body.decode() for request in fake.requests)
 
 

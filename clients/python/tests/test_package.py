@@ -41,6 +41,7 @@ def test_the_installed_package_runs_the_manual(source, tmp_path, node, monkeypat
     pip = [sys.executable, "-m", "pip", "--python", python]
     run(*pip, "install", "--no-compile", source(tmp_path / "source"), cwd=tmp_path)
     assert list(tmp_path.glob("environment/lib/*/site-packages/apus/py.typed"))
+    assert list(tmp_path.glob("environment/lib/*/site-packages/apus_client-*.dist-info"))
 
     blocks = re.findall(r"(?<!<!-- excerpt -->\n)```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
     script = "\n".join(blocks)

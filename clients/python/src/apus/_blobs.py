@@ -9,10 +9,11 @@ from typing import IO, Any, TypeAlias
 
 from ._address import Address, path_segment
 from ._codec import decode, encode_with_bytes
+from ._cursor import Opened
 from ._documents import Blob
 from ._errors import ApusError
 from ._session import Request, Session
-from ._streams import AsyncStream, Opened
+from ._streams import AsyncStream
 
 PART_BYTES: int = 256 << 10
 DOWNLOAD_BYTES: int = 4 << 20
@@ -53,8 +54,11 @@ class AsyncBlobTransfers(ABC):
 
     async def read(self, blob: Blob | str) -> bytes:
         """Downloads a whole blob, given its reference or the ID of one of this actor's blobs."""
-        async with self.read_parts(blob) as parts:
-            return b"".join([part async for part in parts])
+        owner, blob_id = _locate(blob)
+        content = bytearray()
+        while part := await self._read_part(owner, blob_id, len(content)):
+            content += part
+        return bytes(content)
 
     def read_parts(self, blob: Blob | str, *, offset: int = 0) -> AsyncStream[bytes]:
         """Downloads a blob from a byte offset, in parts of up to 4 MiB."""

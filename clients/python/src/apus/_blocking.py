@@ -10,7 +10,8 @@ from ._blobs import AsyncBlobs, AsyncBlobTransfers
 from ._client import AsyncClient
 from ._codec import Result
 from ._documents import StreamEvent
-from ._streams import AsyncStream
+from ._session import Headers
+from ._streams import AsyncStream, without_event_loop
 from ._transport import BlockingTransport
 
 Inner = TypeVar("Inner")
@@ -84,7 +85,7 @@ def _streaming(
     def call(
         self: _Wrapper[Inner], /, *arguments: Parameters.args, **keywords: Parameters.kwargs
     ) -> Stream[Result]:
-        return Stream(method(self._inner, *arguments, **keywords))
+        return Stream(without_event_loop(method(self._inner, *arguments, **keywords)))
 
     return call
 
@@ -137,7 +138,7 @@ class _BlockingClient(AsyncClient):
 
 
 class Client(_Wrapper[AsyncClient]):
-    """The synchronous form of `AsyncClient`. Create one for each process, and share it between threads."""
+    """The synchronous form of `AsyncClient`. Threads and forked processes can share it."""
 
     def __init__(
         self,
@@ -147,8 +148,11 @@ class Client(_Wrapper[AsyncClient]):
         timeout: float = 30,
         routing: bool = True,
         tls: ssl.SSLContext | None = None,
+        headers: Headers | None = None,
     ) -> None:
-        super().__init__(_BlockingClient(nodes, token=token, timeout=timeout, routing=routing, tls=tls))
+        super().__init__(
+            _BlockingClient(nodes, token=token, timeout=timeout, routing=routing, tls=tls, headers=headers)
+        )
 
     def __enter__(self) -> Self:
         return self

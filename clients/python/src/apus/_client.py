@@ -10,11 +10,12 @@ from urllib.parse import quote, urlencode
 from ._actor import AsyncActor
 from ._address import Address
 from ._codec import decode, encode
+from ._cursor import Opened
 from ._documents import ActorInfo
 from ._environment import router_for, tls_or_default, token_or_default
 from ._pool import PooledTransport
-from ._session import Request, Session
-from ._streams import AsyncStream, Opened
+from ._session import Headers, Request, Session
+from ._streams import AsyncStream
 from ._transport import Transport
 
 FilterValue: TypeAlias = str | float | bool | datetime | Enum
@@ -22,7 +23,7 @@ Filter: TypeAlias = Mapping[str, FilterValue | Sequence[FilterValue]]
 
 
 class AsyncClient:
-    """A client for a node or a cluster. Create one for each event loop, and share it between tasks.
+    """A client for a node or a cluster. Tasks, event loops and forked processes can share it.
 
     The defaults of `nodes`, `token` and `tls` are those of the `apus` command: `APUS_NODE` or the local node,
     `APUS_ACCESS_TOKEN` or `APUS_ACCESS_TOKEN_FILE`, and `APUS_CA_FILE`. `token=""` sends no token.
@@ -33,6 +34,7 @@ class AsyncClient:
         timeout: The default time limit of a request in seconds, including its retries.
         routing: Whether to discover the cluster's nodes and send each request to the actor's owner.
         tls: The TLS settings, for example to trust a private certificate authority.
+        headers: Further headers, such as `traceparent`, or a function that returns them for each attempt.
     """
 
     _transport: Callable[[ssl.SSLContext | None], Transport] = PooledTransport
@@ -45,9 +47,12 @@ class AsyncClient:
         timeout: float = 30,
         routing: bool = True,
         tls: ssl.SSLContext | None = None,
+        headers: Headers | None = None,
     ) -> None:
         router, token = router_for(nodes, follows_map=routing), token_or_default(token)
-        self._session: Session = Session(self._transport(tls_or_default(tls)), router, token, timeout)
+        self._session: Session = Session(
+            self._transport(tls_or_default(tls)), router, token, timeout, headers
+        )
 
     async def __aenter__(self) -> Self:
         return self

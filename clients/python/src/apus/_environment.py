@@ -33,6 +33,12 @@ def tls_or_default(tls: ssl.SSLContext | None) -> ssl.SSLContext | None:
     if tls or not (path := os.environ.get("APUS_CA_FILE")):
         return tls
     try:
-        return ssl.create_default_context(cafile=path)
+        return without_strict_checks(ssl.create_default_context(cafile=path))
     except OSError as error:
         raise ValueError(f"cannot read APUS_CA_FILE {path!r}: {error}") from error
+
+
+def without_strict_checks(tls: ssl.SSLContext) -> ssl.SSLContext:
+    """Since Python 3.13, the default rejects an authority without a key usage, which the command accepts."""
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return tls

@@ -62,7 +62,7 @@ class RunCancelledError(ApusError):
 
 
 class StreamInterruptedError(ApusError):
-    """A streaming action was cut off after a value without a position, so it cannot resume."""
+    """A stream was cut off and cannot resume, for example after a value without a position."""
 
 
 class RequestTimeoutError(ApusError):

@@ -1,48 +1,161 @@
 """A small HTTP/1.1 client for asyncio, for the requests that are not streams.
 
 `httpx` needs about ten times as much CPU for each request, and more with many open connections. It would
-limit a worker to about 100 jobs per second.
+limit a worker to about 100 jobs per second. `test_transports.py` keeps the transports alike.
 """
 
 import asyncio
+import select
 import ssl
 import time
-from collections import defaultdict, deque
-from functools import cache
-from typing import TypeAlias
-from urllib.request import getproxies, proxy_bypass
+from collections import deque
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
 
 import httpx
 
-from ._transport import AsyncioTransport
-
-Connection: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+from ._proxies import port_of
+from ._transport import ProcessLocal, Transport, origin_of
 
 IDLE_CONNECTIONS_MAX: int = 256
 # Firewalls and load balancers can drop an idle connection silently.
 IDLE_SECONDS: float = 30
+# The extra time in which `httpx` reports a connect timeout, which proves that a request was not sent.
+CONNECT_REPORT_SECONDS: float = 0.05
+_NEEDED_HEADERS: tuple[bytes, ...] = (b"content-type", b"content-encoding", b"retry-after")
 
 
-class PooledTransport(AsyncioTransport):
+class PooledTransport(Transport):
     """Reads each response completely. It leaves streams, downloads and forward proxies to `httpx`."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
-        self._tls: ssl.SSLContext = tls or httpx.create_ssl_context()
-        super().__init__(self._tls)
-        # The idle connections of each server with the times of their last use, oldest first.
-        self._idle: defaultdict[tuple[str, bytes], deque[tuple[Connection, float]]] = defaultdict(deque)
-        self._open: set[Connection] = set()
+        super().__init__(tls)
+        self._loops: ProcessLocal[asyncio.AbstractEventLoop, _LoopServers] = ProcessLocal()
 
     async def open(self, request: httpx.Request) -> httpx.Response:
-        url = request.url
-        if request.extensions.get("is_stream") or _uses_proxy(url.scheme, url.host):
-            return await super().open(request)
-        idle = self._idle[url.scheme, url.netloc]
-        connection, is_reusable = self._take(idle), False
+        server = await self._server(request.url)
+        seconds = request.extensions["timeout"]["read"]
+        if server.is_direct and not request.extensions.get("is_stream"):
+            return await server.exchange(request, seconds)
+        server.adapter = server.adapter or self._adapter(httpx.AsyncHTTPTransport, request.url)
+        # `httpx` would apply a read timeout to the body too, whose limits `chunks` sets.
+        request.extensions["timeout"] = {"connect": seconds}
         try:
-            async with asyncio.timeout(request.extensions["timeout"]["read"]):
-                connection = connection or await self._connect(url)
-                self._open.add(connection)
+            async with asyncio.timeout(seconds + CONNECT_REPORT_SECONDS):
+                response = await server.adapter.handle_async_request(request)
+        except TimeoutError as error:
+            raise httpx.ReadTimeout("timed out") from error
+        except ssl.SSLError as error:
+            raise httpx.ReadError(str(error)) from error
+        response.request = request
+        return response
+
+    async def chunks(
+        self, response: httpx.Response, silence: float, deadline: float
+    ) -> AsyncGenerator[bytes, None]:
+        if response.is_stream_consumed:
+            yield response.content
+            return
+        chunks = response.aiter_bytes()
+        while True:
+            try:
+                async with asyncio.timeout(min(silence, deadline - time.monotonic())):
+                    chunk = await anext(chunks, None)
+            except TimeoutError as error:
+                raise httpx.ReadTimeout("timed out") from error
+            except ssl.SSLError as error:
+                raise httpx.ReadError(str(error)) from error
+            if chunk is None:
+                return
+            yield chunk
+
+    async def release(self, response: httpx.Response) -> None:
+        await response.aclose()
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def close(self) -> None:
+        loops = self._loops.entries
+        own = loops.pop(asyncio.get_running_loop(), None)
+        # Each other loop closes its connections when their `lifetime` is released.
+        loops.clear()
+        if own:
+            await own.lifetime.aclose()
+
+    async def _server(self, url: httpx.URL) -> "_Server":
+        loops = self._loops.entries
+        own = loops.get(asyncio.get_running_loop())
+        if own is None:
+            for loop in list(loops):
+                if loop.is_closed():
+                    loops.pop(loop, None)
+            own = loops[asyncio.get_running_loop()] = _LoopServers()
+            await anext(own.lifetime)
+        origin = origin_of(url)
+        if origin not in own.servers:
+            tls = self._tls if url.scheme == "https" else None
+            own.servers[origin] = _Server(tls, is_direct=self.proxies.choose(url) is None)
+        return own.servers[origin]
+
+
+class _LoopServers:
+    """The connections of one event loop, which no other loop can use or close."""
+
+    def __init__(self) -> None:
+        self.servers: dict[bytes, _Server] = {}
+        # A loop has no shutdown hook, but it closes each suspended generator before it ends.
+        self.lifetime: AsyncGenerator[None, None] = self._close_at_end(self.servers)
+
+    @staticmethod
+    async def _close_at_end(servers: dict[bytes, "_Server"]) -> AsyncGenerator[None, None]:
+        try:
+            yield
+        finally:
+            for server in list(servers.values()):
+                await server.close()
+
+
+@dataclass(eq=False)
+class _Connection:
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    idle_since: float = 0
+
+    def is_clean(self) -> bool:
+        """Whether nothing has arrived since the last response. Such data would be taken for the next one."""
+        # `StreamReader` has no public way to look at its buffer.
+        if self.writer.is_closing() or self.reader.at_eof() or vars(self.reader)["_buffer"]:
+            return False
+        # A busy event loop may not have read the socket yet.
+        socket = self.writer.get_extra_info("socket")
+        if socket is None:
+            return False
+        if not hasattr(select, "poll"):
+            return not select.select([socket], [], [], 0)[0]
+        poller = select.poll()
+        poller.register(socket, select.POLLIN)
+        return not poller.poll(0)
+
+
+class _Server:
+    """The connections to one server."""
+
+    def __init__(self, tls: ssl.SSLContext | None, *, is_direct: bool) -> None:
+        self.is_direct: bool = is_direct
+        self.adapter: httpx.AsyncHTTPTransport | None = None
+        self._tls: ssl.SSLContext | None = tls
+        # The oldest connection is first.
+        self._idle: deque[_Connection] = deque()
+        self._open: set[_Connection] = set()
+        self._is_closed: bool = False
+
+    async def exchange(self, request: httpx.Request, seconds: float) -> httpx.Response:
+        connection = self._take()
+        is_reusable = False
+        try:
+            async with asyncio.timeout(seconds):
+                connection = connection or await self._connect(request.url)
                 response, is_reusable = await _exchange(connection, request)
                 return response
         except TimeoutError as error:
@@ -50,46 +163,47 @@ class PooledTransport(AsyncioTransport):
         except (OSError, EOFError, LookupError, ValueError, asyncio.LimitOverrunError) as error:
             raise (httpx.ReadError if connection else httpx.ConnectError)(str(error)) from error
         finally:
-            if connection and is_reusable and len(idle) < IDLE_CONNECTIONS_MAX and not self._http.is_closed:
-                idle.append((connection, time.monotonic()))
+            if connection and is_reusable and len(self._idle) < IDLE_CONNECTIONS_MAX and not self._is_closed:
+                connection.idle_since = time.monotonic()
+                self._idle.append(connection)
             elif connection:
                 self._abort(connection)
 
     async def close(self) -> None:
+        self._is_closed = True
+        self._idle.clear()
         for connection in list(self._open):
             self._abort(connection)
-        await super().close()
+        if self.adapter:
+            await self.adapter.aclose()
 
-    def _take(self, idle: deque[tuple[Connection, float]]) -> Connection | None:
-        while idle and time.monotonic() - idle[0][1] > IDLE_SECONDS:
-            self._abort(idle.popleft()[0])
-        while idle:
-            reader, writer = connection = idle.pop()[0]
-            if not reader.at_eof() and not writer.is_closing():
+    def _take(self) -> _Connection | None:
+        while self._idle and time.monotonic() - self._idle[0].idle_since > IDLE_SECONDS:
+            self._abort(self._idle.popleft())
+        while self._idle:
+            connection = self._idle.pop()
+            if connection.is_clean():
                 return connection
             self._abort(connection)
         return None
 
-    def _abort(self, connection: Connection) -> None:
-        connection[1].transport.abort()
+    def _abort(self, connection: _Connection) -> None:
+        connection.writer.transport.abort()
         self._open.discard(connection)
 
-    async def _connect(self, url: httpx.URL) -> Connection:
-        tls = self._tls if url.scheme == "https" else None
-        return await asyncio.open_connection(url.host, url.port or (443 if tls else 80), ssl=tls)
+    async def _connect(self, url: httpx.URL) -> _Connection:
+        reader, writer = await asyncio.open_connection(url.raw_host.decode(), port_of(url), ssl=self._tls)
+        connection = _Connection(reader, writer)
+        self._open.add(connection)
+        return connection
 
 
-@cache
-def _uses_proxy(scheme: str, host: str) -> bool:
-    return not {scheme, "all"}.isdisjoint(getproxies()) and not proxy_bypass(host)
-
-
-async def _exchange(connection: Connection, request: httpx.Request) -> tuple[httpx.Response, bool]:
+async def _exchange(connection: _Connection, request: httpx.Request) -> tuple[httpx.Response, bool]:
     """Returns the response, and whether the connection can carry another request."""
-    reader, writer = connection
+    reader = connection.reader
     lines = [b"%s %s HTTP/1.1" % (request.method.encode(), request.url.raw_path)]
     lines += [b"%s: %s" % header for header in request.headers.raw]
-    writer.write(b"\r\n".join([*lines, b"", request.content]))
+    connection.writer.write(b"\r\n".join([*lines, b"", request.content]))
     status = 100
     while status < 200:
         first, *lines = (await reader.readuntil(b"\r\n\r\n"))[:-4].lower().split(b"\r\n")
@@ -97,7 +211,7 @@ async def _exchange(connection: Connection, request: httpx.Request) -> tuple[htt
     headers = {name: value.strip() for name, _, value in (line.partition(b":") for line in lines)}
     is_reusable = first.startswith(b"http/1.1") and b"close" not in headers.get(b"connection", b"")
     content_type = headers.get(b"content-type", b"")
-    if status == 204:
+    if status in (204, 304):
         body = b""
     elif content_type.startswith(b"text/event-stream"):
         # The session rejects an unexpected stream, which may never end.
@@ -108,8 +222,11 @@ async def _exchange(connection: Connection, request: httpx.Request) -> tuple[htt
         body = await reader.readexactly(int(headers[b"content-length"]))
     else:
         body, is_reusable = await reader.read(), False
-    response = httpx.Response(status, headers={b"content-type": content_type}, content=body, request=request)
-    return response, is_reusable
+    # `httpx` decompresses the body, in case a proxy has ignored `Accept-Encoding`.
+    needed = {name: headers[name] for name in _NEEDED_HEADERS if name in headers}
+    response = httpx.Response(status, headers=needed, content=body, request=request)
+    # A server can send 408 before it has seen the request, so another response may follow.
+    return response, is_reusable and status != 408
 
 
 async def _read_chunks(reader: asyncio.StreamReader) -> bytes:

@@ -127,7 +127,7 @@ class Router:
             self._verified = set()
             self.map = received
 
-    def node_failed(self, url: str, now: float) -> None:
-        self._avoid_until[url] = now + FAILED_NODE_SECONDS
+    def node_failed(self, url: str, now: float, retry_at: float = -math.inf) -> None:
+        self._avoid_until[url] = max(now + FAILED_NODE_SECONDS, retry_at)
         self._verified.discard(url)
         self._refresh_at = min(self._refresh_at, now + 1)

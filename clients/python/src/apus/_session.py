@@ -3,13 +3,15 @@
 import json
 import math
 import random
+import re
 import ssl
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
+from email.utils import mktime_tz, parsedate_tz
+from typing import Any, TypeAlias
 
 import httpx
 
@@ -23,8 +25,12 @@ from ._errors import (
     needs_failover,
     unexpected_response,
 )
+from ._paths import escaped_path, probe_paths
+from ._proxies import Proxies
 from ._routing import PartitionMap, Router
-from ._transport import Transport
+from ._transport import Transport, UnusableProxyError
+
+Headers: TypeAlias = Mapping[str, str] | Callable[[], Mapping[str, str]]
 
 MAP_TIMEOUT_SECONDS: float = 2
 # An unanswered attempt is repeated at another node, in case its node is frozen. The limit doubles each time.
@@ -39,6 +45,13 @@ MISSED_KEEP_ALIVES_MAX: int = 3
 # Older nodes ignore the request, and send a comment every 20 seconds.
 STREAM_SILENCE_SECONDS: float = 45
 CUT_OFF_CHECK_SECONDS: float = 3
+# The node receives no deadline for a timeout of at least this length, which could overflow its integer.
+UNLIMITED_SECONDS: float = 1e9
+LONGEST_RETRY_AFTER_SECONDS: float = 3_600
+# A fixed value of these headers would give a request the body, the reply or the position of another.
+_RESERVED_HEADERS: frozenset[str] = frozenset(
+    {"content-length", "idempotency-key", "last-event-id", "range", "transfer-encoding"}
+)
 
 
 @dataclass(frozen=True)
@@ -91,12 +104,20 @@ class Session:
     """The connections and the routing state that a client shares with its actors."""
 
     def __init__(
-        self, transport: Transport, router: Router, token: str | Callable[[], str] | None, timeout: float
+        self,
+        transport: Transport,
+        router: Router,
+        token: str | Callable[[], str] | None,
+        timeout: float,
+        headers: Headers | None = None,
     ) -> None:
         self.transport: Transport = transport
         self.router: Router = router
         self._token: str | Callable[[], str] | None = token
         self._timeout: float = timeout
+        self._extra_headers: Headers = headers or {}
+        # For each server, the time that its last error response has named in `Retry-After`.
+        self._retry_at: dict[str, float] = {}
         self._has_connected: bool = False
         self._is_closed: bool = False
         # For each node, the time of the next health check and the result of the last one.
@@ -118,8 +139,8 @@ class Session:
         if self.router.has_choice and time.monotonic() >= self._check_at.get(url, -math.inf):
             self._check_at[url], self._is_cut_off[url] = time.monotonic() + CUT_OFF_CHECK_SECONDS, False
             try:
-                await self._attempt(url, Request("GET", "/healthz"), MAP_TIMEOUT_SECONDS)
-            except (ApusError, httpx.TransportError, _ProxyError) as error:
+                await self._exchange(url, Request("GET", "/healthz"), time.monotonic() + MAP_TIMEOUT_SECONDS)
+            except (ApusError, httpx.RequestError, _ProxyError) as error:
                 self._is_cut_off[url] = isinstance(error, ApusError) and error.code == "cut_off"
         if is_cut_off := self._is_cut_off.get(url, False):
             self.router.node_failed(url, time.monotonic())
@@ -130,7 +151,7 @@ class Session:
         timeout = self._timeout if request.timeout is None else request.timeout
         attempt_seconds, pause = FIRST_ATTEMPT_SECONDS, 0.025
         was_sent = False
-        rejected_certificates: set[str] = set()
+        unusable_urls: set[str] = set()
         while True:
             # An unlimited wait must still report a wrong URL.
             deadline = started + (
@@ -139,7 +160,9 @@ class Session:
             url = await self._route(request.address, deadline)
             delay = random.uniform(pause, 2 * pause)
             try:
-                reply = await self._attempt(url, request, min(deadline - time.monotonic(), attempt_seconds))
+                reply = await self._attempt(
+                    url, request, started + timeout, min(deadline - time.monotonic(), attempt_seconds)
+                )
                 if not request.is_poll or reply.document.get("status") != "timedOut":
                     return reply
                 await self.avoid_if_cut_off(url)
@@ -149,27 +172,31 @@ class Session:
                 problem = error
                 was_sent = True
                 if needs_backoff(error):
-                    delay += 1
+                    delay += max(1, self._seconds_until_retry(url))
                 elif needs_failover(error):
                     self.router.node_failed(url, time.monotonic())
                 else:
                     raise
-            except (httpx.TransportError, _ProxyError) as error:
+            except (httpx.RequestError, _ProxyError) as error:
                 problem = error
-                was_sent |= not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-                self.router.node_failed(url, time.monotonic())
+                was_sent |= not isinstance(
+                    error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError
+                )
+                self.router.node_failed(url, time.monotonic(), self._retry_at.get(url, -math.inf))
+                delay += self._seconds_until_retry(self.router.choose(request.address, time.monotonic()))
                 if isinstance(error, httpx.TimeoutException):
                     attempt_seconds = min(2 * attempt_seconds, LONGEST_ATTEMPT_SECONDS)
-                if _is_certificate_error(error):
-                    rejected_certificates.add(url)
+                if _is_certificate_error(error) or isinstance(error, UnusableProxyError):
+                    unusable_urls.add(url)
             if was_sent and timeout == math.inf:
                 deadline = math.inf
             left = deadline - time.monotonic()
-            is_hopeless = not was_sent and rejected_certificates.issuperset(self.router.seeds)
+            is_hopeless = not was_sent and unusable_urls.issuperset(self.router.seeds)
             if not is_hopeless:
-                await self.transport.sleep(max(0, min(delay, left)))
+                await self._pause(max(0, min(delay, left)))
             if is_hopeless or left <= delay:
-                raise _final_error(request, url, problem, was_sent, timeout) from problem
+                server = self.transport.proxies.describe(url)
+                raise _final_error(request, server, problem, was_sent, timeout) from problem
             pause = min(2 * pause, 0.5)
 
     async def _route(self, address: Address | None, deadline: float) -> str:
@@ -186,70 +213,138 @@ class Session:
             received: PartitionMap | None = None
             try:
                 seconds = min(MAP_TIMEOUT_SECONDS, (deadline - now) / 2)
-                reply = await self._attempt(url, Request("GET", "/cluster/map"), seconds)
+                reply = await self._exchange(url, Request("GET", "/cluster/map"), now + seconds)
                 received = PartitionMap.parse(reply.document)
-            except (httpx.TransportError, _ProxyError):
+            except (httpx.RequestError, _ProxyError):
                 self.router.node_failed(url, time.monotonic())
             except (ApusError, LookupError, TypeError, ValueError):
                 # A single node has no map. The request itself reports any other problem.
                 pass
             self.router.map_received(url, received, time.monotonic())
 
-    async def _attempt(self, url: str, request: Request, seconds: float) -> Reply:
+    def _seconds_until_retry(self, url: str) -> float:
+        return max(0, self._retry_at.get(url, -math.inf) - time.monotonic())
+
+    async def _pause(self, seconds: float) -> None:
+        """Sleeps in steps, so that closing the client also ends the wait for a distant `Retry-After`."""
+        while seconds > 0:
+            await self.transport.sleep(min(seconds, 1))
+            self._check_open()
+            seconds -= 1
+
+    def _check_open(self) -> None:
         if self._is_closed:
             raise ApusError("client", "closed", "the client is closed")
-        timeouts = httpx.Timeout(max(seconds, 0.001)).as_dict()
+
+    async def _attempt(self, url: str, request: Request, deadline: float, seconds: float) -> Reply:
+        """Sends a request in a form that no proxy can redirect to another actor."""
+        escaped = escaped_path(request.path)
+        if escaped is None:
+            return await self._exchange(url, request, deadline, seconds)
+        try:
+            return await self._exchange(url, replace(request, path=escaped), deadline, seconds)
+        except ApusError as error:
+            if (error.group, error.code) != ("request", "not_found"):
+                raise
+        # A node before release 0.6 lacks the escaped form.
+        for probe in probe_paths(request.path):
+            if not await self._arrives_unchanged(url, probe, deadline, seconds):
+                raise unexpected_response(
+                    f"a proxy at {url} would change the path {request.path}; "
+                    "upgrade the nodes, or configure the proxy to pass paths unchanged"
+                )
+        return await self._exchange(url, request, deadline, seconds)
+
+    async def _arrives_unchanged(self, url: str, probe: str, deadline: float, seconds: float) -> bool:
+        try:
+            await self._exchange(url, Request("GET", probe), deadline, seconds)
+        except ApusError as error:
+            if needs_backoff(error) or needs_failover(error):
+                raise
+            return error.code == "method_not_allowed"
+        return False
+
+    async def _exchange(
+        self, url: str, request: Request, deadline: float, silence: float = math.inf
+    ) -> Reply:
+        """Sends one HTTP request. It times out at `deadline`, or after `silence` seconds without a reply."""
+        self._check_open()
+        left = max(deadline - time.monotonic(), 0.001)
+        timeouts = httpx.Timeout(max(min(left, silence), 0.001)).as_dict()
         response = await self.transport.open(
             httpx.Request(
                 request.method,
                 url + request.path,
-                headers=self._headers(request, seconds),
+                headers=self._headers(request, left),
                 content=request.body,
                 extensions={"timeout": timeouts, "is_stream": request.is_stream or bool(request.byte_range)},
             )
         )
         self._has_connected = True
+        if response.is_error:
+            self._retry_at[url] = time.monotonic() + _retry_after(response)
         if request.is_stream and response.is_success and is_event_stream(response):
-            # httpx reads this value again when it begins to receive the body.
-            timeouts["read"] = _longest_silence(response)
             return Reply(url, response, None)
         try:
             if is_event_stream(response):
                 raise ApusError("stream", "required", "the action returns a stream; use call_stream")
-            body = b"".join([chunk async for chunk in self.transport.chunks(response)])
+            body = await self._body(response, deadline, silence)
         finally:
             await self.transport.release(response)
         if (wanted := request.byte_range) and response.status_code in (200, 206, 416):
             # A proxy can ignore the range and return the whole blob. 416 means that the blob ends earlier.
             contents = {200: body[wanted.start : wanted.stop], 206: body, 416: b""}
             return Reply(url, response, contents[response.status_code])
-        return Reply(url, response, _document(response, body))
+        return Reply(url, response, _document(response, body, self.transport.proxies))
 
-    def _headers(self, request: Request, seconds: float) -> dict[bytes, bytes]:
+    async def _body(self, response: httpx.Response, deadline: float, silence: float) -> bytes:
+        is_range = response.status_code == 206
+        chunks: list[bytes] = []
+        try:
+            async for chunk in self.transport.chunks(response, silence, deadline):
+                chunks.append(chunk)
+        except httpx.ReadTimeout:
+            # A slow download continues after the bytes that have arrived.
+            if not is_range or not chunks:
+                raise
+        if is_range and not chunks:
+            # An empty part would be taken for the end of the blob.
+            raise httpx.ReadError("the connection closed before the content")
+        return b"".join(chunks)
+
+    def _headers(self, request: Request, seconds_left: float) -> dict[bytes, bytes]:
         token = (self._token() if callable(self._token) else self._token or "").strip()
         interval = KEEP_ALIVE_MILLISECONDS if self.router.has_choice else SINGLE_NODE_KEEP_ALIVE_MILLISECONDS
-        headers = {
+        own = {
+            "Accept-Encoding": "identity",
             "Authorization": token and f"Bearer {token}",
             "Content-Type": request.body and "application/json",
             "Idempotency-Key": request.idempotency_key,
             "Last-Event-ID": request.last_event_id,
             "Range": request.byte_range and f"bytes={request.byte_range.start}-{request.byte_range[-1]}",
             "X-Keep-Alive-Ms": request.is_stream and interval,
-            "X-Time-Left-Ms": str(max(1, int(seconds * 1000))),
+            "X-Time-Left-Ms": seconds_left < UNLIMITED_SECONDS and math.ceil(seconds_left * 1000),
         }
+        headers = {"User-Agent": "apus-client (Python)"}
+        extra = self._extra_headers() if callable(self._extra_headers) else self._extra_headers
+        for name, value in extra.items():
+            if name.lower() in _RESERVED_HEADERS or not re.fullmatch(r"[A-Za-z0-9_.-]+", name):
+                raise ValueError(f"the header name {name!r} is reserved or invalid; remove it from headers")
+            headers[name.title()] = value.strip()
+        headers |= {name: str(value) for name, value in own.items() if value}
         for name, value in headers.items():
-            if value and not str(value).isprintable():
+            if not value.isprintable():
                 raise ValueError(f"the value for the header {name} contains a control character")
-        return {name.encode(): str(value).encode() for name, value in headers.items() if value}
+        return {name.encode(): value.encode() for name, value in headers.items()}
 
 
-def _longest_silence(response: httpx.Response) -> float:
+def longest_silence(response: httpx.Response) -> float:
     """Returns the seconds after which a silent stream counts as lost."""
     interval = response.headers.get("x-keep-alive-ms", "")
     return MISSED_KEEP_ALIVES_MAX * int(interval) / 1000 if interval.isdecimal() else STREAM_SILENCE_SECONDS
 
 
-def _document(response: httpx.Response, body: bytes) -> Any:
+def _document(response: httpx.Response, body: bytes, proxies: Proxies) -> Any:
     """Returns the JSON of a successful response, and raises the error of any other."""
     if response.status_code == 204:
         return None
@@ -259,10 +354,21 @@ def _document(response: httpx.Response, body: bytes) -> Any:
             raise error_from(document["error"])
         if isinstance(document, dict):
             return document
-    summary = f"{response.url} returned status {response.status_code}: {body[:200].decode(errors='replace')}"
-    if response.status_code in (429, 502, 503, 504):
+    source = proxies.describe(str(response.url))
+    summary = f"{source} returned status {response.status_code}: {body[:200].decode(errors='replace')}"
+    if response.status_code in (408, 429) or response.is_server_error:
         raise _ProxyError(summary)
     raise unexpected_response(f"the response is not from an Apus node; {summary}")
+
+
+def _retry_after(response: httpx.Response) -> float:
+    """Returns the seconds of `Retry-After`, which is a number or a date, or 0 if it is missing or invalid."""
+    text = response.headers.get("retry-after", "")
+    seconds = 0.0
+    with suppress(ValueError, OverflowError):
+        date = parsedate_tz(text)
+        seconds = mktime_tz(date) - time.time() if date else float(text)
+    return min(seconds, LONGEST_RETRY_AFTER_SECONDS) if seconds > 0 else 0
 
 
 def _is_certificate_error(error: BaseException | None) -> bool:
@@ -271,13 +377,15 @@ def _is_certificate_error(error: BaseException | None) -> bool:
     return error is not None
 
 
-def _final_error(request: Request, url: str, problem: Exception, was_sent: bool, timeout: float) -> ApusError:
+def _final_error(
+    request: Request, server: str, problem: Exception, was_sent: bool, timeout: float
+) -> ApusError:
     reason = str(problem) or type(problem).__name__
     if not was_sent:
-        return UnreachableError("client", "unreachable", f"cannot connect to {url}: {reason}")
+        return UnreachableError("client", "unreachable", f"cannot connect to {server}: {reason}")
     return RequestTimeoutError(
         "client",
         "timed_out",
-        f"{request.method} {request.path} did not complete within {timeout:g} s ({reason})",
+        f"{request.method} {request.path} did not complete within {timeout:g} s at {server} ({reason})",
         {"idempotency_key": request.idempotency_key} if request.idempotency_key else None,
     )

@@ -6,13 +6,14 @@ import time
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, replace
-from typing import Any, Generic, Self, TypeVar, cast
+from typing import Any, Generic, Self, TypeVar
 
 import httpx
 
+from ._cursor import Cursor, Opened, TaskReader, ThreadReader
 from ._documents import StreamEvent
-from ._errors import StreamInterruptedError, error_from, needs_backoff, needs_failover
-from ._session import Request, Session, is_event_stream
+from ._errors import StreamInterruptedError, error_from, needs_backoff, needs_failover, unexpected_response
+from ._session import Request, Session, is_event_stream, longest_silence
 
 Item = TypeVar("Item")
 Value = TypeVar("Value")
@@ -21,25 +22,19 @@ Value = TypeVar("Value")
 KEEP_ALIVE: str = "\n"
 
 
-class Opened:
-    """The first item of a stream's source, which marks that the node has accepted the request."""
-
-
 class AsyncStream(Generic[Item]):
     """An iterator that may hold a connection.
 
     `async with` opens it immediately and closes it at the end of the block. Otherwise, the first iteration
-    opens it.
+    opens it. After a cancelled wait for an item, the next iteration returns that item.
     """
 
     def __init__(self, source: AsyncGenerator[Item | Opened, None]) -> None:
-        self._source: AsyncGenerator[Item | Opened, None] = source
-        self._is_started: bool = False
+        self._reader: TaskReader[Item] | ThreadReader[Item] = TaskReader(Cursor(source))
 
     async def __aenter__(self) -> Self:
-        if not self._is_started:
-            self._is_started = True
-            await anext(self._source)
+        if not self._reader.is_open:
+            await self._reader.step()
         return self
 
     async def __aexit__(self, *exception: object) -> None:
@@ -49,28 +44,39 @@ class AsyncStream(Generic[Item]):
         return self
 
     async def __anext__(self) -> Item:
-        self._is_started = True
-        while isinstance(item := await anext(self._source), Opened):
+        while isinstance(item := await self._reader.step(), Opened):
             pass
         return item
 
     async def close(self) -> None:
-        await self._source.aclose()
+        """Releases the connection, and ends an iteration that is in progress."""
+        await self._reader.close()
 
     def values(self: "AsyncStream[StreamEvent[Value]]") -> "AsyncStream[Value]":
         """Iterates over the values of a durable stream, including those of abandoned attempts.
 
         A job that resumes from a checkpoint does not emit its earlier values again, so a reader needs them.
         """
+        return _Values(self)
 
-        async def values() -> AsyncGenerator[Value | Opened, None]:
-            async with self:
-                yield Opened()
-                async for event in self:
-                    if event.type == "value":
-                        yield cast(Value, event.value)
 
-        return AsyncStream(values())
+class _Values(AsyncStream[Any]):
+    """A view that shares the reader of a durable stream, so that discarding the view does not end it."""
+
+    def __init__(self, events: AsyncStream[Any]) -> None:
+        self._reader = events._reader
+
+    async def __anext__(self) -> Any:
+        while True:
+            event: StreamEvent[Any] = await super().__anext__()
+            if event.type == "value":
+                return event.value
+
+
+def without_event_loop(stream: AsyncStream[Item]) -> AsyncStream[Item]:
+    """Prepares a new stream for the synchronous client."""
+    stream._reader = ThreadReader(stream._reader.cursor)
+    return stream
 
 
 @dataclass(frozen=True)
@@ -118,8 +124,11 @@ async def follow(
             yield Opened()
             if not is_event_stream(reply.response):
                 # An ordinary action has one value, and a durable stream that has already ended has none.
-                if reply.document:
-                    yield convert(ServerEvent("message", None, reply.document.get("output")))
+                if reply.document is None:
+                    return
+                if "output" not in reply.document:
+                    raise unexpected_response(f"{reply.url} did not return a stream")
+                yield convert(ServerEvent("message", None, reply.document["output"]))
                 return
             async with aclosing(server_events(session, reply.response)) as events:
                 async for event in events:
@@ -137,7 +146,7 @@ async def follow(
                     if event.id is not None:
                         request = replace(request, last_event_id=event.id, idempotency_key=None)
                     yield convert(event)
-        except httpx.TransportError:
+        except httpx.RequestError:
             session.router.node_failed(reply.url, time.monotonic())
         finally:
             await session.transport.release(reply.response)
@@ -151,7 +160,7 @@ async def follow(
 
 async def server_events(session: Session, response: httpx.Response) -> AsyncGenerator[ServerEvent, None]:
     parser = EventParser()
-    async with aclosing(session.transport.chunks(response)) as chunks:
+    async with aclosing(session.transport.chunks(response, longest_silence(response), math.inf)) as chunks:
         async for chunk in chunks:
             if chunk == b":\n\n":
                 yield ServerEvent(KEEP_ALIVE, None, None)

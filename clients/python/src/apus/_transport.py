@@ -4,68 +4,134 @@ All other modules are written once, as coroutines. `BlockingTransport` never sus
 client runs them to completion without an event loop.
 """
 
-import asyncio
+import os
 import ssl
 import time
+from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator
-from typing import Protocol
+from functools import cached_property
+from typing import Generic, TypeVar
 
 import httpx
+
+from ._environment import without_strict_checks
+from ._proxies import Proxies
+from ._sockets import DeadlineBackend, current_deadline, pause, setting
+
+Key = TypeVar("Key")
+Value = TypeVar("Value")
+Adapter = TypeVar("Adapter", httpx.HTTPTransport, httpx.AsyncHTTPTransport)
 
 # Each awaited run and each stream occupies a connection, so a limit would block all other requests.
 _LIMITS: httpx.Limits = httpx.Limits(max_connections=None, max_keepalive_connections=64, keepalive_expiry=30)
 
+# Connections of a parent process. Their finalizers would unregister them from the parent's event loop.
+_inherited: list[object] = []
 
-class Transport(Protocol):
+
+class ProcessLocal(Generic[Key, Value]):
+    """A dictionary that is empty after a fork. Processes that share a socket read each other's replies."""
+
+    def __init__(self) -> None:
+        self._process: int = os.getpid()
+        self._entries: dict[Key, Value] = {}
+
+    @property
+    def entries(self) -> dict[Key, Value]:
+        # A server that forks in C can skip the hooks of `os.register_at_fork`.
+        if self._process != os.getpid():
+            _inherited.append(self._entries)
+            self._entries = {}
+            self._process = os.getpid()
+        return self._entries
+
+
+class UnusableProxyError(httpx.ConnectError):
+    """The proxy's URL is invalid or needs a missing package, so a retry cannot succeed."""
+
+
+class Transport(ABC):
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._chosen_tls: ssl.SSLContext | None = tls
+        self.proxies: Proxies = Proxies()
+
+    @abstractmethod
     async def open(self, request: httpx.Request) -> httpx.Response:
-        """Sends a request, and returns when the response's head has arrived."""
+        """Sends a request, and returns when the response's head has arrived.
 
-    def chunks(self, response: httpx.Response) -> AsyncGenerator[bytes, None]: ...
+        The request's read timeout limits the whole call.
+        """
 
+    @abstractmethod
+    def chunks(
+        self, response: httpx.Response, silence: float, deadline: float
+    ) -> AsyncGenerator[bytes, None]:
+        """Reads the body. Times out after `silence` seconds without data, or at the monotonic `deadline`."""
+
+    @abstractmethod
     async def release(self, response: httpx.Response) -> None: ...
 
+    @abstractmethod
     async def sleep(self, seconds: float) -> None: ...
 
+    @abstractmethod
     async def close(self) -> None: ...
 
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        """Loading the default authorities is slow, so it waits for the first `https` URL."""
+        return self._chosen_tls or without_strict_checks(httpx.create_ssl_context())
 
-class AsyncioTransport:
+    def _adapter(self, adapter_type: type[Adapter], url: httpx.URL) -> Adapter:
+        """Creates the `httpx` connection pool for the server of a URL."""
+        tls = self._tls if url.scheme == "https" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        try:
+            return adapter_type(verify=tls, limits=_LIMITS, proxy=self.proxies.choose(url))
+        except ImportError as error:
+            raise UnusableProxyError("install httpx[socks], or add the host to NO_PROXY") from error
+        except (ValueError, httpx.InvalidURL) as error:
+            raise UnusableProxyError("correct the proxy's URL, or add the host to NO_PROXY") from error
+
+
+def origin_of(url: httpx.URL) -> bytes:
+    return url.raw_scheme + b"://" + url.netloc
+
+
+class BlockingTransport(Transport):
     def __init__(self, tls: ssl.SSLContext | None) -> None:
-        self._http: httpx.AsyncClient = httpx.AsyncClient(verify=tls or True, limits=_LIMITS)
+        super().__init__(tls)
+        self._adapters: ProcessLocal[bytes, httpx.HTTPTransport] = ProcessLocal()
 
     async def open(self, request: httpx.Request) -> httpx.Response:
-        return await self._http.send(request, stream=True)
+        adapters = self._adapters.entries
+        origin = origin_of(request.url)
+        if origin not in adapters:
+            adapter = self._adapter(httpx.HTTPTransport, request.url)
+            # `httpx` has no parameter for this option of `httpcore`.
+            adapter._pool._network_backend = DeadlineBackend()
+            adapters.setdefault(origin, adapter)
+        with setting(current_deadline, time.monotonic() + request.extensions["timeout"]["read"]):
+            response = adapters[origin].handle_request(request)
+        response.request = request
+        return response
 
-    async def chunks(self, response: httpx.Response) -> AsyncGenerator[bytes, None]:
-        async for chunk in response.aiter_bytes():
-            yield chunk
-
-    async def release(self, response: httpx.Response) -> None:
-        await response.aclose()
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-    async def close(self) -> None:
-        await self._http.aclose()
-
-
-class BlockingTransport:
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
-        self._http: httpx.Client = httpx.Client(verify=tls or True, limits=_LIMITS)
-
-    async def open(self, request: httpx.Request) -> httpx.Response:
-        return self._http.send(request, stream=True)
-
-    async def chunks(self, response: httpx.Response) -> AsyncGenerator[bytes, None]:
-        for chunk in response.iter_bytes():
+    async def chunks(
+        self, response: httpx.Response, silence: float, deadline: float
+    ) -> AsyncGenerator[bytes, None]:
+        chunks = response.iter_bytes()
+        while True:
+            with setting(current_deadline, min(deadline, time.monotonic() + silence)):
+                chunk = next(chunks, None)
+            if chunk is None:
+                return
             yield chunk
 
     async def release(self, response: httpx.Response) -> None:
         response.close()
 
     async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251
+        pause(seconds)
 
     async def close(self) -> None:
-        self._http.close()
+        for adapter in list(self._adapters.entries.values()):
+            adapter.close()
