@@ -288,3 +288,23 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, task: transcode, severity: ticket }
             exp_annotations: { summary: "steps of task transcode are waiting, and no worker is connected" }
+  - name: the query that scales workers in docs/operating/kubernetes.md is zero only with complete metrics
+    interval: 1m
+    input_series:
+      # By minute: busy, idle, a failed scrape, an undiscovered node, and no targets.
+      - { series: 'apus_task_steps_waiting{job="apus", task="transcode"}', values: 1 stale }
+      - { series: 'apus_task_steps_running{job="apus", task="transcode"}', values: 2 stale }
+      - { series: 'up{job="apus", instance="a"}', values: 1 1 0 stale }
+      - { series: 'up{job="apus", instance="b"}', values: 1 1 1 1 stale }
+      - { series: 'apus_partitions_owned{job="apus", instance="a"}', values: 128 128 stale }
+      - { series: 'apus_partitions_owned{job="apus", instance="b"}', values: 128 128 128 128 stale }
+    promql_expr_test:
+      - expr: &backlog >-
+          max(apus_task_steps_waiting{task="transcode"} + apus_task_steps_running{task="transcode"})
+          or (vector(0) and min(up{job="apus"}) == 1 unless sum(apus_partitions_owned{job="apus"}) < 256)
+        eval_time: 0m
+        exp_samples: [{ labels: "{}", value: 3 }]
+      - { expr: *backlog, eval_time: 1m, exp_samples: [{ labels: "{}", value: 0 }] }
+      - { expr: *backlog, eval_time: 2m, exp_samples: [] }
+      - { expr: *backlog, eval_time: 3m, exp_samples: [] }
+      - { expr: *backlog, eval_time: 4m, exp_samples: [] }
