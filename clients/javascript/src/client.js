@@ -201,6 +201,27 @@ export class Client {
     return url.href
   }
 
+  /**
+   * For `Blobs`: returns the status of a GET request for a path, or undefined if there is no response.
+   * @param {string} path
+   * @returns {Promise<number | undefined>}
+   */
+  async statusOf(path) {
+    const { fetch, clock, settings } = this.#world
+    const url = await this.authorizedURL(path)
+    const controller = new AbortController()
+    const cancelTimeout = clock.after(settings.connect, () => controller.abort())
+    try {
+      const response = await fetch(url, { signal: controller.signal, cache: "no-store" })
+      await response.text()
+      return response.status
+    } catch {
+      return undefined
+    } finally {
+      cancelTimeout()
+    }
+  }
+
   /** The HTTP URLs of the connected nodes, and then of the configured ones. @returns {string[]} */
   #baseURLs() {
     const nodes = [...this.#connections.usable.map(link => link.place.url), ...this.#seeds]

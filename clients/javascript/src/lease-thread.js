@@ -7,17 +7,28 @@ import { report } from "./errors.js"
 const program = `
 const timers = new Map()
 const thread = process.getBuiltinModule("node:worker_threads")
-thread.parentPort.on("message", ({ lease, urls, token, periodMs }) => {
+thread.parentPort.on("message", ({ lease, urls, paths, token, periodMs }) => {
   clearInterval(timers.get(lease))
   if (!urls) return timers.delete(lease)
   const headers = { "Content-Type": "application/json", ...token && { Authorization: "Bearer " + token } }
+  const beat = { method: "POST", body: JSON.stringify({ lease }) }
+  const statusOf = async (url, request) => {
+    const signal = AbortSignal.timeout(Math.ceil(periodMs / 3))
+    const response = await fetch(url, { ...request, headers, signal }).catch(() => undefined)
+    response?.body?.cancel().catch(() => {})
+    return response?.status
+  }
+  const renewAt = async url => {
+    const status = await statusOf(url + paths.escaped, beat)
+    if (status !== 404 || paths.escaped === paths.plain) return status
+    // A node before release 0.6 lacks the escaped form.
+    const probed = await Promise.all(paths.probes.map(probe => statusOf(url + probe)))
+    return probed.every(status => status === 405) ? statusOf(url + paths.plain, beat) : undefined
+  }
   timers.set(lease, setInterval(async () => {
     for (const url of urls) {
-      const request = { method: "POST", headers, body: JSON.stringify({ lease }) }
-      const signal = AbortSignal.timeout(Math.ceil(periodMs / 3))
-      const response = await fetch(url, { ...request, signal }).catch(() => undefined)
-      response?.body?.cancel().catch(() => {})
-      if (response?.status < 500) return
+      const status = await renewAt(url)
+      if (status < 500) return
     }
   }, periodMs))
 })`
@@ -29,7 +40,8 @@ let thread
  * Renews a lease over HTTP from another thread while a handler blocks the event loop. Each call postpones the
  * next renewal by `periodMs`, and a call without `renewal` ends the renewals.
  * @param {string} lease
- * @param {{ urls: string[], token: string | undefined, periodMs: number }} [renewal]
+ * @param {{ urls: string[], paths: { plain: string, escaped: string, probes: string[] },
+ *   token: string | undefined, periodMs: number }} [renewal]
  */
 export function renewWhileBlocked(lease, renewal) {
   if (thread === undefined) {

@@ -3,6 +3,7 @@ import { Blobs } from "./blobs.js"
 import { ApusError } from "./errors.js"
 import { format } from "./json.js"
 import { renewWhileBlocked } from "./lease-thread.js"
+import { escapedPath, probePaths } from "./node-urls.js"
 
 /** @typedef {import("../types/index.js").Job} Job */
 /**
@@ -234,10 +235,11 @@ export class Lease {
   async #postponeThread() {
     const { kind, key } = this.#address
     const path = `/v2/actors/${kind}/${key.map(encodeURIComponent).join(",")}/job/beat`
-    const urls = this.#host.urls().map(url => url + path)
+    const paths = { plain: path, escaped: escapedPath(path), probes: probePaths(path) }
+    const urls = this.#host.urls()
     let token
     try { token = await this.#host.world.getToken?.() } catch { return }
-    renewWhileBlocked(this.#name, { urls, token, periodMs: 0.4 * this.#leaseMs })
+    renewWhileBlocked(this.#name, { urls, paths, token, periodMs: 0.4 * this.#leaseMs })
   }
 
   /**

@@ -102,16 +102,19 @@ export class ReplyStream {
   async next() {
     if (this.#signal?.aborted) this.#abort()
     if (!this.#request && !this.#outcome) this.#open()
+    let outcome = this.#outcome
     for (;;) {
       const item = this.#controller.signal.aborted ? undefined : this.#request?.take()
       if (item) {
         this.position = item.at
         return { done: false, value: /** @type {Value} */ (item.value) }
       }
-      if (this.#outcome) break
-      await new Promise(resolve => this.#waiters.push(() => resolve(undefined)))
+      outcome ??= this.#outcome
+      if (outcome) break
+      // Each pending call keeps the failure, because an earlier call may have lost a race with a timer.
+      outcome = await new Promise(resolve => this.#waiters.push(() => resolve(this.#outcome)))
     }
-    const { error, hasFailed } = this.#outcome
+    const { error, hasFailed } = outcome
     this.#cancel({})
     if (hasFailed) throw error
     return { done: true, value: undefined }

@@ -20,6 +20,8 @@ const outages = new WeakSet()
 /** Finds, counts and manages many actors through the HTTP API. */
 export class Search {
   #nodes
+  /** For each node, the time in its last `Retry-After`. @type {Map<string, number>} */
+  #retryAt = new Map()
   #world
   #client
 
@@ -167,13 +169,14 @@ export class Search {
       for (let attempt = 0; ; attempt++) {
         if (this.#client.status === "closed") throw clientError("closed", "the client is closed")
         stop.signal.throwIfAborted()
-        const url = `${this.#nodes[attempt % this.#nodes.length]}${path}?${query}`
-        const outcome = await this.#attempt(url, method, body, stop.signal)
+        const node = this.#nodeFor(attempt)
+        const outcome = await this.#attempt(node, `${path}?${query}`, method, body, stop.signal)
         stop.signal.throwIfAborted()
         if (!(outcome instanceof ApusError)) return outcome
         failure = outcome
         const pause = backoff(settings.patience, attempt + 1, random())
-        await new Promise(resolve => clock.after(pause, () => resolve(undefined)))
+        const requestedPause = Math.min(...this.#nodes.map(node => this.#msUntilRetry(node)))
+        await this.#sleep(pause + requestedPause, stop.signal)
       }
     } finally {
       cancelTimeout()
@@ -181,15 +184,44 @@ export class Search {
     }
   }
 
+  /** Skips the nodes that asked for a pause. @param {number} attempt @returns {string} */
+  #nodeFor(attempt) {
+    const ready = this.#nodes.filter(node => this.#msUntilRetry(node) === 0)
+    const nodes = ready.length > 0 ? ready : this.#nodes
+    return nodes[attempt % nodes.length]
+  }
+
+  /** @param {string} node @returns {number} */
+  #msUntilRetry(node) {
+    const retryAt = this.#retryAt.get(node)
+    return retryAt === undefined ? 0 : Math.max(0, retryAt - this.#world.clock.now())
+  }
+
   /**
-   * @param {string} url
+   * Sleeps in steps, so that a timeout, an abort or closing the client also ends a long pause.
+   * @param {number} ms
+   * @param {AbortSignal} signal
+   * @returns {Promise<void>}
+   */
+  async #sleep(ms, signal) {
+    const stepMs = 250
+    for (let left = ms; left > 0; left -= stepMs) {
+      if (signal.aborted || this.#client.status === "closed") return
+      await new Promise(resolve => this.#world.clock.after(Math.min(left, stepMs), () => resolve(undefined)))
+    }
+  }
+
+  /**
+   * @param {string} node
+   * @param {string} target the path and the query
    * @param {string} method
    * @param {{ key: string, text: string | undefined } | undefined} body
    * @param {AbortSignal} signal
    * @returns {Promise<any>} the document, or an error after which another attempt may succeed
    */
-  async #attempt(url, method, body, signal) {
-    const { fetch, getToken } = this.#world
+  async #attempt(node, target, method, body, signal) {
+    const { fetch, getToken, clock } = this.#world
+    const url = node + target
     const token = await getToken?.()
     const headers = {
       ...token && { authorization: `Bearer ${token}` },
@@ -199,6 +231,7 @@ export class Search {
     try {
       const response = await fetch(url, { method, headers, body: body?.text, signal, cache: "no-store" })
       status = response.status
+      this.#retryAt.set(node, clock.now() + retryAfterMs(response))
       text = await response.text()
     } catch {
       return clientError("unreachable", `cannot reach ${new URL(url).origin}`)
@@ -212,6 +245,17 @@ export class Search {
     if (status === 429 || status > 501 && !error.is("cluster", "upgrade_pending")) return error
     throw error
   }
+}
+
+/**
+ * Returns the delay of `Retry-After`, up to an hour. The header contains seconds or a date.
+ * @param {Response} response
+ * @returns {number}
+ */
+function retryAfterMs(response) {
+  const text = response.headers?.get("retry-after") ?? ""
+  const ms = /^\d+$/.test(text) ? Number(text) * 1000 : Date.parse(text) - Date.now()
+  return ms > 0 ? Math.min(ms, 3_600_000) : 0
 }
 
 /**

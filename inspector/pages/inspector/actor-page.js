@@ -195,9 +195,7 @@ export class ActorPage extends View {
 
   /** @param {any} actor @returns {import("./activity.js").Mark[]} */
   #activity({ run }) {
-    // A browser cannot request the keys `.` and `..`.
-    const value = /^\.\.?$/.test(this.key.join()) ? undefined
-      : this.polls.get(`${requestPath(this)}/history?of=schedules`, { intervalMs: 10_000 }).value
+    const { value } = this.polls.get(`${requestPath(this)}/history?of=schedules`, { intervalMs: 10_000 })
     const audit = may("operate") ? this.polls.get("audit?limit=200", { intervalMs: 10_000 }).value : undefined
     // Entries with a client address are requests, which the run's commands already cover.
     const decisions = (audit?.entries ?? []).filter((/** @type {any} */ { actor, from }) =>

@@ -3,6 +3,7 @@
 import { createClient } from "./apus/index.js"
 import { ApusError } from "./apus/errors.js"
 import { format, parse } from "./apus/json.js"
+import { escapedPath } from "./apus/node-urls.js"
 import { openDialog } from "./dialog.js"
 import { h } from "./dom.js"
 
@@ -56,7 +57,7 @@ export const client = createClient(base.href, { direct: false, token })
 async function send(path, { method = "GET", body, signal } = {}) {
   /** @type {Record<string, string>} */
   const headers = token ? { authorization: `Bearer ${token}` } : {}
-  const response = await fetch(new URL(path, base),
+  const response = await fetch(new URL(escapedPath(path), base),
     { method, signal, headers, body: body === undefined ? undefined : format(body) })
   if (response.status === 401) askForToken()
   return response

@@ -41,8 +41,7 @@ export function problemList(response, polls) {
 function remediesFor({ values: { status }, example = "", oldest }, polls) {
   if (!may("operate")) return []
   const { kind, key } = typedAddress(example) ?? {}
-  // A browser cannot request the keys `.` and `..`.
-  if (status !== "failed" || !kind || !key || /^\.\.?$/.test(key.join())) return remedies[status] ?? []
+  if (status !== "failed" || !kind || !key) return remedies[status] ?? []
   // Keep the first result, because a command can change the history before its group leaves the table.
   // The fragment starts a new poll for each failure.
   /** @type {boolean | undefined} */

@@ -47,12 +47,10 @@ export function typedAddress(text) {
 export const addressOf = ({ kind, key }) => [kind, ...key.map(encodeURIComponent)].join("/")
 
 /**
- * The path of an actor's HTTP routes.
+ * The path of an actor's HTTP routes. `ask` converts it to the form that proxies and browsers preserve.
  * @param {{ kind: string, key: readonly string[] }} actor
- * @throws {TypeError} for the keys `.` and `..`, which browsers remove from a path
  */
 export function requestPath({ kind, key }) {
   const segment = key.map(encodeURIComponent).join(",")
-  if (/^\.\.?$/.test(segment)) throw new TypeError(`a browser cannot request the key "${segment}"`)
   return `v2/actors/${kind}/${segment}`
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { escapedPath } from "../../src/node-urls.js"
 import { merge, rangesOf } from "../../src/changes.js"
 
 const pages = "../../../../inspector/pages/inspector"
@@ -72,7 +73,7 @@ test("each place has a URL that leads there again", () => {
   assert.equal(route.typedAddress("just words"), undefined)
   const paths = [[["a/b", ""], "a%2Fb,"], [["x", "history"], "x,history"], [["a,b", ".."], "a%2Cb,.."]]
   for (const [key, path] of paths) assert.equal(route.requestPath({ kind: "k", key }), `v2/actors/k/${path}`)
-  assert.throws(() => route.requestPath({ kind: "k", key: [".."] }), TypeError)
+  assert.equal(escapedPath(route.requestPath({ kind: "k", key: [".."] })), "v2/actors/k/~/escaped/~2E~2E")
 })
 
 test("changes are merged into what is known", () => {

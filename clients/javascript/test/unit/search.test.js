@@ -1,6 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { Client } from "../../src/client.js"
+import { TestWorld, settle } from "../support/world.js"
 
 /** A client whose requests get these responses in turn. @param {[number, any][]} responses */
 function clientWith(...responses) {
@@ -77,4 +78,21 @@ test("a signal ends a watch during its pause", async () => {
   const next = pages.next()
   stop.abort()
   assert.equal((await next).done, true)
+})
+
+test("a search waits for Retry-After, but not beyond its timeout", async () => {
+  const { clock } = new TestWorld()
+  let requests = 0
+  const fetch = async () => {
+    requests++
+    return { status: 503, headers: new Map([["retry-after", "10"]]), text: async () => "" }
+  }
+  const { actors } = new Client("http://a:1", { world: { fetch, clock } })
+  const rejected = assert.rejects(actors.list({}, { timeoutMs: 15_000 }), { code: "unreachable" })
+  await settle()
+  await clock.pass(9_000)
+  assert.equal(requests, 1)
+  await clock.pass(7_000)
+  assert.equal(requests, 2)
+  await rejected
 })

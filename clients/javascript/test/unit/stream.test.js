@@ -143,3 +143,10 @@ for (let seed = 1; seed <= 20; seed++) {
     assert.equal(stream.position, String(total))
   })
 }
+
+test("a read that follows an abandoned read also receives the stream's error", async () => {
+  const { world, stream, call: { id } } = open(room => room.callStream("tail"))
+  const second = stream.next()
+  world.last.say({ type: "error", id, error: { group: "user", code: "broken", message: "" } })
+  await assert.rejects(second, { code: "broken" })
+})
