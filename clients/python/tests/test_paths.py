@@ -51,7 +51,7 @@ def generated_keys(seed: str, count: int) -> list[list[str]]:
 @pytest.fixture(scope="module")
 def proxies(folder: Path, services: Process) -> Iterator[dict[str, str]]:
     """Proxies for one node. Those named `older` hide the escaped form, which release 0.5 lacks."""
-    with Node("announced", folder / "proxied", services) as node:
+    with Node("example-node", folder / "proxied", services) as node:
         node.wait_until_listening()
         older = f"location ~ /~/escaped/ {{ return 404 '{NOT_FOUND}'; }}"
         # Rewriting makes nginx decode the path even without a prefix.
