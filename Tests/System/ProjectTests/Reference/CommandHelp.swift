@@ -36,6 +36,13 @@ struct CommandHelp: Decodable {
         }
     }
 
+    /// Returns the options of a titled group, once for each command in this tree that accepts the group.
+    func uses(ofGroup title: String) -> [[Argument]] {
+        let options = documentedArguments.filter { $0.sectionTitle == title }
+        let nestedUses = (subcommands ?? []).flatMap { $0.uses(ofGroup: title) }
+        return options.isEmpty ? nestedUses : [options] + nestedUses
+    }
+
     /// The command's detailed help text as lines of Markdown. Indented lines become code blocks.
     var discussionLines: [String] {
         var lines = [String]()

@@ -7,6 +7,9 @@ import Testing
 
 @Suite("The CLI and configuration pages match the programs' help", .serialized)
 struct CommandPageTests {
+    /// The titles of the option groups that the page lists once, instead of under each command.
+    private static let sharedGroups: [String] = ["Filter", "Backup storage"]
+
     @Test("The reference matches the apus commands")
     func referenceMatchesCommands() throws {
         let root = try CommandHelp.of(OperatorCommand.self)
@@ -15,6 +18,13 @@ struct CommandPageTests {
         let page = ReferencePage("cli")
         try page.expect(section: "overview", toBe: overview(of: root) + root.discussionLines)
         try page.expect(section: "common options", toBe: CommandHelp.Argument.table(common))
+        for group in Self.sharedGroups {
+            let uses = root.uses(ofGroup: group)
+            let options = try #require(uses.first)
+            #expect(uses.allSatisfy { $0 == options }, "the \(group) options differ between commands")
+            try page.expect(
+                section: "\(group.lowercased()) options", toBe: CommandHelp.Argument.table(options))
+        }
         let commands = try subcommands(of: OperatorCommand.self, root, path: "apus", omitting: common)
         try page.expect(section: "commands", toBe: commands)
     }
@@ -69,6 +79,19 @@ struct CommandPageTests {
         return ReferencePage.table(["Command", "Description"], rows)
     }
 
+    /// Returns a table of a command's own arguments, followed by a link to each shared group that it accepts.
+    private func describe(_ arguments: [CommandHelp.Argument]) -> [String] {
+        let ownArguments = arguments.filter { !Self.sharedGroups.contains($0.sectionTitle ?? "") }
+        var lines = CommandHelp.Argument.table(ownArguments)
+        let titles = arguments.compactMap(\.sectionTitle)
+        for group in Self.sharedGroups where titles.contains(group) {
+            let heading = "\(group.lowercased()) options"
+            let anchor = heading.replacing(" ", with: "-")
+            lines += ["Accepts the [\(heading)](#\(anchor)).", ""]
+        }
+        return lines
+    }
+
     private func subcommands(
         of parent: any ParsableCommand.Type, _ help: CommandHelp, path: String,
         omitting common: [CommandHelp.Argument]
@@ -89,7 +112,7 @@ struct CommandPageTests {
                 lines += try ["The default subcommand is `\(CommandHelp.of(subcommand).commandName)`.", ""]
             }
             lines += help.discussionLines
-            lines += CommandHelp.Argument.table(help.documentedArguments.filter { !common.contains($0) })
+            lines += describe(help.documentedArguments.filter { !common.contains($0) })
             lines += try subcommands(of: command, help, path: name, omitting: common)
         }
         return lines
