@@ -27,7 +27,7 @@ FAST_TESTS = ^Apus(\w+Core|Base|Protocol|Transport)Tests\.
 TEST_FOLDER ?= .build-test
 TEST_BUILD = --scratch-path $(TEST_FOLDER) -debug-info-format none -Xswiftc -index-ignore-system-modules \
 	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld 2> /dev/null)),-Xswiftc -use-ld=lld) \
-	-Xswiftc -driver-batch-size-limit -Xswiftc 100
+	-Xswiftc -driver-batch-size-limit -Xswiftc 100 -Xcxx -index-ignore-system-symbols
 # SwiftPM passes the traits to the compiler in hash order, and a different order recompiles every module. Tests
 # run in a separate command, so they keep random hashing.
 SWIFT = env SWIFT_DETERMINISTIC_HASHING=1 swift

@@ -1,9 +1,10 @@
 import ApusAgents
 import ApusTesting
 import TestSupport
+import TestTiers
 import Testing
 
-@Suite("MCP tools", .timeLimit(.minutes(10)))
+@Suite("MCP tools", .systemTier, .timeLimit(.minutes(10)))
 struct MCPToolTests {
     @Test("An agent calls the tools of the official MCP server, subject to its filter and approval rule")
     func callsToolsOfOfficialServer() async throws {

@@ -2,11 +2,12 @@
 import Foundation
 import StubServer
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusHTTP
 
-@Suite("Requests to nginx", .timeLimit(.minutes(2)))
+@Suite("Requests to nginx", .systemTier, .timeLimit(.minutes(2)))
 struct NginxTests {
     private struct Server: Sendable {
         let url: String, folder: String, pid: Int32, transport: HTTPTransport

@@ -1,10 +1,11 @@
 import Foundation
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusServer
 
-@Suite("JWT algorithms and key forms", .timeLimit(.minutes(10)))
+@Suite("JWT algorithms and key forms", .systemTier, .timeLimit(.minutes(10)))
 struct JWTKeyTests {
     /// An element of the output of `jwt_keys.py`.
     private struct Case: Decodable {

@@ -8,6 +8,7 @@ import Foundation
 import Logging
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusNode
@@ -21,7 +22,7 @@ struct JWTProviderTests {
         var documents: [String: String]
     }
 
-    @Test("The manual's options accept each provider's tokens, alone and combined")
+    @Test("The manual's options accept each provider's tokens, alone and combined", .systemTier)
     func acceptsEachProvidersTokens() async throws {
         let output = try await PythonProgram("jwt_providers.py").finish()
         let all = try JSONDecoder().decode([Provider].self, from: Data(output.utf8))

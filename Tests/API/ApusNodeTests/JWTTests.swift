@@ -11,6 +11,7 @@ import Logging
 import StubServer
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 
 private struct Cart: DurableActor {
@@ -51,7 +52,7 @@ private struct Fixtures: Decodable, Sendable {
     func token(_ name: String) throws -> String { try #require(accepted[name] ?? special[name]) }
 }
 
-@Suite("JSON Web Tokens made by PyJWT", .timeLimit(.minutes(10)))
+@Suite("JSON Web Tokens made by PyJWT", .systemTier, .timeLimit(.minutes(10)))
 struct JWTTests {
     private static let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
     private static var now: Timestamp { Timestamp(rawValue: UInt64(Date().timeIntervalSince1970 * 1e6)) }

@@ -6,6 +6,7 @@ import Foundation
 import Logging
 import NIOHTTP1
 import TestSupport
+import TestTiers
 import Testing
 
 private struct Tally: DurableActor {
@@ -85,7 +86,7 @@ struct MCPServerTests {
         request("tools/call", #""name":"\#(tool)","arguments":{\#(arguments)}"#)
     }
 
-    @Test("The official Python client uses the tools in both protocol revisions")
+    @Test("The official Python client uses the tools in both protocol revisions", .systemTier)
     func officialClientUsesTools() async throws {
         try await withNode { port in
             let token = try await token(#"{"may":"call"}"#, port)

@@ -5,9 +5,10 @@ import ScriptedModelServer
 import StubServer
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 
-@Suite("Third-party interoperability", .timeLimit(.minutes(10)))
+@Suite("Third-party interoperability", .systemTier, .timeLimit(.minutes(10)))
 struct InteropTests {
     @Test("The official OpenAI and Anthropic clients accept the scripted server and the forms of files")
     func officialClientsAcceptServer() async throws {

@@ -5,6 +5,7 @@ import ArgumentParser
 import Foundation
 import Logging
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusBackup
@@ -27,7 +28,10 @@ private struct Library: Registry { let archivist = Archivist() }
 
 @Suite("Backups in folders and buckets", .timeLimit(.minutes(5)))
 final class BackupStorageTests {
-    enum Storage: CaseIterable { case folder, bucket }
+    enum Storage { case folder, bucket }
+
+    /// The S3 server needs Python.
+    static let storages: [Storage] = TestTier.choose(quick: [.folder], system: [.folder, .bucket])
 
     private let scratchDirectory = NSTemporaryDirectory() + "apus-backup-storage-\(UUID())"
 
@@ -94,7 +98,7 @@ final class BackupStorageTests {
         return try await withNode(name) { try await $1.archivist("a").count() }
     }
 
-    @Test("A backup stores only changed pages, and every backup restores", arguments: Storage.allCases)
+    @Test("A backup stores only changed pages, and every backup restores", arguments: storages)
     func backupStoresOnlyChangedPages(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage, prefix: "backups/flaky")
         let cluster = try await withNode { node, client in
@@ -155,7 +159,7 @@ final class BackupStorageTests {
     }
 
     @Test(
-        "A backup of manifest format 1 restores, and later backups can follow it", arguments: Storage.allCases
+        "A backup of manifest format 1 restores, and later backups can follow it", arguments: storages
     )
     func firstManifestFormatRestores(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage)
@@ -184,7 +188,7 @@ final class BackupStorageTests {
         #expect(try await restoredCount([url] + options) == 2)
     }
 
-    @Test("A listing spans several pages, and a range read returns the requested bytes")
+    @Test("A listing spans several pages, and a range read returns the requested bytes", .systemTier)
     func listingContinuesAcrossPages() async throws {
         let store = try await open(.bucket).folder.store
         let names = (0..<60).map { "file-\($0)" }
@@ -198,7 +202,7 @@ final class BackupStorageTests {
     }
 
     @Test(
-        "A rejected backup reports its cause, and leaves the node ready for the next one",
+        "A rejected backup reports its cause, and leaves the node ready for the next one", .systemTier,
         arguments: [
             ("backups", "wrong", "check the S3 credentials"),
             ("absent", "test-secret", "create the bucket absent"),

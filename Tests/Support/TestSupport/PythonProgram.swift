@@ -21,6 +21,9 @@ package final class PythonProgram: Sendable {
 
     /// Starts a program, such as `model_clients.py`.
     package init(_ name: String, _ arguments: String...) throws {
+        guard ProcessInfo.processInfo.environment["APUS_SYSTEM_TESTS"] == "1" else {
+            throw Failure(description: "\(name) needs Python, so its test needs the trait .systemTier")
+        }
         self.name = name
         let command = Self.command(name, arguments)
         process.executableURL = URL(fileURLWithPath: command[0])

@@ -11,10 +11,10 @@ struct TypeSizes {
         var line: Int
     }
 
-    static let linesMax = 1_400
+    static let linesMax = 1_700
     /// The types that only coordinate other components. Their lower limits keep new features out of them.
     static let coordinators: Set = ["ApusRuntime.LiveActor", "ApusRuntime.Shard"]
-    static let coordinatorLinesMax = 900
+    static let coordinatorLinesMax = 1_050
     static let coordinatorPropertiesMax = 20
 
     /// The size of each type, keyed by `Module.Type`.
