@@ -128,28 +128,66 @@ static uint32_t lock_owner(const struct blocked_call *call, int memory) {
     }
 }
 
-/// Adjusts the priority of each thread, and returns whether any waits for a trapped thread's lock.
-static bool examine_threads(void) {
-    DIR *threads = opendir("/proc/self/task");
+/// Whether a call waits for a lock of glibc that an abandoned thread may hold. The allocator's locks record
+/// no owner, and have 0 or 1 in its place.
+static bool may_await_abandoned_thread(const struct blocked_call *call, uint32_t owner) {
+    bool is_lock = (call->operation & futex_command_mask) == futex_wait && (uint32_t)call->value == 2;
+    return is_lock && (owner <= 1 || !apus_has_normal_priority((int)owner));
+}
+
+/// The kinds of threads for whose locks other threads are waiting.
+struct lock_waits {
+    bool for_trapped, for_abandoned;
+};
+
+static struct lock_waits find_lock_waits(DIR *threads) {
+    struct lock_waits waits = {false, false};
     int memory = open("/proc/self/mem", O_RDONLY | O_CLOEXEC);
-    bool is_found = false;
-    for (struct dirent *entry; !is_found && threads != NULL && (entry = readdir(threads)) != NULL;) {
-        long id = atol(entry->d_name);
-        if (id > 0) apus_adjust_priority((int)id);
+    rewinddir(threads);
+    for (struct dirent *entry; (entry = readdir(threads)) != NULL;) {
+        int id = atoi(entry->d_name);
         struct blocked_call call;
-        is_found = id > 0 && !has_trapped((uint32_t)id) && read_call(id, &call) && has_no_timeout(&call) &&
-                   has_trapped(lock_owner(&call, memory));
+        if (id <= 0 || has_trapped((uint32_t)id) || !read_call(id, &call) || !has_no_timeout(&call)) continue;
+        uint32_t owner = lock_owner(&call, memory);
+        waits.for_trapped |= has_trapped(owner);
+        waits.for_abandoned |= apus_has_normal_priority(id) && may_await_abandoned_thread(&call, owner);
     }
-    if (threads != NULL) closedir(threads);
     if (memory >= 0) close(memory);
-    return is_found;
+    return waits;
+}
+
+/// Adjusts the priority of each thread, and returns whether any abandoned thread is running.
+static bool adjust_priorities(DIR *threads, bool may_block_others) {
+    bool is_any_running = false;
+    rewinddir(threads);
+    for (struct dirent *entry; (entry = readdir(threads)) != NULL;) {
+        int id = atoi(entry->d_name);
+        if (id > 0) is_any_running |= apus_adjust_priority(id, may_block_others);
+    }
+    return is_any_running;
+}
+
+/// Examines all threads once a second, or ten times a second while an abandoned thread runs.
+static void examine_until_deadlock(void) {
+    // The directory stays open, because opening it allocates, and could wait for an abandoned thread.
+    DIR *threads = NULL;
+    while (!apus_shards_are_deadlocked()) {
+        if (threads == NULL) threads = opendir("/proc/self/task");
+        bool is_urgent = false;
+        if (threads != NULL) {
+            struct lock_waits waits = find_lock_waits(threads);
+            if (waits.for_trapped) return;
+            is_urgent = adjust_priorities(threads, waits.for_abandoned);
+        }
+        usleep(is_urgent ? 100000 : 1000000);
+    }
 }
 
 static void *monitor(void *unused) {
     (void)unused;
     pthread_setname_np(pthread_self(), "apus-deadlock");
     while (sem_wait(&first_fault) != 0) {}
-    while (!apus_shards_are_deadlocked() && !examine_threads()) sleep(1);
+    examine_until_deadlock();
     apus_shards_declare_deadlock();
     apus_process_await_deadline();
 }

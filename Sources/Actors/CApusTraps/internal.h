@@ -13,10 +13,14 @@ enum { stat_bytes = 1024 };
 /// Reads proc_pid_stat(5) of a thread, or of the process for ID 0. Returns false if it is unavailable.
 bool apus_read_stat(int thread_id, char text[stat_bytes]);
 
-/// Makes the monitor examine all threads once a second from now on. Returns false if there is no monitor.
+/// Makes the monitor examine all threads periodically from now on. Returns false if there is no monitor.
 /// Safe to call in a signal handler.
 bool apus_monitor_wake(void);
 
 /// Lowers a thread's priority if it is abandoned and running. Gives it the caller's priority, if permitted,
-/// if an abandoned thread started it.
-void apus_adjust_priority(int thread_id);
+/// if an abandoned thread started it, or if it is abandoned and `may_block_others`.
+/// Returns whether the thread is abandoned and running.
+bool apus_adjust_priority(int thread_id, bool may_block_others);
+
+/// Whether a thread exists, is not abandoned, and has not inherited an abandoned thread's priority.
+bool apus_has_normal_priority(int thread_id);

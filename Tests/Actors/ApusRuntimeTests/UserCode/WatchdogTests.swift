@@ -121,10 +121,45 @@ struct WatchdogTests {
         return result.load(ordering: .relaxed)
     }
 
-    /// Computes until the condition holds, or for 20 seconds.
-    private static func compute(until condition: () -> Bool) {
+    /// Computes until the thread has the nice value, or for 20 seconds. Returns the last nice value.
+    private static func compute(untilPriority wanted: Int32) -> Int32 {
         let end = ContinuousClock.now + .seconds(20)
-        while !condition(), ContinuousClock.now < end {}
+        var priority = nice(0)
+        while priority != wanted, ContinuousClock.now < end { priority = nice(0) }
+        return priority
+    }
+
+    @Test("D57: an abandoned thread regains its priority while another thread waits for its lock")
+    func abandonedLockHolderRegainsPriority() async throws {
+        let code = Code()
+        let gate = DispatchSemaphore(value: 0)
+        let lock = NSLock()
+        let normal = await code.executor.run { nice(0) }
+        // Without the privilege to raise a priority, the thread stays at the lowest.
+        let restored = Self.onNewThread {
+            _ = (nice(40), nice(normal - 19))
+            return nice(0)
+        }
+        code.executor.post {
+            let (priorities, _) = code.executor.runFirstJob(of: code) { () -> [Int32] in
+                gate.wait()
+                lock.lock()
+                let lowered = Self.compute(untilPriority: 19)
+                code.log.note("locked")
+                let raised = Self.compute(untilPriority: restored)
+                lock.unlock()
+                return [lowered, raised, Self.compute(untilPriority: 19)]
+            }
+            code.log.note("\(priorities)")
+        }
+        try #require(await eventually { code.log.all == ["detached"] })
+        try #require(code.executor.abandonThreads(code) == 1)
+        gate.signal()
+        while code.log.all.count < 2 { try await Task.sleep(for: .milliseconds(20)) }
+        Thread.start(name: "waiter") { lock.withLock {} }
+        while code.log.all.count < 3 { try await Task.sleep(for: .milliseconds(20)) }
+        #expect(code.log.all.last == "[19, \(restored), 19]")
+        code.executor.stop()
     }
 
     @Test(
@@ -143,12 +178,12 @@ struct WatchdogTests {
             let (priorities, ownsExecutor) = code.executor.runFirstJob(of: code) {
                 gate.wait()
                 guard isAbandoned else { return [nice(0)] }
-                Self.compute { nice(0) == 19 }
+                let lowered = Self.compute(untilPriority: 19)
                 let inherited = Self.onNewThread {
                     for _ in 0..<2_000 where sched_getscheduler(0) != policy { usleep(10_000) }
                     return nice(0)
                 }
-                return [nice(0), inherited]
+                return [lowered, inherited]
             }
             code.log.note("\(priorities) \(ownsExecutor)")
         }
