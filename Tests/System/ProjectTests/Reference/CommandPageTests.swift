@@ -25,7 +25,10 @@ struct CommandPageTests {
             try page.expect(
                 section: "\(group.lowercased()) options", toBe: CommandHelp.Argument.table(options))
         }
-        let commands = try subcommands(of: OperatorCommand.self, root, path: "apus", omitting: common)
+        let actorArguments = try argumentsThatNameAnActor(in: root)
+        try page.expect(section: "actor arguments", toBe: CommandHelp.Argument.table(actorArguments))
+        let commands = try subcommands(
+            of: OperatorCommand.self, root, path: "apus", omitting: common + actorArguments)
         try page.expect(section: "commands", toBe: commands)
     }
 
@@ -77,6 +80,15 @@ struct CommandPageTests {
             ["[`apus \($0.commandName)`](#apus-\($0.commandName))", $0.abstract ?? ""]
         }
         return ReferencePage.table(["Command", "Description"], rows)
+    }
+
+    /// Returns the positional arguments that many commands share. Each command's usage line shows them.
+    private func argumentsThatNameAnActor(in root: CommandHelp) throws -> [CommandHelp.Argument] {
+        let commands = try #require(root.subcommands?.first { $0.commandName == "actors" }?.subcommands)
+        let arguments = commands.flatMap(\.documentedArguments).filter { $0.kind == "positional" }
+        return ["kind", "actor-kind", "key"].compactMap { name in
+            arguments.first { $0.valueName == name }
+        }
     }
 
     /// Returns a table of a command's own arguments, followed by a link to each shared group that it accepts.
