@@ -1,6 +1,7 @@
 import { Client } from "./client.js"
 
 export { ApusError } from "./errors.js"
+export { Decimal } from "./json.js"
 export { RetryAfter, Unretryable } from "./lease.js"
 
 /**

@@ -273,7 +273,7 @@ function parameters({ attributes = {}, ...others }) {
   }
   for (const [name, condition] of Object.entries(attributes)) {
     const isComparison = typeof condition === "object" && condition !== null && !Array.isArray(condition)
-      && !(condition instanceof Date)
+      && !(condition instanceof Date) && !(condition instanceof Number)
     const comparisons = isComparison ? Object.entries(condition) : [["eq", condition]]
     if (comparisons.length === 0) throw new TypeError(`the filter for attribute ${name} has no comparison`)
     for (const [comparison, value] of comparisons) pairs.push(...texts(`attr.${name}.${comparison}`, value))

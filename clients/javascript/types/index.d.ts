@@ -782,6 +782,15 @@ export interface Job<Progress = unknown> {
   heartbeat(options?: { checkpoint?: unknown }): Promise<void>
 }
 
+/**
+ * A decimal number that is sent with exactly its digits. In arithmetic, it is the nearest `number`.
+ * A Swift `Decimal` arrives in this form only if a `number` would lose digits.
+ */
+export class Decimal extends Number {
+  constructor(digits: string)
+  readonly digits: string
+}
+
 /** Throw this error from a handler to fail the step regardless of its retry policy. */
 export class Unretryable extends Error {}
 

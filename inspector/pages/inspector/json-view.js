@@ -26,7 +26,7 @@ export class JSONView extends View {
   /** @param {string} name @param {any} value @param {string} path @param {number} depth @returns {any} */
   #part(name, value, path, depth) {
     const label = name !== "" && h("span.json-name", name, ": ")
-    const isPlain = value === null || typeof value !== "object"
+    const isPlain = value === null || typeof value !== "object" || value instanceof Number
     if (isPlain) return h("div.json-line", label, this.#plain(value, path))
     const isList = Array.isArray(value)
     const names = Object.keys(value)
@@ -67,7 +67,8 @@ export class JSONView extends View {
 /** The first letters of what is folded. */
 function glimpse(value, size) {
   const parts = Object.entries(value).slice(0, 4).map(([name, part]) => {
-    const text = part !== null && typeof part === "object" ? "…" : (format(part) ?? "null").slice(0, 24)
+    const isNested = part !== null && typeof part === "object" && !(part instanceof Number)
+    const text = isNested ? "…" : (format(part) ?? "null").slice(0, 24)
     return Array.isArray(value) ? text : `${name}: ${text}`
   })
   return `${size} ${parts.join(", ")}`

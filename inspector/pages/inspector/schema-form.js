@@ -160,7 +160,7 @@ function typedFor(fields, value) {
     if ((member ?? "") === "") return ""
     const text = String(member)
     // A field has one line.
-    const fits = typeof member !== "object" || member === null
+    const fits = typeof member !== "object" || member === null || member instanceof Number
     return fits && (choices ? choices.includes(text) : !/[\r\n]/.test(text)) ? text : undefined
   })
   return typed.includes(undefined) ? undefined : /** @type {string[]} */ (typed)
@@ -187,7 +187,8 @@ function read(type, text) {
   try {
     const number = parse(text)
     const isWhole = typeof number === "bigint" || Number.isInteger(number)
-    return isWhole || type === "number" && Number.isFinite(number) ? number : undefined
+    const isNumber = Number.isFinite(number) || number instanceof Number
+    return isWhole || type === "number" && isNumber ? number : undefined
   } catch { return undefined }
 }
 
@@ -211,6 +212,6 @@ function skeleton(schema) {
 /** @param {any} value */
 function pretty(value) {
   const text = format(value) ?? ""
-  // Whole numbers that JavaScript cannot hold stay as they are.
-  return /\d{16}/.test(text) ? text : JSON.stringify(value, undefined, 2) ?? ""
+  // Numbers that JavaScript cannot hold stay as they are.
+  return /[\d.]{16}/.test(text) ? text : JSON.stringify(value, undefined, 2) ?? ""
 }

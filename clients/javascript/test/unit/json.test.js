@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { format, parse } from "../../src/json.js"
+import { Decimal, format, parse } from "../../src/json.js"
 
 test("whole numbers arrive as they were sent, the large ones as bigint", () => {
   const cases = [
@@ -10,8 +10,8 @@ test("whole numbers arrive as they were sent, the large ones as bigint", () => {
     ['{"a":[18446744073709551615,1]}', { a: [18446744073709551615n, 1] }],
     // Neither are these whole numbers, nor those in texts.
     ["1e300", 1e300],
-    ["0.12345678901234567890", 0.12345678901234568],
-    ["12345678901234567890.5", 12345678901234567890.5],
+    ["0.12345678901234567890", new Decimal("0.12345678901234567890")],
+    ["12345678901234567890.5", new Decimal("12345678901234567890.5")],
     ['{"12345678901234567890":"\\"1234567890123456,"}', { "12345678901234567890": '"1234567890123456,' }],
     ['["\\\\",12345678901234567890]', ["\\", 12345678901234567890n]],
   ]
@@ -38,8 +38,34 @@ test("a date of Swift arrives as text, and nothing else is taken for one", () =>
     ["804592800E+000", "2026-07-01T10:00:00Z"],
     ['{"at":804592800.25E+000,"n":1E+00}', { at: "2026-07-01T10:00:00.250Z", n: 1 }],
     ['["804592800E+000",-978307200E+000]', ["804592800E+000", "1970-01-01T00:00:00Z"]],
+    ["820454399.999999E+000", "2026-12-31T23:59:59.999999Z"],
+    ["820454399.9999999E+000", "2026-12-31T23:59:59.999999Z"],
+    ["820454399.0001E+000", "2026-12-31T23:59:59.000100Z"],
     // The year 30000 has no such text.
     ["915000000000E+000", 915000000000],
   ]
   for (const [text, value] of cases) assert.deepEqual(parse(text), value, text)
+})
+
+test("collections, bytes and large numbers are sent in the form that Swift reads", () => {
+  const cases = [
+    [new Map([["a", new Set([1n])], [2, null], ["__proto__", 3]]), '{"a":[1],"2":null,"__proto__":3}'],
+    [[new Float32Array([0.5]), new BigInt64Array([-1n])], "[[0.5],[-1]]"],
+    [new Uint8Array([1, 255, 0]).subarray(1), '"/wA="'],
+    [[Buffer.from("a"), new ArrayBuffer(1)], '["YQ==","AA=="]'],
+    [[2 ** 60, 1e300, new Decimal("1.10")], "[1152921504606846976,1e+300,1.10]"],
+    [{ at: new Date(0), absent: undefined, method() {} }, '{"at":"1970-01-01T00:00:00.000Z"}'],
+  ]
+  for (const [value, text] of cases) assert.equal(format(value), text)
+})
+
+test("a value without an exact JSON form is rejected with the name of its field", () => {
+  const circle = []
+  circle.push(circle)
+  const values = [
+    NaN, -Infinity, new Date("31.12.2026"), new Float64Array([NaN]), Promise.resolve(1), new Blob(["a"]),
+    new Map().keys(), new Map([[{}, 1]]), new Map([[1, 1], ["1", 2]]), { "\u00e9": 1, "e\u0301": 2 },
+    new Error("no"), Symbol("a"), () => 1, "\ud800", circle, new Decimal(`0.${"7".repeat(40)}`),
+  ]
+  for (const value of values) assert.throws(() => format({ rows: [value] }), /the value\.rows\[0\]/)
 })

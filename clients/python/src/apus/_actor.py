@@ -6,7 +6,7 @@ from typing import Any, Literal, TypeAlias
 
 from ._address import Address, path_segment
 from ._blobs import AsyncBlobs
-from ._codec import Result, decode, encode
+from ._codec import Result, check_type, decode, encode
 from ._documents import ActorInfo, CommandResult, Event, StreamEvent
 from ._session import POLL_MILLISECONDS, Request, Session
 from ._session import idempotency_key as valid_key
@@ -65,6 +65,7 @@ class AsyncActor:
         idempotency_key: str | None = None,
     ) -> Result:
         """Calls an action or a query, and returns its output."""
+        check_type(returns)
         path = f"/actions/{path_segment(action)}"
         document = await self._session.fetch(
             self._change("POST", path, encode(input), timeout, idempotency_key)
@@ -75,6 +76,7 @@ class AsyncActor:
         self, action: str, input: object = None, *, returns: type[Result] | None = None
     ) -> AsyncStream[Result]:
         """Calls a streaming action, and iterates over its values."""
+        check_type(returns)
         request = self._change("POST", f"/actions/{path_segment(action)}", encode(input), None, None)
         return AsyncStream(follow(self._session, request, lambda event: decode(event.data, returns)))
 
@@ -107,6 +109,7 @@ class AsyncActor:
         idempotency_key: str | None = None,
     ) -> Result:
         """Sends a message to a completable queue, and returns the reply. A timeout leaves it queued."""
+        check_type(returns)
         message = _message(
             body, wait=True, timeoutMs=POLL_MILLISECONDS, priority=priority, dedupKey=dedup_key
         )
@@ -118,6 +121,7 @@ class AsyncActor:
 
         Raises `RunFailedError` or `RunCancelledError` if the run ends without one.
         """
+        check_type(returns)
         path = f"/await?timeoutMs={POLL_MILLISECONDS}"
         request = self._read("POST", path, math.inf if timeout is None else timeout)
         return decode((await self._session.fetch(replace(request, is_poll=True))).get("output"), returns)
@@ -131,6 +135,7 @@ class AsyncActor:
         self, name: str, *, returns: type[Result] | None = None, after: str | None = None
     ) -> AsyncStream[Event[Result]]:
         """Subscribes to an event. Only retained events are delivered after a lost connection."""
+        check_type(returns)
 
         def convert(event: ServerEvent) -> Event[Result]:
             return Event(decode(event.data, returns), event.id)
@@ -151,6 +156,7 @@ class AsyncActor:
 
         If the stream does not exist yet, waits for it, or raises `NotFoundError` if `wait` is false.
         """
+        check_type(returns)
 
         def convert(event: ServerEvent) -> StreamEvent[Result]:
             item: StreamEvent[Any] = decode(event.data, StreamEvent)

@@ -1,11 +1,12 @@
 """Transfers blobs in parts, each of which can be repeated after a failover."""
 
 import base64
+import inspect
 import secrets
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 from contextlib import aclosing, suppress
-from typing import IO, Any, TypeAlias
+from typing import IO, Any, Protocol, TypeAlias
 
 from ._address import Address, path_segment
 from ._codec import decode, encode_with_bytes
@@ -18,7 +19,14 @@ from ._streams import AsyncStream
 PART_BYTES: int = 256 << 10
 DOWNLOAD_BYTES: int = 4 << 20
 
-Content: TypeAlias = bytes | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes]
+
+class AsyncFile(Protocol):
+    """A file that is read with `await`, such as FastAPI's `UploadFile`."""
+
+    async def read(self, size: int, /) -> bytes: ...
+
+
+Content: TypeAlias = bytes | IO[bytes] | AsyncFile | Iterable[bytes] | AsyncIterable[bytes]
 
 
 class AsyncBlobTransfers(ABC):
@@ -144,10 +152,19 @@ async def _pieces(content: Content) -> AsyncGenerator[bytes, None]:
         async for piece in content:
             yield piece
     elif hasattr(content, "read"):
-        while piece := content.read(PART_BYTES):
-            if isinstance(piece, str):
-                raise TypeError("the file is open in text mode; open it with mode 'rb'")
+        while piece := await _read_piece(content):
             yield piece
     else:
         for piece in content:
             yield piece
+
+
+async def _read_piece(file: Any) -> bytes:
+    # `UploadFile` wraps an ordinary file, which the synchronous client can read too.
+    is_wrapper = inspect.iscoroutinefunction(file.read) and hasattr(file, "file")
+    piece = (file.file if is_wrapper else file).read(PART_BYTES)
+    if inspect.isawaitable(piece):
+        piece = await piece
+    if isinstance(piece, str):
+        raise TypeError("the file is open in text mode; open it with mode 'rb'")
+    return bytes(piece)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 from ._address import Address
 from ._blobs import AsyncBlobTransfers
 from ._blocking import BlobTransfers, complete
-from ._codec import Result, decode_checkpoint, decode_input, encode
+from ._codec import Result, check_members, check_type, decode_checkpoint, decode_input, encode
 from ._errors import ApusError
 
 # The type of a job's emitted values. It is `Any` unless the handler specifies it, as in `Job[int]`.
@@ -161,7 +161,9 @@ class _JobBlobs(AsyncBlobTransfers):
 class Handler:
     """A user's function, which receives the input as the annotated type of its second parameter."""
 
-    def __init__(self, function: Callable[..., Any], declared_input: Any = Any) -> None:
+    def __init__(
+        self, function: Callable[..., Any], declared_input: Any = Any, declared_output: Any = Any
+    ) -> None:
         signature = inspect.signature(function, eval_str=True)
         try:
             signature.bind("job", "input")
@@ -174,29 +176,32 @@ class Handler:
         target = declared_input if parameter.annotation is parameter.empty else parameter.annotation
         self._input_type: Any = Any if target in (None, NoneType) else target
         self._declared_input: Any = declared_input
+        self._declared_output: Any = declared_output
+        check_type(self._input_type, "the input")
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Lets a child process read the annotation again, because not every annotation can be pickled."""
-        return Handler, (self.function, self._declared_input)
+        return Handler, (self.function, self._declared_input, self._declared_output)
 
     def call(self, job: Job | AsyncJob, assignment: Assignment) -> Any:
         return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
 
     def run(self, job: Job, assignment: Assignment) -> Outcome:
         try:
-            return success(self.call(job, assignment))
+            return success(self.call(job, assignment), self._declared_output)
         except BaseException as error:
             return failure(error, job)
 
     async def run_async(self, job: AsyncJob, assignment: Assignment) -> Outcome:
         try:
-            return success(await self.call(job, assignment))
+            return success(await self.call(job, assignment), self._declared_output)
         except BaseException as error:
             return failure(error, job)
 
 
-def success(output: object) -> Outcome:
+def success(output: object, declared: Any = Any) -> Outcome:
     try:
+        check_members(output, declared, "the output")
         return b'"output":' + _encode_within(output, OUTPUT_BYTES_MAX, "output")
     except (TypeError, ValueError) as error:
         raise Unretryable(str(error)) from error
@@ -231,7 +236,7 @@ def is_lease_lost(error: ApusError) -> bool:
 
 
 def _encode_within(value: object, limit: int, name: str) -> bytes:
-    content = encode(value)
+    content = encode(value, f"the {name}")
     if len(content) > limit:
         raise ValueError(f"the {name} has {len(content):,} bytes of JSON; the limit is {limit:,}")
     return content

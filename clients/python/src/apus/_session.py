@@ -1,6 +1,5 @@
 """Sends requests, and retries each with one idempotency key until it has an outcome or times out."""
 
-import json
 import math
 import random
 import re
@@ -16,6 +15,7 @@ from typing import Any, TypeAlias
 import httpx
 
 from ._address import Address
+from ._codec import parse
 from ._errors import (
     ApusError,
     RequestTimeoutError,
@@ -349,7 +349,7 @@ def _document(response: httpx.Response, body: bytes, proxies: Proxies) -> Any:
     if response.status_code == 204:
         return None
     with suppress(KeyError, TypeError, ValueError):
-        document = json.loads(body)
+        document = parse(body)
         if not response.is_success:
             raise error_from(document["error"])
         if isinstance(document, dict):

@@ -1,6 +1,5 @@
 """Reads server-sent events, and resumes them after a lost connection or a failover."""
 
-import json
 import math
 import time
 from collections.abc import AsyncGenerator, Callable, Iterator
@@ -10,6 +9,7 @@ from typing import Any, Generic, Self, TypeVar
 
 import httpx
 
+from ._codec import parse
 from ._cursor import Cursor, Opened, TaskReader, ThreadReader
 from ._documents import StreamEvent
 from ._errors import StreamInterruptedError, error_from, needs_backoff, needs_failover, unexpected_response
@@ -105,7 +105,7 @@ class EventParser:
                 yield ServerEvent(
                     name=fields.get(b"event", [b"message"])[-1].decode(),
                     id=fields.get(b"id", [b""])[-1].decode() or None,
-                    data=json.loads(b"\n".join(fields[b"data"])),
+                    data=parse(b"\n".join(fields[b"data"])),
                 )
 
 

@@ -105,14 +105,15 @@ class Worker:
             process: Whether a synchronous handler runs in child processes instead of threads. The worker
                 can then kill a cancelled handler, and survives a handler that crashes or holds the GIL.
         """
-        name, input_type = (task.name, task.input_type) if isinstance(task, Task) else (task, Any)
+        name = task.name if isinstance(task, Task) else task
+        declared_types = (task.input_type, task.output_type) if isinstance(task, Task) else ()
         if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9._-]{1,100}", name):
             raise ValueError(f"{name!r} is not a valid task name; use 1 to 100 letters, digits, ., - or _")
         if type(slots) is not int or not 1 <= slots <= SLOTS_MAX:
             raise ValueError(f"slots must be an integer from 1 to {SLOTS_MAX}, not {slots!r}")
 
         def register(function: Callable[..., Any]) -> Any:
-            handler = Handler(function, input_type)
+            handler = Handler(function, *declared_types)
             if self._loop:
                 raise RuntimeError(f"register task {name} before the worker starts")
             if name in self._tasks:

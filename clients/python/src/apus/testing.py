@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-import json
 import secrets
 import threading
 from collections.abc import Callable
@@ -11,7 +10,7 @@ from typing import Any
 from ._address import Address
 from ._blobs import PART_BYTES
 from ._blocking import BlobTransfers
-from ._codec import encode
+from ._codec import encode, parse
 from ._errors import NotFoundError
 from ._job import Assignment, AsyncJob, Handler, Job, lease_lost, success
 
@@ -33,7 +32,7 @@ class FakeStep:
     def __init__(self, *, checkpoint: object = None, cancel_after: int | None = None) -> None:
         # The values of all attempts, and the last checkpoint, as JSON values.
         self.emitted: list[Any] = []
-        self.checkpoint: Any = json.loads(encode(checkpoint))
+        self.checkpoint: Any = parse(encode(checkpoint))
         self.attempts: int = 0
         self._cancel_after: int | None = cancel_after
         self._reports: int = 0
@@ -64,7 +63,7 @@ class FakeStep:
     def _assignment(self, input: object) -> Assignment:
         document = {"input": input, "checkpoint": self.checkpoint, "attempt": self.attempts}
         document |= {"step": "test", "idempotencyKey": self._idempotency_key}
-        return Assignment("test", Address("test", ("test",)), json.loads(encode(document)))
+        return Assignment("test", Address("test", ("test",)), parse(encode(document)))
 
     def _cancel_if_due(self) -> None:
         if self.attempts == 1 and self._reports == self._cancel_after:
@@ -76,9 +75,9 @@ class FakeStep:
         if operation == "blob":
             return await self._transfer(operation, members)
         if members["value"] is not None:
-            self.emitted.append(json.loads(members["value"]))
+            self.emitted.append(parse(members["value"]))
         if members["checkpoint"] is not None:
-            self.checkpoint = json.loads(members["checkpoint"])
+            self.checkpoint = parse(members["checkpoint"])
         self._reports += 1
         self._cancel_if_due()
 

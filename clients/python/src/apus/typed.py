@@ -24,7 +24,7 @@ from ._actor import AsyncActor, Start
 from ._blobs import AsyncBlobs
 from ._blocking import Actor, Blobs, Client, Stream
 from ._client import AsyncClient
-from ._codec import Result, decode
+from ._codec import Result, check_members, decode
 from ._documents import ActorInfo, Event, StreamEvent
 from ._streams import AsyncStream
 
@@ -94,7 +94,14 @@ class _Member:
         # A message needs a body, even if its type has no value.
         body = [None] if method in ("send", "request") and not inputs else []
         options = {} if method == "send" else {"returns": output}
-        return partial(getattr(instance.untyped(), method), self.name, *body, **options)
+        bound = partial(getattr(instance.untyped(), method), self.name, *body, **options)
+
+        def checked(*values: object, **keywords: object) -> Any:
+            for value, declared in zip(values, inputs, strict=False):
+                check_members(value, declared, "the input")
+            return bound(*values, **keywords)
+
+        return checked
 
 
 class Action(_Member, Generic[*Inputs, Output]):
@@ -175,6 +182,10 @@ class Task(Generic[Input, Output]):
     def input_type(self) -> Any:
         return get_args(self.__orig_class__)[0]
 
+    @property
+    def output_type(self) -> Any:
+        return get_args(self.__orig_class__)[1]
+
 
 class _Method(Generic[Parameters, Output]):
     """A method of `Actor` or `AsyncActor` whose types are the same for all kinds."""
@@ -213,7 +224,7 @@ class TypedActor(Generic[ClientType, State, Input, Output]):
     def __init__(self, client: ClientType, key: str | Sequence[str]) -> None:
         self._actor: Actor | AsyncActor = client.actor(self.kind, key)
         self.key: tuple[str, ...] = self._actor.key
-        self._state, _, self._output = get_args(self.__orig_bases__[0])[1:]
+        self._state, self._input, self._output = get_args(self.__orig_bases__[0])[1:]
 
     def __repr__(self) -> str:
         return repr(self._actor)
@@ -268,6 +279,7 @@ class TypedActor(Generic[ClientType, State, Input, Output]):
     ) -> _Later[ActorInfo]: ...
     def create(self, input: object = None, **options: Any) -> Any:
         """Creates the actor and starts its run, unless the actor exists."""
+        check_members(input, self._input, "the input")
         return self._actor.create(input, **options)
 
     @overload

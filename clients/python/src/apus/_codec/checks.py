@@ -1,0 +1,111 @@
+"""Finds mistakes before a request is sent, which would otherwise appear after it has executed, or never."""
+
+import dataclasses
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import datetime
+from enum import Enum
+from types import NoneType
+from typing import Any, Literal
+
+from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, member_types, plain_spelling, resolve
+from .models import dump_model, is_model
+from .scalars import SCALARS, remote_date
+from .writing import dataclass_members
+
+_PLAIN_TYPES: tuple[Any, ...] = (Any, None, NoneType, bool, int, float, str)
+
+
+def check_type(target: Any, place: str = "the result") -> None:
+    """Raises `TypeError` if JSON cannot be converted to the type."""
+    if target not in _PLAIN_TYPES:
+        _check_type(target, place, [])
+
+
+def _check_type(target: Any, place: str, visited: list[Any]) -> None:
+    if target in _PLAIN_TYPES or target in visited:
+        return
+    visited.append(target)
+    hint = resolve(target)
+    if (
+        hint.origin in (*_PLAIN_TYPES, *SCALARS, Literal, ...)
+        or hint.is_subclass(Enum)
+        or is_model(hint.origin)
+    ):
+        return
+    if hint.is_union:
+        _check_alternatives(hint.alternatives, place, visited)
+    elif hint.origin in MAPPINGS or hint.origin in COLLECTIONS:
+        for argument in hint.arguments:
+            _check_type(argument, f"an item of {place}", visited)
+    elif hint.is_typed_dict or hint.is_named_tuple or dataclasses.is_dataclass(hint.origin):
+        for name, member_type in _required_members(hint, place).items():
+            _check_type(member_type, f"{place}.{name}", visited)
+    elif not hint.is_subclass(dict):
+        raise TypeError(f"{place} cannot be converted from JSON to {target!r}")
+
+
+def _check_alternatives(alternatives: list[Any], place: str, visited: list[Any]) -> None:
+    """One readable alternative is enough, because the others may never arrive."""
+    for alternative in alternatives[:-1]:
+        with suppress(TypeError):
+            _check_type(alternative, place, list(visited))
+            return
+    _check_type(alternatives[-1], place, visited)
+
+
+def _required_members(hint: Hint, place: str) -> dict[str, Any]:
+    """Omits the members that can be absent, because they may exist only in Python."""
+    try:
+        types = member_types(hint.whole)
+    except NameError as error:
+        raise TypeError(f"{place} has a type whose annotations cannot be resolved: {error}") from error
+    if hint.is_typed_dict:
+        return {name: types[name] for name in hint.origin.__required_keys__}
+    if hint.is_named_tuple:
+        return types
+    return {
+        field.name: types[field.name]
+        for field in dataclasses.fields(hint.origin)
+        if field.init and not has_default(field)
+    }
+
+
+def check_members(value: Any, declared: Any, place: str) -> None:
+    """Raises `ValueError` for what a node would misread: a misspelled member, or a Unix time for a date.
+
+    `declared` is a type that `apus types` has generated.
+    """
+    if value is None or declared in _PLAIN_TYPES:
+        return
+    hint = resolve(declared)
+    match value:
+        case _ if hint.is_union:
+            # Other unions are enums, or untagged keys and values, of which only the objects are unambiguous.
+            if len(hint.alternatives) == 1 or isinstance(value, Mapping):
+                for alternative in hint.alternatives:
+                    check_members(value, alternative, place)
+        case int() | float() if hint.origin is datetime and not remote_date(value):
+            raise ValueError(f"{place} is the number {value}; send a datetime with a time zone")
+        case list() | tuple() if hint.origin is list:
+            for index, item_type in enumerate(hint.item_types(len(value))):
+                check_members(value[index], item_type, f"{place}[{index}]")
+        case Mapping() if hint.origin is dict and hint.arguments:
+            for key, item in value.items():
+                check_members(item, hint.arguments[1], f"{place}.{key}")
+        case Mapping() if hint.is_typed_dict:
+            _check_names(value, member_types(hint.whole), place)
+        case _ if is_model(type(value)):
+            check_members(dump_model(value), declared, place)
+        case _ if dataclasses.is_dataclass(type(value)):
+            check_members(dataclass_members(value), declared, place)
+
+
+def _check_names(members: Mapping[Any, Any], types: dict[str, Any], place: str) -> None:
+    for name, item in members.items():
+        if name in types:
+            check_members(item, types[name], f"{place}.{name}")
+        elif item is not None:
+            for absent in types.keys() - members.keys():
+                if plain_spelling(absent) == plain_spelling(str(name)):
+                    raise ValueError(f"{place} has the member {name!r}, which Swift calls {absent!r}")

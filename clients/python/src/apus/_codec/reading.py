@@ -1,0 +1,134 @@
+"""Converts parsed JSON to the type that the caller has asked for."""
+
+import dataclasses
+from collections import OrderedDict
+from contextlib import suppress
+from enum import Enum
+from typing import Any, Literal
+from uuid import UUID
+
+from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, resolve
+from .models import is_model, read_model
+from .scalars import SCALARS, Pairs, mismatch, parse, read_scalar
+
+
+def read(value: Any, target: Any, place: str) -> Any:
+    """Raises a `TypeError` or a `ValueError` that names the place of a mismatch."""
+    if target is Any or type(value) is target:
+        return value
+    hint = resolve(target)
+    if hint.origin is Any:
+        return value
+    if hint.is_union:
+        return _read_union(value, hint, place)
+    if is_model(hint.origin):
+        return read_model(value, hint.whole, place)
+    if hint.origin in SCALARS:
+        return read_scalar(value, hint.origin, place)
+    match value:
+        case _ if hint.origin is Literal:
+            for constant in hint.arguments:
+                if value == (constant.value if isinstance(constant, Enum) else constant):
+                    return constant
+        case _ if hint.is_subclass(Enum):
+            try:
+                return hint.origin(value)
+            except ValueError:
+                raise ValueError(mismatch(value, target, place)) from None
+        case dict() if dataclasses.is_dataclass(hint.origin):
+            return _read_dataclass(value, hint, place)
+        case dict() | list() if hint.origin in MAPPINGS:
+            return _read_mapping(value, hint, place)
+        case dict() if hint.is_typed_dict:
+            # Members may be missing or extra, as in a state from an earlier release.
+            types = member_types(hint.whole)
+            return {name: read(item, types.get(name, Any), f"{place}.{name}") for name, item in value.items()}
+        case dict() if hint.is_subclass(dict):
+            return value
+        case list() if hint.origin in COLLECTIONS or hint.is_named_tuple:
+            return _read_items(value, hint, place)
+        case float() if hint.origin is float:
+            return value
+        case _ if type(value) is int and hint.origin is float:
+            return float(value)
+        case _ if type(value) is hint.origin:
+            return value
+    raise TypeError(mismatch(value, target, place))
+
+
+def _read_union(value: Any, hint: Hint, place: str) -> Any:
+    if not isinstance(value, str | dict | list) and type(value) in hint.arguments:
+        return value
+    alternatives = hint.alternatives
+    if isinstance(value, dict) and len(alternatives) > 1:
+        alternatives.sort(key=lambda each: not _is_case_of(value, resolve(each)))
+    if isinstance(value, str) and str in alternatives and value.count("-") != 4:
+        # `UUID` accepts any 32 digits, but Swift always writes hyphens.
+        alternatives = [each for each in alternatives if each is not UUID]
+    problems: list[str] = []
+    for alternative in alternatives:
+        try:
+            return read(value, alternative, place)
+        except (TypeError, ValueError) as error:
+            problems.append(str(error))
+    raise TypeError(", and ".join(problems))
+
+
+def _is_case_of(members: dict[str, Any], hint: Hint) -> bool:
+    """Whether an alternative deserves priority, because an earlier one might drop some members."""
+    if dataclasses.is_dataclass(hint.origin):
+        return members.keys() <= set(map(json_name, dataclasses.fields(hint.origin)))
+    # Each case of a Swift enum is a `TypedDict` with one member, which has the name of the case.
+    return hint.is_typed_dict and hint.origin.__required_keys__ <= members.keys()
+
+
+def _read_items(values: list[Any], hint: Hint, place: str) -> Any:
+    types = hint.item_types(len(values))
+    if len(types) != len(values):
+        raise TypeError(f"{place} has {len(values)} items, not {len(types)}")
+    items = [read(item, types[index], f"{place}[{index}]") for index, item in enumerate(values)]
+    return hint.origin(*items) if hint.is_named_tuple else COLLECTIONS[hint.origin](items)
+
+
+def _read_mapping(value: dict[str, Any] | list[Any], hint: Hint, place: str) -> dict[Any, Any]:
+    key_type, item_type = hint.arguments or (str, Any)
+    result: dict[Any, Any]
+    if isinstance(value, dict):
+        result = OrderedDict() if hint.origin is OrderedDict else {}
+        entries = [(_read_key(name, key_type, place), item) for name, item in value.items()]
+    elif key_type not in (str, Any) and len(value) % 2 == 0:
+        result = Pairs()
+        keys = [read(key, key_type, f"a key of {place}") for key in value[::2]]
+        entries = list(zip(keys, value[1::2], strict=True))
+    else:
+        raise TypeError(mismatch(value, hint.whole, place))
+    for key, item in entries:
+        if key in result:
+            raise ValueError(f"{place} has the key {key!r} twice")
+        result[key] = read(item, item_type, f"{place}.{key}")
+    return result
+
+
+def _read_key(name: str, target: Any, place: str) -> Any:
+    """Reads a member's name as text, or else as the number or Boolean that it spells."""
+    try:
+        return read(name, target, f"a key of {place}")
+    except (TypeError, ValueError):
+        with suppress(TypeError, ValueError):
+            return int(name) if target is int else read(parse(name.encode()), target, place)
+        raise
+
+
+def _read_dataclass(members: dict[str, Any], hint: Hint, place: str) -> Any:
+    """Ignores unknown members, so that the actor's type can gain properties."""
+    types = member_types(hint.whole)
+    values: dict[str, Any] = {}
+    for field in dataclasses.fields(hint.origin):
+        name = json_name(field)
+        if not field.init or (name not in members and has_default(field)):
+            continue
+        # Swift omits a property that is nil.
+        if name not in members and not resolve(types[field.name]).is_optional:
+            raise TypeError(f"{place} has no member {name!r}")
+        values[field.name] = read(members.get(name), types[field.name], f"{place}.{name}")
+    return hint.origin(**values)

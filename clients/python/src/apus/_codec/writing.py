@@ -1,0 +1,176 @@
+"""Writes a Python value as JSON, or names the part of it that has no exact JSON form."""
+
+import base64
+import dataclasses
+import json
+import math
+import unicodedata
+from collections import deque
+from collections.abc import Iterable, Mapping, Set, ValuesView
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+from uuid import UUID
+
+from .hints import json_name
+from .models import dump_model, dump_other, is_model
+from .scalars import ExactNumber, Pairs, RemoteDate
+
+_ENCODER: json.JSONEncoder = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+# Swift's `Decimal` is a 128-bit integer times a power of ten.
+SIGNIFICAND_LIMIT: int = 1 << 128
+EXPONENTS: range = range(-128, 128)
+UTC_OFFSET_MAX: timedelta = timedelta(hours=14)
+
+
+def encode(value: object, place: str = "the value") -> bytes:
+    """Raises a `TypeError` or a `ValueError` that names the field."""
+    try:
+        return _Writer(is_in_model=False).write(value, place).encode()
+    except RecursionError:
+        raise ValueError(f"{place} contains itself, or is nested too deeply") from None
+
+
+def dataclass_members(value: Any) -> dict[str, Any]:
+    return {json_name(field): getattr(value, field.name) for field in dataclasses.fields(value)}
+
+
+@dataclasses.dataclass
+class _Writer:
+    # Within a model, Pydantic converts the types that have no rule here, such as URLs.
+    is_in_model: bool
+
+    def write(self, value: Any, place: str) -> str:
+        match value:
+            case None:
+                return "null"
+            case bool():
+                return "true" if value else "false"
+            case Enum():
+                return self.write(value.value, place)
+            case str():
+                return _write_text(value, place)
+            case int():
+                return int.__repr__(value)
+            case ExactNumber():
+                return value.digits
+            case float() if math.isfinite(value):
+                return float.__repr__(value)
+            case Decimal() if value.is_finite():
+                return _write_decimal(value, place)
+            case float() | Decimal():
+                raise ValueError(f"{place} is {value}, which JSON cannot represent")
+            case Pairs():
+                return self._write_items([part for entry in value.items() for part in entry], place)
+            case dict():
+                return self._write_members(value, place)
+            case list() | tuple():
+                return self._write_items(value, place)
+            case bytes() | bytearray() | memoryview():
+                return f'"{base64.b64encode(bytes(value)).decode()}"'
+            case Set():
+                # A repeated request must have the same bytes, also in another process.
+                items = sorted(self.write(item, f"an item of {place}") for item in value)
+                return f"[{','.join(items)}]"
+            case _ if is_model(type(value)):
+                return _Writer(is_in_model=True).write(dump_model(value), place)
+        return self.write(self._simplified(value, place), place)
+
+    def _simplified(self, value: Any, place: str) -> object:
+        """Converts a value to a type that `write` handles directly."""
+        match value:
+            case RemoteDate() if value.original is not None:
+                return value.original
+            case datetime():
+                return _date_text(value, place)
+            case date() | time():
+                return value.isoformat()
+            case UUID():
+                return str(value)
+            case _ if hasattr(value, "model_dump"):
+                return value.model_dump(mode="json", by_alias=True)
+            case _ if dataclasses.is_dataclass(type(value)):
+                return dataclass_members(value)
+            case Mapping():
+                return dict(value)
+            case deque() | range() | ValuesView():
+                return list(value)
+            case _ if hasattr(value, "tolist"):
+                return _array_items(value, place)
+            case _ if hasattr(value, "get_secret_value"):
+                raise TypeError(
+                    f"{place} would arrive as asterisks; send its get_secret_value(), or exclude it"
+                )
+            case _ if self.is_in_model:
+                with suppress(ValueError):
+                    return dump_other(value)
+        raise TypeError(
+            f"cannot encode {type(value).__name__} as JSON in {place}; use a dataclass or a plain value"
+        )
+
+    def _write_items(self, items: Iterable[Any], place: str) -> str:
+        if set(map(type, items)) <= {int, float}:
+            # This is much faster for vectors. If it fails, the general case names the item.
+            with suppress(ValueError):
+                return _ENCODER.encode(items)
+        texts = [self.write(item, f"{place}[{index}]") for index, item in enumerate(items)]
+        return f"[{','.join(texts)}]"
+
+    def _write_members(self, members: dict[Any, Any], place: str) -> str:
+        texts: dict[str, str] = {}
+        for key, item in members.items():
+            name = self.write(key, f"a key of {place}")
+            if name.startswith(("[", "{")):
+                raise TypeError(f"{place} has the key {key!r}; send a list of alternating keys and values")
+            if not name.startswith('"'):
+                name = f'"{name}"'
+            # Swift compares strings in their normal form.
+            normal = unicodedata.normalize("NFD", name)
+            if normal in texts:
+                raise ValueError(f"{place} has two keys that are both {name} in Swift")
+            texts[normal] = name + ":" + self.write(item, f"{place}.{key}")
+        return "{" + ",".join(texts.values()) + "}"
+
+
+def _write_text(text: str, place: str) -> str:
+    if not text.isascii():
+        try:
+            text.encode()
+        except UnicodeEncodeError:
+            raise ValueError(f"{place} contains a surrogate, which is not valid Unicode") from None
+    return _ENCODER.encode(text)
+
+
+def _write_decimal(value: Decimal, place: str) -> str:
+    if value.is_zero():
+        return "0"
+    significand = "".join(map(str, value.as_tuple().digits)).rstrip("0")
+    exponent = value.adjusted() + 1 - len(significand)
+    # Above the largest exponent, the significand has to hold the trailing zeros.
+    zeros = max(0, exponent - EXPONENTS[-1])
+    if exponent < EXPONENTS[0] or Decimal(f"{significand}e{zeros}") >= SIGNIFICAND_LIMIT:
+        raise ValueError(f"{place} is {value}, which exceeds the 38 digits or the range of a Swift Decimal")
+    return format(value, "f")
+
+
+def _date_text(value: datetime, place: str) -> str:
+    offset = value.utcoffset() if value.tzinfo else None
+    if offset is None:
+        raise ValueError(f"{place} is {value!r}, which has no time zone; set tzinfo, or call astimezone()")
+    # A node rejects the offsets of some historical time zones.
+    is_unusual = offset % timedelta(minutes=1) or abs(offset) > UTC_OFFSET_MAX
+    return (value.astimezone(UTC) if is_unusual else value).isoformat()
+
+
+def _array_items(array: Any, place: str) -> object:
+    """Converts an array or a scalar of NumPy, or of a library with the same interface."""
+    item_type = str(getattr(array, "dtype", ""))
+    # NumPy's times have no time zone, and `tolist` turns some of them into integers.
+    if item_type.startswith(("datetime64", "timedelta64")) and item_type != "datetime64[D]":
+        raise TypeError(f"{place} has the type {item_type}; send a datetime with a time zone, or a number")
+    items = array.tolist()
+    if type(items) is type(array):
+        raise TypeError(f"{place} has the type {item_type}, which has no equivalent in JSON")
+    return items
