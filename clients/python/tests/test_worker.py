@@ -189,7 +189,7 @@ def test_errors_reach_the_step_with_their_type_and_message(node, client, task):
                 job.heartbeat(checkpoint="x" * 20_000)
             case "foreign blob":
                 job.blobs.read("0" * 32)
-        return {"large": "x" * 2_000_000, "set": {1}}[mistake]
+        return {"large": "x" * 2_000_000, "complex": 1j}[mistake]
 
     expected = [
         ("corrupt", "Corrupt", "no header in ?", 1),
@@ -198,7 +198,7 @@ def test_errors_reach_the_step_with_their_type_and_message(node, client, task):
         ("checkpoint", "ValueError", "the limit is 16,384", 2),
         ("foreign blob", "NotFoundError", "blob.not_found", 2),
         ("large", "Unretryable", "the output has 2,000,002 bytes", 1),
-        ("set", "Unretryable", "cannot encode set", 1),
+        ("complex", "Unretryable", "cannot encode complex", 1),
         (7, "TypeError", "the input is 7, not str", 2),
     ]
     with working(node.url, task, handle):
