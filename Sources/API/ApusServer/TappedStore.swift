@@ -34,9 +34,11 @@ final class TappedStore: StoreOnDisk {
     var formatVersion: FormatVersion { store.formatVersion }
     func isLowOnDisk(_ partition: PartitionID) -> Bool { store.isLowOnDisk(partition) }
 
+    func finishBackup() { backup.finish(within: flushTimeout) }
+
     /// Ships the last records first. The host closes its store after its last commit.
     func close() throws(StoreError) {
-        backup.finish(within: flushTimeout)
+        finishBackup()
         try store.close()
     }
 

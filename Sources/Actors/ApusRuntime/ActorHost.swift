@@ -283,11 +283,11 @@ package final class ActorHost: ActorService {
         }
         defer { for shard in shards { shard.executor.stop() } }
         shards[0].settings.exits?.close()
-        try closeStore()
+        try store.close()
     }
 
-    /// Closes the store. Call it directly only after `abandon`.
-    package func closeStore() throws { try store.close() }
+    /// Ships the last records to the continuous backup. Call it only after `abandon`.
+    package func finishBackup() { store.finishBackup() }
 }
 
 extension ActorHost {

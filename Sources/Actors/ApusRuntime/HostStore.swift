@@ -59,6 +59,8 @@ package protocol HostStore: AnyObject, Sendable {
     ) throws(StoreError) -> [StoredActor]
     /// Returns the search index of a partition. Callable from any thread.
     func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex
+    /// Ships the last records to the continuous backup, if any, within a time limit. `close` also does this.
+    func finishBackup()
     func close() throws(StoreError)
 }
 
@@ -79,6 +81,8 @@ extension StoredItem {
 }
 
 extension HostStore {
+    package func finishBackup() {}
+
     /// Reads the history of an actor's run.
     /// - Parameter isPrevious: whether to read the retained history of the previous run instead.
     func history(

@@ -98,8 +98,8 @@ package protocol PartitionHost: Sendable {
     var stopDelay: Duration { get }
     /// Discards all in-memory state, as a crash would.
     func abandon()
-    /// Closes the store after `abandon`. As in `stop`, a continuous backup first ships its last records.
-    func closeStore() throws
+    /// Ships the last records to the continuous backup after `abandon`, within a time limit.
+    func finishBackup()
 }
 
 extension ActorHost: PartitionHost {
@@ -281,13 +281,14 @@ package final class ClusterMember: Sendable {
         let isStopped = await host.tryStop(within: stopTimeout)
         if !isStopped {
             host.abandon()
-            // Close the store before announcing the shutdown, as `host.stop` does. A continuous backup ships
-            // only the partitions that the node still owns.
-            try? host.closeStore()
+            // A continuous backup ships only the partitions that the node still owns.
+            host.finishBackup()
         }
         await announceShutdown()
         await gossip.stop(announcingShutdown: true)
         await stopDrivers()
+        // Closing waits for the disk without a time limit, so it must not delay the failover.
+        if !isStopped { try? store.close() }
     }
 
     /// Stops without notifying other nodes. Tests use it to simulate a crash.

@@ -153,7 +153,7 @@ final class RecordingHost: PartitionHost {
     func stop() async throws { try store.close() }
     var stopDelay: Duration { .zero }
     func abandon() {}
-    func closeStore() throws { try store.close() }
+    func finishBackup() {}
 }
 
 /// A stub for tests that send no actor requests.
