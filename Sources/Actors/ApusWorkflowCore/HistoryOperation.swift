@@ -181,7 +181,7 @@ package enum HistoryOperation: Hashable, Sendable {
 
     /// The format has no fields for leases and checkpoints. It stores a lease as a retry after an interrupted
     /// attempt, whose failure has this type and the worker as its message. The last attempt carries the
-    /// checkpoint.
+    /// checkpoint. A marker without a worker is not a lease, and only carries the checkpoint.
     private static let leaseMarker: String = "leased to a worker"
 
     private static func write(
@@ -192,6 +192,10 @@ package enum HistoryOperation: Hashable, Sendable {
             let marker = FailureRecord(type: leaseMarker, message: lease.worker)
             records.append(
                 AttemptRecord(startedAt: lease.startedAt, endedAt: lease.startedAt, failure: marker))
+        } else if records.isEmpty, log.checkpoint != nil {
+            // A deploy ended the lease without a failure. Keep the checkpoint in case the deploy is reverted.
+            let marker = FailureRecord(type: leaseMarker, message: "")
+            records.append(AttemptRecord(startedAt: 0, endedAt: 0, failure: marker))
         }
         var remaining = records.count
         writer.varint(remaining)
@@ -223,13 +227,10 @@ package enum HistoryOperation: Hashable, Sendable {
                 state, attempts: attempts, log: AttemptLog(failures: failures), startedAt: startedAt)
         }
         if case .retrying(let time, let interruptions) = state, let last = records.last,
-            last.failure.type == leaseMarker
+            last.failure.type == leaseMarker, !last.failure.message.isEmpty
         {
             let lease = AttemptLease(worker: last.failure.message, startedAt: last.startedAt, updatedAt: time)
             state = .leased(lease, interruptions: interruptions - min(1, interruptions))
-        } else if failures.isEmpty {
-            // Any marker is outdated: a deploy made the leased step local, or its input invalid.
-            checkpoint = nil
         }
         let log = AttemptLog(failures: failures, checkpoint: checkpoint)
         return .step(state, attempts: attempts, log: log, startedAt: startedAt)

@@ -55,6 +55,20 @@ struct LeasedAttemptTests {
         }
     }
 
+    @Test("A checkpoint survives a deploy that ends its lease without a failed attempt")
+    func checkpointSurvivesWithoutFailures() throws {
+        let log = AttemptLog(failures: [], checkpoint: [55])
+        let states: [StepState] = [
+            .started, .retrying(at: 5, interruptions: 1), .failed(Self.failure, timedOut: false),
+        ]
+        for state in states {
+            let entry = HistoryEntry(
+                sequence: 1, path: HistoryPath([.name("s")]), recordedAt: 5,
+                operation: .step(state, attempts: 1, log: log, startedAt: 3))
+            #expect(try HistoryEntry.decode(entry.encoded()) == entry)
+        }
+    }
+
     @Test("A lease replaces the oldest failure of a full entry")
     func leaseFitsInFullEntry() throws {
         var run = RunCoreTests.run()
