@@ -67,10 +67,10 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         let coding = kind.stateCoding
         var loaded = try coding.load(Definition.State.self, from: state)
         var encoded = state
-        if coding.isOutdated(state), !loaded.nativeJSON.isEmpty {
+        if coding.isOutdated(state), let nativeJSON = loaded.nativeJSON {
             encoded =
-                try loaded.unreadValues?.storedForm(of: loaded.nativeJSON, coding, limit: Self.stateBytesMax)
-                ?? coding.storedForm(loaded.nativeJSON)
+                try loaded.unreadValues?.storedForm(of: nativeJSON, coding, limit: Self.stateBytesMax)
+                ?? coding.storedForm(nativeJSON)
             try Self.checkSize(of: encoded)
         }
         liveState.withLock {

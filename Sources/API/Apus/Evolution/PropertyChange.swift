@@ -49,9 +49,9 @@ public struct PropertyChange: Sendable {
     /// Whether a later rename uses this rename's current name, or has the same former name in the same
     /// object.
     func sharesName(with later: PropertyChange) -> Bool {
+        if matches(later.path) { return true }
         let laterParent = Array(later.path.dropLast())
-        let laterFormerPath = laterParent + [later.formerName ?? ""]
-        if matches(later.path) || matches(laterFormerPath) { return true }
+        if let laterFormerName = later.formerName, matches(laterParent + [laterFormerName]) { return true }
         return formerName == later.formerName && path.dropLast().elementsEqual(laterParent)
     }
 

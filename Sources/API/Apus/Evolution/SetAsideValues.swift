@@ -22,6 +22,7 @@ package struct SetAsideValues: Sendable {
     }
 
     /// Reads the stored members, and erases the objects whose unread members are all `removed`.
+    /// Malformed members and counts are skipped, so that they cannot prevent the state from loading.
     init(_ members: [[UInt8]] = [], removed: [PropertyChange] = []) {
         let members = members.compactMap(JSONContainer.init)
         if let dropped = members.first?["dropped"] {
@@ -47,14 +48,16 @@ package struct SetAsideValues: Sendable {
         var object = JSONContainer()
         object["key"] = value.key
         object["value"] = value.mergedJSON
+        // Encoding strings cannot fail.
         object["path"] = try? PayloadCoding.encode(value.path.dotted)
         object["unread"] = try? PayloadCoding.encode(unreadPaths)
         objects.append(object.json)
     }
 
-    /// Returns the member to store, or nil if there is none or no room for it. Drops the newest objects that
-    /// exceed `bytesMax` or `freeBytes`, so that they never fail a turn.
-    mutating func member(within freeBytes: Int) -> [UInt8]? {
+    /// Permanently drops the newest objects that exceed `bytesMax` or `freeBytes`, so that they never fail a
+    /// turn, and encodes the rest.
+    /// - Returns: The member to store, or nil if there is none or no room for it.
+    mutating func trimAndEncode(within freeBytes: Int) -> [UInt8]? {
         var room = min(Self.bytesMax, freeBytes - Self.overheadBytes)
         guard !isEmpty, room >= 0 else { return nil }
         var fitting: [[UInt8]] = []

@@ -9,8 +9,8 @@ package final class StateCoding: Sendable {
     /// A decoded state, with the data needed to store it again.
     struct LoadedState<State> {
         var state: State
-        /// The plain `Codable` encoding of `state`, or an empty array if encoding failed.
-        var nativeJSON: [UInt8]
+        /// The plain `Codable` encoding of `state`, or nil if encoding failed.
+        var nativeJSON: [UInt8]?
         var collections: EncodedCollections?
         var unreadValues: UnreadValues?
     }
@@ -158,20 +158,21 @@ package final class StateCoding: Sendable {
     /// Decodes a stored value without migrating it, and collects the members that `State` does not decode.
     func read<State: Codable>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
         let json = withCurrentNames(stored)
-        var loaded = LoadedState(
-            state: try PayloadCoding.decodeWithPaths(State.self, from: json), nativeJSON: json)
-        loaded.collections = EncodedCollections()
+        let state = try PayloadCoding.decodeWithPaths(State.self, from: json)
+        var collections: EncodedCollections? = EncodedCollections()
+        let plain: [UInt8]
         do {
-            loaded.nativeJSON =
-                try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections) ?? json
+            let changedJSON = try PayloadCoding.encode(state, previous: json, &collections)
+            plain = changedJSON ?? json
         } catch {
-            // A state that cannot be encoded can still be read.
-            loaded.nativeJSON = []
-            loaded.collections = nil
+            // A state that cannot be encoded can still be read. Storing it reports the error.
+            return try addingUnreadValues(in: json, to: LoadedState(state: state, nativeJSON: nil))
         }
+        let loaded = LoadedState(state: state, nativeJSON: plain, collections: collections)
         // If encoding reproduces the stored bytes, the type decoded every member, so skip the slow trace.
-        let plain = loaded.nativeJSON
-        if plain == json || Self.unorderedHash(of: plain) == Self.unorderedHash(of: json) { return loaded }
+        // A set is encoded in a different order each time, so the comparison must ignore element order.
+        let isReproduced = plain == json || Self.unorderedHash(of: plain) == Self.unorderedHash(of: json)
+        if isReproduced { return loaded }
         return try addingUnreadValues(in: json, to: loaded)
     }
 
@@ -184,12 +185,13 @@ package final class StateCoding: Sendable {
         var unread = try UnreadValues(in: json, trace, removed: removals)
         guard !unread.isEmpty else { return loaded }
         // Continue with the traced value, because each decoding can generate other defaults, such as an `id`.
+        // If it cannot be encoded, keep the first decoding, because reading must still succeed.
         if let state = trace.value as? State, let plain = try? PayloadCoding.encode(state) {
             loaded = LoadedState(state: state, nativeJSON: plain)
         }
         // The type may encode members that it does not decode. Those need no preserving.
-        if !loaded.nativeJSON.isEmpty {
-            try unread.reattach(to: loaded.nativeJSON, of: State.self, isTurn: false)
+        if let plain = loaded.nativeJSON {
+            try unread.reattach(to: plain, of: State.self, isTurn: false)
         }
         if !unread.isEmpty { loaded.unreadValues = unread }
         return loaded
@@ -208,12 +210,15 @@ package final class StateCoding: Sendable {
         return Int(String(decoding: digits, as: UTF8.self)) ?? .max
     }
 
-    /// Converts stored JSON to the current property names. If an earlier release renamed a property without
-    /// declaring it, both names can have a value. The two members are swapped so that neither value is lost.
+    /// Reverses `storedForm`: removes the migration version, and applies the current property names.
+    ///
+    /// If an earlier release renamed a property without declaring it, both names can have a value. The two
+    /// members are swapped so that neither value is lost.
     func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
         var json = stored
-        if Self.version(of: stored) > 0 {
-            json = JSONContainer.editing(json, at: []) { $0[Self.versionName] = nil }
+        let hasVersionMember = Self.version(of: stored) > 0
+        if hasVersionMember {
+            json = JSONContainer.editing(json, at: []) { root in root[Self.versionName] = nil }
         }
         for rename in renames {
             guard let name = rename.path.last, let former = rename.formerName else { continue }
@@ -250,7 +255,11 @@ package final class StateCoding: Sendable {
                 object[name] = displaced
             }
         }
-        guard !migrations.isEmpty else { return json }
+        return migrations.isEmpty ? json : try addingVersion(to: json)
+    }
+
+    /// Inserts the number of applied migrations as the first member, where `version(of:)` expects it.
+    private func addingVersion(to json: [UInt8]) throws -> [UInt8] {
         guard json.first == UInt8(ascii: "{") else {
             throw EvolutionError("a state with migrations must be encoded as a JSON object")
         }

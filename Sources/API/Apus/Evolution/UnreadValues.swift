@@ -9,7 +9,7 @@ struct UnreadValues: Sendable {
 
     /// Collects the members of stored JSON that `trace` did not access, except the `removed` properties.
     init(in json: [UInt8], _ trace: DecodingTrace, removed: [PropertyChange]) throws {
-        tree = try ValueTree(json, trace, removed: removed)
+        tree = try ValueTree(json, trace, origin: .stored(removed: removed))
         setAside = SetAsideValues(tree?.all.compactMap(\.setAsideMember) ?? [], removed: removed)
     }
 
@@ -29,6 +29,7 @@ struct UnreadValues: Sendable {
             if isReplaced { return [] }
         }
         let old = exchange(&tree, with: try ValueTree(encoded: new, by: type))
+        // A scalar has no tree. An old scalar has no members to transfer, and a new one can adopt none.
         guard let old else { return [] }
         let unmatched = tree?.adopt(old) ?? ValueTree.Unmatched(lost: [old])
         let uncertain = Self.valuesToSetAside(among: unmatched, isTurn: isTurn)
@@ -60,9 +61,10 @@ struct UnreadValues: Sendable {
     }
 
     /// Returns `plain`, the value's JSON, in its stored form with the unread and set-aside members.
+    /// Permanently drops the set-aside values that do not fit in `limit` bytes.
     mutating func storedForm(of plain: [UInt8], _ coding: StateCoding, limit: Int) throws -> [UInt8] {
         let stored = try coding.storedForm(tree?.mergedJSON ?? plain)
-        let setAsideMember = setAside.member(within: limit - stored.count)
+        let setAsideMember = setAside.trimAndEncode(within: limit - stored.count)
         if var tree, let setAsideMember {
             let isAttached = tree.attach(setAsideMember)
             if isAttached { return try coding.storedForm(tree.mergedJSON) }

@@ -10,6 +10,14 @@ struct ValueTree: Sendable {
         var added: [ValueTree] = []
     }
 
+    /// The source of a tree's JSON.
+    enum Origin {
+        /// The current type has encoded the JSON, so no member is unread.
+        case encoded
+        /// Any release may have stored the JSON. Its unread members are kept unless they are `removed`.
+        case stored(removed: [PropertyChange])
+    }
+
     /// Distinguishes a value from its siblings.
     private enum Label: Hashable {
         /// A part of a dictionary entry. `isKey` marks a key that is itself an object or an array.
@@ -74,18 +82,18 @@ struct ValueTree: Sendable {
 
     /// Describes the JSON that a type has encoded. Returns nil for a scalar.
     init?<Value: Decodable>(encoded json: [UInt8], by type: Value.Type) throws {
-        try self.init(json, PayloadCoding.trace(type, in: json), removed: nil)
+        try self.init(json, PayloadCoding.trace(type, in: json), origin: .encoded)
     }
 
     /// Builds the tree of a JSON object or array. Returns nil for a scalar.
     /// - Parameters:
     ///   - json: The value.
     ///   - trace: The record of how a type decoded `json`.
-    ///   - removed: For stored JSON, the unread members to drop. If nil, no member is unread.
+    ///   - origin: The source of `json`.
     ///   - path: The value's path from the root.
     ///   - outer: The type of the enclosing value.
     init?(
-        _ json: [UInt8], _ trace: DecodingTrace?, removed: [PropertyChange]?, path: [String] = [],
+        _ json: [UInt8], _ trace: DecodingTrace?, origin: Origin, path: [String] = [],
         outer: ObjectIdentifier? = nil
     ) throws {
         guard let parsed = JSONContainer(json) else { return nil }
@@ -99,11 +107,12 @@ struct ValueTree: Sendable {
         if parsed.isArray, let entryCount = trace?.entryCount, entryCount < parsed.values.count / 2 {
             throw EvolutionError("this code decodes several keys of \"\(path.dotted)\" as the same key")
         }
-        if let removed, let trace { extractUnreadMembers(trace, removed: removed) }
+        if case .stored(let removed) = origin, let trace { extractUnreadMembers(trace, removed: removed) }
 
-        var canonical = try addChildren(trace, removed: removed)
+        var canonical = try addChildren(trace, origin: origin)
         let isInHashOrder = form != .plain && container.isArray
-        if isInHashOrder { canonical.sort(groupsOf: form == .set ? 1 : 2) }
+        let valuesPerEntry = form == .set ? 1 : 2
+        if isInHashOrder { canonical.sort(groupsOf: valuesPerEntry) }
         content = canonical.json
         if !isCollection, canonical["id"] != Payload.null.bytes { id = canonical["id"] }
     }
@@ -122,18 +131,20 @@ struct ValueTree: Sendable {
     /// Builds the tree of each nested object or array, and removes its unread members from `container`.
     /// - Returns: A copy of `container` in which each child is replaced by its `content`.
     private mutating func addChildren(
-        _ trace: DecodingTrace?, removed: [PropertyChange]?
+        _ trace: DecodingTrace?, origin: Origin
     ) throws -> JSONContainer {
-        let isStored = removed != nil
         var canonical = container
         for (index, value) in container.values.enumerated() {
             let name = container.names?[index]
+            // A trace lists array elements by index. A path uses `*` for every element of a collection.
             let childTrace = trace?.children[name ?? "\(index)"]
             let propertyName = form == .plain ? name : nil
             let childPath = path + [propertyName ?? "*"]
-            guard var child = try Self(value, childTrace, removed: removed, path: childPath, outer: type)
+            guard var child = try Self(value, childTrace, origin: origin, path: childPath, outer: type)
             else { continue }
-            if isStored, let decoded = childTrace?.value as? any Codable { child.identify(by: decoded) }
+            if case .stored = origin, let decoded = childTrace?.value as? any Codable {
+                child.identify(by: decoded)
+            }
             container.values[index] = child.container.json
             canonical.values[index] = child.content
             if form == .dictionary {
@@ -169,6 +180,7 @@ struct ValueTree: Sendable {
     }
 
     /// Identifies a stored value by its new encoding, which includes the defaults of added properties.
+    /// If the value cannot be encoded and traced, its stored JSON continues to identify it.
     private mutating func identify<Value: Codable>(by decoded: Value) {
         guard let json = try? PayloadCoding.encode(decoded), json != container.json,
             let tree = try? ValueTree(encoded: json, by: Value.self)
@@ -206,6 +218,7 @@ struct ValueTree: Sendable {
         guard form == old.form, isCollection == old.isCollection else {
             return Unmatched(lost: [old], added: [self])
         }
+        // A member that the type now encodes replaces the unread member of that name.
         unread = old.unread.filter { container[$0.key] == nil }
         let oldPositions = matches(in: old)
         var unclaimed = old.children
