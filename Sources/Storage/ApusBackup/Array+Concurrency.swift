@@ -4,16 +4,20 @@ extension Array where Element: Sendable {
     package func mapConcurrently<Output: Sendable>(
         width: Int = 4, _ transform: @escaping @Sendable (Element) async throws -> Output
     ) async throws -> [Output] {
-        try await withThrowingTaskGroup(of: (Int, Output).self) { group in
-            var outputs: [(Int, Output)] = []
+        try await withThrowingTaskGroup(of: (index: Int, value: Output).self) { group in
+            var outputs: [(index: Int, value: Output)] = []
             for (index, element) in enumerated() {
-                if index >= width, let output = try await group.next() { outputs.append(output) }
+                if index >= width {
+                    // Wait for a running task before starting another.
+                    let finished = try await group.next()
+                    if let finished { outputs.append(finished) }
+                }
                 group.addTask { (index, try await transform(element)) }
             }
             for try await output in group {
                 outputs.append(output)
             }
-            return outputs.sorted { $0.0 < $1.0 }.map(\.1)
+            return outputs.sorted { $0.index < $1.index }.map(\.value)
         }
     }
 }

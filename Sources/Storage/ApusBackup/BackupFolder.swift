@@ -10,6 +10,9 @@ package struct BackupFolder: Sendable {
         package var manifest: Result<BackupManifest, OperatorFailure>
     }
 
+    /// How long a temporary file is kept after its last change, because a backup may still be writing it.
+    private static let temporaryFileGraceSeconds: TimeInterval = 4
+
     package let store: any BackupStore
 
     package init(store: any BackupStore) { self.store = store }
@@ -21,8 +24,10 @@ package struct BackupFolder: Sendable {
 
     /// Returns the names of the backups, oldest first.
     package func backupNames() async throws(OperatorFailure) -> [String] {
-        try await store.list("").keys.filter { $0.hasSuffix("Z.json") }.map { String($0.dropLast(5)) }
-            .sorted()
+        try await store.list("").keys.filter { $0.hasSuffix("Z.json") }.map {
+            String($0.dropLast(".json".count))
+        }
+        .sorted()
     }
 
     package func manifest(_ name: String) async throws(OperatorFailure) -> BackupManifest {
@@ -68,12 +73,7 @@ package struct BackupFolder: Sendable {
         }
         var candidates = known
         if let time {
-            let second = RestorePoint.parseTime(time).map { String(Timeline.formattedTime($0).prefix(19)) }
-            guard let plain = Self.normalizedTime(time) ?? second.flatMap(Self.normalizedTime) else {
-                throw Self.invalidTimeError(time)
-            }
-            // "~" sorts after every character of a name, so the bound includes all names with this prefix.
-            let upperBound = plain + "~"
+            let upperBound = try Self.upperBoundOfNames(at: time)
             candidates = known.filter { $0 <= upperBound }
         }
         guard let name = candidates.last else {
@@ -83,6 +83,17 @@ package struct BackupFolder: Sendable {
             )
         }
         return name
+    }
+
+    /// Returns a string that sorts directly after the names of all backups at or before `time`.
+    private static func upperBoundOfNames(at time: String) throws(OperatorFailure) -> String {
+        // A time with a fraction or an offset must first be converted to whole seconds in UTC.
+        let second = RestorePoint.parseTime(time).map(Timeline.formattedSecond)
+        guard let prefix = normalizedTime(time) ?? second.flatMap(normalizedTime) else {
+            throw invalidTimeError(time)
+        }
+        // "~" sorts after every character of a name, so the bound includes all names with this prefix.
+        return prefix + "~"
     }
 
     /// Parses the time in a backup's name. For a snapshot backup, this is its completion time, rounded down
@@ -96,9 +107,9 @@ package struct BackupFolder: Sendable {
         try await store.requireMatchingKey()
         var clusters = Set(try await Timeline.all(in: store).map(\.cluster))
         for name in try await backupNames() {
-            guard let bytes = try await store.read(name + ".json"),
-                let manifest = try? BackupManifest.decode(bytes, path: name)
-            else { continue }
+            let bytes = try await store.read(name + ".json")
+            // A deleted or damaged manifest must not prevent the restore of another backup.
+            guard let bytes, let manifest = try? BackupManifest.decode(bytes, path: name) else { continue }
             clusters.insert(manifest.cluster)
         }
         return clusters.sorted()
@@ -109,13 +120,15 @@ package struct BackupFolder: Sendable {
         let form = Array("0000-00-00T00-00-00")
         var text = Array(time.uppercased().trimmingCharacters(in: .whitespaces))
         if text.last == "Z" { text.removeLast() }
+        let dateLength = "0000-00-00".count
         // The text can end after the day, the hour, the minute or the second.
-        guard [10, 13, 16, 19].contains(text.count) else { return nil }
+        let validLengths = stride(from: dateLength, through: form.count, by: "-00".count)
+        guard validLengths.contains(text.count) else { return nil }
         for (place, wanted) in form.prefix(text.count).enumerated() {
             switch (wanted, text[place]) {
             case ("0", "0"..."9"), ("-", "-"), ("T", "T"): continue
             case ("T", " "): text[place] = "T"
-            case ("-", ":") where place > 10: text[place] = "-"
+            case ("-", ":") where place > dateLength: text[place] = "-"
             default: return nil
             }
         }
@@ -184,12 +197,16 @@ package struct BackupFolder: Sendable {
             try await store.delete(name + ".json")
         }
         try await store.sync("")
-        // Delete the files that only the expired backups used. Delete other unreferenced files only once they
-        // are a day old, because they may belong to another cluster's running backup.
+        try await deleteParts(released: released, except: used)
+    }
+
+    /// Deletes the `released` files of expired backups, unless they are still `used`. Deletes other unused
+    /// files only after a grace period, because they may belong to another cluster's running backup.
+    private func deleteParts(released: Set<String>, except used: Set<String>) async throws {
         let unused = try await store.list(PartitionArchive.directory).filter { name, file in
             guard !used.contains(name), Self.isBackupFile(name) else { return false }
             let ageSeconds = -file.modifiedAt.timeIntervalSinceNow
-            return released.contains(name) || ageSeconds > 86_400
+            return released.contains(name) || ageSeconds > PartitionArchive.unlistedFileGraceSeconds
         }
         _ = try await Array(unused.keys).mapConcurrently {
             try await store.delete(PartitionArchive.directory + "/" + $0)
@@ -200,9 +217,9 @@ package struct BackupFolder: Sendable {
     /// before the current backup started.
     func deleteAbandonedFiles(among files: [String: StoredFile]) async {
         for (name, file) in files where name.hasSuffix(".new") && Self.isBackupFile(name) {
-            // Another backup may still be writing a recent file.
             let ageSeconds = -file.modifiedAt.timeIntervalSinceNow
-            if ageSeconds > 4 {
+            if ageSeconds > Self.temporaryFileGraceSeconds {
+                // The backup is already complete, and the next backup repeats a failed deletion.
                 try? await store.delete(PartitionArchive.directory + "/" + name)
             }
         }

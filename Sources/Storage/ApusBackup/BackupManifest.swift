@@ -45,7 +45,7 @@ package struct BackupManifest: Codable, Sendable {
         /// Whether the size is plausible, and the digests are hexadecimal and thus safe in file names.
         var isValid: Bool {
             guard bytes >= 0, bytes < 1 << 48 else { return false }
-            let digests: [String] = [hash, index ?? ""] + (packs ?? [])
+            let digests: [String] = [hash, index].compactMap { $0 } + (packs ?? [])
             return digests.joined().utf8.allSatisfy { isxdigit(Int32($0)) != 0 }
         }
     }
@@ -73,6 +73,7 @@ package struct BackupManifest: Codable, Sendable {
     package static func decode(_ bytes: [UInt8], path: String) throws(OperatorFailure) -> BackupManifest {
         struct Head: Decodable { var format: Int }
         let data = Data(bytes)
+        // Check the format first, because a newer manifest may not decode. The full decoding reports damage.
         if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > partialFormat {
             throw .ended("\(path) was created by a newer release; use that release's `apus` tool")
         }

@@ -275,7 +275,7 @@ struct BackupPropertyTests {
     @Test("A time without seconds warns if it selects a backup from later in that period")
     func laterBackupIsReported() async throws {
         let history = try await BackupHistory()
-        let manifest = try JSONEncoder().encode(history.nodes[0].manifest().0)
+        let manifest = try JSONEncoder().encode(history.nodes[0].refreshManifest().0)
         let store = MemoryBackupStore()
         for time in ["14-29-10", "14-30-40"] { store.write(Array(manifest), to: "2020-01-31T\(time)Z.json") }
         for (time, name, warnings) in [

@@ -7,6 +7,14 @@ import Foundation
 
 /// Restores one actor of a running cluster from an image, and saves the replaced image for `--undo`.
 package struct ActorRestore: Sendable {
+    /// The result of `parkAndSave`.
+    private struct Preparation {
+        /// Whether the actor was already parked for another reason than a restore.
+        var staysParked: Bool
+        /// Whether this attempt saved an image for `--undo`. False if it resumes an interrupted restore.
+        var didSaveImage: Bool
+    }
+
     /// The maximum chunk size, which fits the action input limit after base64 encoding.
     private static let chunkBytesMax = 3_000_000
     private static let parkingReason = "for a restore"
@@ -29,31 +37,45 @@ package struct ActorRestore: Sendable {
     // MARK: Images
 
     /// Extracts the actor's image from a backup. `onLoad` receives the findings of reading the backup.
+    /// Keeps the partition's state store in `backupFile`, from which `apply` restores the actor's blobs.
     package mutating func image(
         in point: RestorePoint, onLoad: (RestoreReport) -> Void = { _ in }
     ) async throws -> ActorImage {
+        let partition = try await restorablePartition(in: point)
+        let outcome = try await point.load(only: partition, into: NSTemporaryDirectory())
+        onLoad(outcome.report)
+        backupFile = outcome.files[partition]
+        return try restorableImage(in: backupFile, ofBackup: point.name)
+    }
+
+    /// Returns the actor's partition. Throws unless the backup is of this cluster and covers that partition.
+    private func restorablePartition(in point: RestorePoint) async throws -> PartitionID {
         let name = point.name
         let manifest = point.manifest
         guard let partition = manifest.origin?.ring.partition(of: address) else {
             throw OperatorFailure.ended("\(name) is damaged")
         }
-        guard try await fetchClusterID() == manifest.cluster else {
+        let cluster = try await fetchClusterID()
+        guard cluster == manifest.cluster else {
             throw OperatorFailure.ended("\(name) is a backup of another cluster, \(manifest.cluster)")
         }
         guard manifest.unavailable?.contains(partition.rawValue) != true else {
             throw OperatorFailure.ended(
                 "\(address) was unavailable during backup \(name); choose an earlier backup with --at")
         }
-        let outcome = try await point.load(only: partition, into: NSTemporaryDirectory())
-        onLoad(outcome.report)
-        backupFile = outcome.files[partition]
-        var image = ActorImage()
+        return partition
+    }
+
+    /// Reads the actor's image, and throws unless the actor exists and is complete. `file` is nil if the
+    /// partition was empty.
+    private func restorableImage(in file: ScratchFile?, ofBackup name: String) throws -> ActorImage {
+        let image: ActorImage?
         do {
-            if let backupFile { image = try ActorImage(of: address, inTables: backupFile.path) }
+            image = try file.map { try ActorImage(of: address, inTables: $0.path) }
         } catch {
             throw OperatorFailure.ended("\(error)")
         }
-        guard image.head != nil, image.run?.status != .destroyed else {
+        guard let image, image.head != nil, image.run?.status != .destroyed else {
             throw OperatorFailure.ended(
                 "backup \(name) does not contain actor \(address); choose another backup with --at")
         }
@@ -85,7 +107,8 @@ package struct ActorRestore: Sendable {
         var image = ActorImage()
         for number in UInt64(0)... {
             let text = try await sendCommand(.readImage(piece: number)).detail
-            guard let piece = try? ActorImage.decode(Array(Data(base64Encoded: text) ?? Data())) else {
+            // A decoding error means that the releases differ, which is more useful to report.
+            guard let data = Data(base64Encoded: text), let piece = try? ActorImage.decode(Array(data)) else {
                 throw .ended(
                     """
                     cannot decode the node's image of \(address); use the `apus` tool from the node's \
@@ -96,16 +119,23 @@ package struct ActorRestore: Sendable {
             image.items += piece.items
             if piece.isLast { break }
         }
-        let file = try await node.downloadDatabase(of: address)
+        let database = try await node.downloadDatabase(of: address)
+        image.items += Self.pageItems(of: database)
+        return image
+    }
+
+    /// Splits a database file into an item for the page count and one for each page, numbered from 1. An
+    /// actor without a database has an empty file, and no items.
+    private static func pageItems(of file: [UInt8]) -> [ActorImage.Item] {
+        guard !file.isEmpty else { return [] }
         let size = PageDelta.pageBytes
-        guard !file.isEmpty else { return image }
         let count = file.count / size
-        image.items.append(.init(.page, id: PageItems.countID, body: TurnOperation.itemID(UInt64(count))))
+        var items = [ActorImage.Item(.page, id: PageItems.countID, body: TurnOperation.itemID(UInt64(count)))]
         for index in 0..<count {
             let page = Array(file[index * size..<(index + 1) * size])
-            image.items.append(.init(.page, id: PageItems.id(of: UInt32(index + 1)), body: page))
+            items.append(.init(.page, id: PageItems.id(of: UInt32(index + 1)), body: page))
         }
-        return image
+        return items
     }
 
     // MARK: Restoring
@@ -117,38 +147,51 @@ package struct ActorRestore: Sendable {
     ) async throws(OperatorFailure) -> Bool {
         let pieces = try Self.encodedChunks(of: image)
         let replaced = try await replacedImages()
-        let (staysParked, isNew) = try await parkAndSave(in: replaced, isUndo: isUndo) {
+        let preparation = try await parkAndSave(in: replaced, isUndo: isUndo) {
             (current) throws(OperatorFailure) in
             if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt) }
         }
-        if image.head == nil {
+        guard image.head != nil else {
             // The image is empty when undoing the restore of an actor that did not exist.
             _ = try await performOnce(.destroy)
-        } else {
-            for (number, piece) in pieces.enumerated() {
-                if number == pieces.count - 1 { try await restoreBlobs(of: image) }
-                do {
-                    _ = try await sendCommand(
-                        .restore(piece: Data(piece).base64EncodedString(), source: source))
-                } catch {
-                    // If the node rejected the first chunk, no data has been replaced, so release the actor
-                    // and discard the saved image.
-                    if number == 0, isNew, case .refused(let refusal) = error, refusal.is(.notRestorable) {
-                        if !staysParked { _ = try? await sendCommand(.release) }
-                        try await replaced.discardLast()
-                    }
-                    throw error
-                }
-            }
-            if !staysParked { _ = try await sendCommand(.release) }
+            try await replaced.finish()
+            return false
         }
+        for (number, piece) in pieces.enumerated() {
+            // The last chunk completes the restore, so the blobs must precede it.
+            if number == pieces.count - 1 { try await restoreBlobs(of: image) }
+            do {
+                _ = try await sendCommand(.restore(piece: Data(piece).base64EncodedString(), source: source))
+            } catch {
+                // If the node rejected the first chunk, this attempt has replaced no data.
+                if number == 0, case .refused(let refusal) = error, refusal.is(.notRestorable) {
+                    try await revert(preparation, in: replaced)
+                }
+                throw error
+            }
+        }
+        if !preparation.staysParked { _ = try await sendCommand(.release) }
         try await replaced.finish()
-        return staysParked && image.head != nil
+        return preparation.staysParked
+    }
+
+    /// Reverts `parkAndSave`, unless an earlier attempt may have replaced some of the actor's data.
+    private func revert(_ preparation: Preparation, in replaced: ReplacedImages) async throws(OperatorFailure)
+    {
+        guard preparation.didSaveImage else { return }
+        if !preparation.staysParked { await releaseAfterFailure() }
+        try await replaced.discardLast()
+    }
+
+    /// Releases the actor, and ignores any error, which would hide the reason why the restore failed.
+    private func releaseAfterFailure() async {
+        _ = try? await sendCommand(.release)
     }
 
     /// Uploads the blobs that are in the backup but missing from the actor. Blobs created after the backup
     /// are kept, because queued messages and the image for `--undo` may refer to them.
     private func restoreBlobs(of image: ActorImage) async throws(OperatorFailure) {
+        // An undo has no backup file, and needs none, because a restore deletes no blobs.
         guard let backupFile, let head = image.head else { return }
         do {
             let blobs = try BackupBlobs(of: head.id, inTables: backupFile.path)
@@ -169,6 +212,7 @@ package struct ActorRestore: Sendable {
         }
     }
 
+    /// Throws if restoring `image`, from a backup of the time `createdAt`, would delete newer messages.
     private func requireNoLoss(
         of current: ActorImage, byRestoring image: ActorImage, _ createdAt: Date
     ) throws(OperatorFailure) {
@@ -182,6 +226,7 @@ package struct ActorRestore: Sendable {
             """)
     }
 
+    /// Splits an image into the chunks of the `restore` command. Throws if a chunk is too large to send.
     private static func encodedChunks(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
         var image = image
         // Drop pending calls so that the run repeats them. Their replies may already have been consumed, in
@@ -203,27 +248,28 @@ package struct ActorRestore: Sendable {
     }
 
     /// Parks the actor and saves its current image for `--undo`. `check` can throw to abort the restore.
-    /// - Returns: `staysParked` is true if the actor was already parked for another reason. `isNew` is false
-    ///   if an interrupted restore is being resumed.
+    /// For an actor that does not exist, saves an empty image, so that `--undo` destroys the actor again.
     private func parkAndSave(
         in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
-    ) async throws(OperatorFailure) -> (staysParked: Bool, isNew: Bool) {
+    ) async throws(OperatorFailure) -> Preparation {
         let parked: SteeringOutcome
         do {
             parked = try await sendCommand(.park(reason: Self.parkingReason))
         } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
             try await replaced.save(ActorImage(), isUndo: isUndo, staysParked: false)
-            return (staysParked: false, isNew: true)
+            return Preparation(staysParked: false, didSaveImage: true)
         }
         // Resume an unfinished restore only if the actor is still parked by a restore. If an operator has
         // released the actor since, the marker file is stale.
-        let isOwn = [Self.parkingReason, Steering.restoringPrefix, Steering.restoredPrefix].contains {
-            parked.detail.contains($0)
+        let isParkedByRestore = [Self.parkingReason, Steering.restoringPrefix, Steering.restoredPrefix]
+            .contains {
+                parked.detail.contains($0)
+            }
+        if !parked.changed, isParkedByRestore, let unfinished = try await replaced.unfinishedRestore() {
+            return Preparation(staysParked: unfinished.staysParked, didSaveImage: false)
         }
-        if !parked.changed, isOwn, let unfinished = try await replaced.unfinishedRestore() {
-            return (staysParked: unfinished.staysParked, isNew: false)
-        }
+        // The detail ends with the reason for which the actor is parked, which can be an earlier one.
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
             let image = try await currentImage()
@@ -235,12 +281,12 @@ package struct ActorRestore: Sendable {
             // An interrupted restore from another backup folder can leave the actor half restored. That
             // folder already has the original image, so continue without saving another.
             if case .refused(let refusal) = error, refusal.is(.halfRestored) {
-                return (staysParked: false, isNew: false)
+                return Preparation(staysParked: false, didSaveImage: false)
             }
-            if parked.changed { _ = try? await sendCommand(.release) }
+            if parked.changed { await releaseAfterFailure() }
             throw error
         }
-        return (staysParked: staysParked, isNew: true)
+        return Preparation(staysParked: staysParked, didSaveImage: true)
     }
 
     private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {

@@ -15,9 +15,10 @@ struct ImageMessages {
     private let history: [HistoryEntry]
     private let run: RunRecord?
     /// The highest message number that the image covers. A restore replaces all messages up to and including
-    /// this number.
+    /// this number. It is 0 for an actor that does not exist.
     private let lastNumber: UInt64
 
+    /// Skips items that cannot be decoded, because a damaged actor must remain restorable.
     init(_ image: ActorImage) {
         queuedMessages = image.items.filter { $0.space == .message }.compactMap {
             try? QueuedMessage.decode($0.body)

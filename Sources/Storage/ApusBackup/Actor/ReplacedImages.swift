@@ -29,9 +29,14 @@ struct ReplacedImages {
     /// Counts the saved images, which are numbered consecutively from 1.
     private func count() async throws(OperatorFailure) -> Int {
         let files = try await store.list(Self.directory)
-        return (0...).first { files["\(filePrefix)-\($0 + 1).actor"] == nil } ?? 0
+        var count = 0
+        while files["\(filePrefix)-\(count + 1).actor"] != nil {
+            count += 1
+        }
+        return count
     }
 
+    /// Reads the marker. Returns nil if it is missing or damaged.
     func unfinishedRestore() async throws(OperatorFailure) -> UnfinishedRestore? {
         try await store.read(markerPath).flatMap {
             try? JSONDecoder().decode(UnfinishedRestore.self, from: Data($0))
@@ -54,6 +59,8 @@ struct ReplacedImages {
         }
     }
 
+    /// Stores the next image, and then marks the restore as unfinished. The image is durable first, because a
+    /// retry that finds the marker saves no image.
     func save(_ image: ActorImage, isUndo: Bool, staysParked: Bool) async throws(OperatorFailure) {
         do {
             let restore = UnfinishedRestore(

@@ -21,6 +21,15 @@ struct Auditor {
         var damaged: [String: [Int]] = [:]
     }
 
+    /// Another timeline of this cluster, whose heartbeats have not changed since the previous audit.
+    private struct StoppedTimeline {
+        var timeline: Timeline
+        /// The time of its newest heartbeat.
+        var lastHeartbeat: UInt64
+        /// The longest retention period of its nodes, in microseconds.
+        var retention: UInt64
+    }
+
     /// The least that a file counts against `readBytesMax`, which bounds the number of requests.
     private static let fileCostMin: Int = 64 << 10
     /// A size that matches no listing, so that a damaged segment is never trusted because of its size.
@@ -52,26 +61,14 @@ struct Auditor {
             segmentSizes[name] = bytes
         }
         // Only partitions that have changed since their base backups need segments.
-        let changed = entries.filter { _, entry in
-            guard let base = entry.base else { return false }
-            return entry.position > base.position
-        }
+        let changed = entries.filter { $0.value.hasRecordsAfterBase }
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
         let clock = backup.clock()
         let catalog = try await Catalog(timeline, since: start)
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, catalog)
         let isCovered = checkPartitions(catalog, at: clock.now)
-        if let own = catalog.heartbeats[generation.node], own.processStart != backup.startedAt,
-            own.time > backup.startedAt
-        {
-            backup.alert("another process writes this backup", "it runs on a copy of this node's directory")
-        }
-        let clockDifference = max(clock.now, clock.system) - min(clock.now, clock.system)
-        if clockDifference > Timeline.silenceMax {
-            backup.alert(
-                "the system clock differs from the clock of the records",
-                "correct the system clock; if it is right, restart the node")
-        }
+        checkForSecondWriter(as: generation.node, catalog)
+        checkClocks(clock)
         let stopped = try await checkOtherTimelines()
         // Only the owner of partition 0 deletes files, on behalf of the whole cluster.
         guard isIntact, isCovered, entries[0] != nil, clock.now >= retentionDue else { return }
@@ -83,7 +80,27 @@ struct Auditor {
         }
     }
 
-    /// Checks the files that a restore of this node's partitions to the present needs.
+    /// Reports if another process has written this node's heartbeat since this process started.
+    private func checkForSecondWriter(as node: UInt64, _ catalog: Catalog) {
+        if let own = catalog.heartbeats[node], own.processStart != backup.startedAt,
+            own.time > backup.startedAt
+        {
+            backup.alert("another process writes this backup", "it runs on a copy of this node's directory")
+        }
+    }
+
+    /// Reports if the node's two clocks differ by more than a restore tolerates.
+    private func checkClocks(_ clock: ContinuousBackup.Reading) {
+        let clockDifference = max(clock.now, clock.system) - min(clock.now, clock.system)
+        if clockDifference > Timeline.silenceMax {
+            backup.alert(
+                "the system clock differs from the clock of the records",
+                "correct the system clock; if it is right, restart the node")
+        }
+    }
+
+    /// Checks the files that a restore of this node's partitions to the present needs, and requests the
+    /// repair of damaged files.
     /// - Returns: Whether they are all intact.
     private mutating func checkFiles(
         _ entries: [Int: Generation.Entry], changed: [Int], since start: UInt64, _ catalog: Catalog
@@ -97,6 +114,7 @@ struct Auditor {
             }
         }
         try await addSegments(of: changed, since: start, catalog, to: &inventory)
+        // A lost generation file is never rewritten, so request its repair only once.
         for name in catalog.lostGenerations where name.time >= start && !replacedGenerations.contains(name) {
             replacedGenerations.insert(name)
             inventory.damaged[timeline.file(name)] = changed
@@ -107,6 +125,7 @@ struct Auditor {
     }
 
     /// Adds the segments that a restore of the `changed` partitions would replay.
+    /// Marks a generation's folder as damaged if a segment number is skipped, and updates `segmentSizes`.
     private mutating func addSegments(
         of changed: [Int], since start: UInt64, _ catalog: Catalog, to inventory: inout Inventory
     ) async throws {
@@ -137,6 +156,7 @@ struct Auditor {
     }
 
     /// Downloads needed files that are new or whose listings have changed, up to `readBytesMax`.
+    /// Adds each of them to `verified` or to `inventory.damaged`.
     private mutating func verify(_ inventory: inout Inventory) async throws {
         verified = verified.filter { path, listing in inventory.needed[path]?.listing == listing }
         let unverified = inventory.needed.filter { verified[$0.key] == nil }
@@ -166,6 +186,7 @@ struct Auditor {
     }
 
     /// Checks that some node is shipping each partition of the cluster to this folder.
+    /// Otherwise, reports the silent partitions and returns false.
     private func checkPartitions(_ catalog: Catalog, at now: UInt64) -> Bool {
         let silent = catalog.partitions.filter { partition in
             let marks = catalog.chains[partition]?.last?.marks ?? []
@@ -186,15 +207,16 @@ struct Auditor {
 
     /// Reports other copies of the cluster that write to this folder.
     /// - Returns: The timelines whose heartbeats have not changed since the previous audit.
-    private mutating func checkOtherTimelines() async throws -> [(Timeline, [Heartbeat])] {
-        var stopped: [(Timeline, [Heartbeat])] = []
+    private mutating func checkOtherTimelines() async throws -> [StoppedTimeline] {
+        var stopped: [StoppedTimeline] = []
         for other in try await Timeline.all(in: timeline.store)
         where other.cluster == timeline.cluster && other.name != timeline.name {
             let heartbeats = Array(try await other.heartbeats().values)
-            guard let last = heartbeats.map(\.time).max() else { continue }
+            guard let last = heartbeats.map(\.time).max(), let retention = heartbeats.map(\.retention).max()
+            else { continue }
             let previous = otherHeartbeats.updateValue(last, forKey: other.name)
             if previous == last {
-                stopped.append((other, heartbeats))
+                stopped.append(StoppedTimeline(timeline: other, lastHeartbeat: last, retention: retention))
             } else if previous != nil || last > backup.startedAt {
                 // The other copy has written since the previous audit, or since this process started.
                 backup.alert(
@@ -206,7 +228,7 @@ struct Auditor {
     }
 
     /// Deletes this timeline's expired files, and the stopped timelines in `others` that have expired.
-    private func applyRetention(at now: UInt64, others: [(Timeline, [Heartbeat])]) async throws {
+    private func applyRetention(at now: UInt64, others: [StoppedTimeline]) async throws {
         let catalog = try await Catalog(timeline)
         let own = UInt64(backup.settings.retention.wholeMicroseconds)
         func horizon(_ retention: UInt64) -> UInt64 {
@@ -218,12 +240,13 @@ struct Auditor {
         try await catalog.deleteFiles(before: horizon(own))
         // Another timeline expires by its own retention period if that is longer, and only once this timeline
         // has been restorable for that long.
-        for (other, heartbeats) in others {
-            let limit = horizon(heartbeats.map(\.retention).max() ?? .max)
-            let isExpired = heartbeats.allSatisfy { $0.time < limit }
+        for other in others {
+            let limit = horizon(other.retention)
+            let isExpired = other.lastHeartbeat < limit
             let isPresentRestorable = catalog.restorablePeriods().last?.upperBound == .max
             guard isExpired, isPresentRestorable, catalog.startedAt <= limit else { continue }
-            let replaced = try await Catalog(other)
+            // A segment can be newer than the last heartbeat.
+            let replaced = try await Catalog(other.timeline)
             if replaced.lastUpload < limit { try await replaced.deleteTimeline() }
         }
     }

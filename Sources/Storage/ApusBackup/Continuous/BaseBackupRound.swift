@@ -7,6 +7,9 @@ import Synchronization
 /// One round of base backups, which are full copies of partitions. It runs concurrently with the upload of
 /// log records. Each partition is copied independently, so messages between partitions are never paused.
 final class BaseBackupRound: Sendable {
+    /// How long to wait for a state store to apply its committed records.
+    private static let applyTimeout: Duration = .seconds(20)
+
     private let backup: ContinuousBackup
     private let state: Mutex<(finished: [Int: Generation.Entry], succeeded: Bool?)> = Mutex(([:], nil))
 
@@ -20,31 +23,38 @@ final class BaseBackupRound: Sendable {
 
     /// Backs up the partitions without reusing the files at the paths in `damaged`.
     func run(_ entries: [Int: Generation.Entry], replacing damaged: Set<String>) async {
-        var failure: (any Error)?
         do {
-            let directory = backup.timeline.archive.directory
-            let existing = try await backup.timeline.store.list(directory).filter {
-                !damaged.contains(directory + "/" + $0.key)
-            }
-            // Collect errors instead of throwing, so that one failed partition does not stop the others.
-            let failures: [(any Error)?] = try await Array(entries).mapConcurrently(width: 2) {
-                [self] partition, entry in
-                try Task.checkCancellation()
-                var entry = entry
-                do {
-                    entry.base = try await backUp(partition, after: entry.base, existing)
-                } catch {
-                    return error
-                }
-                if entry.base != nil { state.withLock { $0.finished[partition] = entry } }
-                return nil
-            }
-            failure = failures.compactMap { $0 }.first
+            try await backUpAll(entries, replacing: damaged)
+            state.withLock { $0.succeeded = true }
         } catch {
-            failure = error
+            backup.report("a base backup failed", error)
+            state.withLock { $0.succeeded = false }
         }
-        if let failure { backup.report("a base backup failed", failure) }
-        state.withLock { $0.succeeded = failure == nil }
+    }
+
+    /// Adds each new base backup to the finished entries. Throws the first error only at the end, so that one
+    /// failed partition does not stop the others.
+    private func backUpAll(_ entries: [Int: Generation.Entry], replacing damaged: Set<String>) async throws {
+        let directory = backup.timeline.archive.directory
+        let existing = try await backup.timeline.store.list(directory).filter {
+            !damaged.contains(directory + "/" + $0.key)
+        }
+        let results: [Result<Void, any Error>] = try await Array(entries).mapConcurrently(width: 2) {
+            [self] partition, entry in
+            try Task.checkCancellation()
+            var entry = entry
+            do {
+                entry.base = try await backUp(partition, after: entry.base, existing)
+            } catch {
+                return .failure(error)
+            }
+            let isStillOwned = entry.base != nil
+            if isStillOwned { state.withLock { $0.finished[partition] = entry } }
+            return .success(())
+        }
+        for result in results {
+            try result.get()
+        }
     }
 
     /// Creates a base backup of one partition. Returns `nil` if the node no longer owns the partition.
@@ -54,16 +64,18 @@ final class BaseBackupRound: Sendable {
         let start = backup.clock().now
         let archive = backup.timeline.archive
         guard let committed = backup.tap.ownership(of: partition)?.commitPosition else { return nil }
-        let isUnchanged = committed.rawValue == (previous?.position ?? 0)
-        let hasAllFiles = previous?.part?.isStored(in: existing) ?? true
+        // Without a previous copy, compare with an empty partition, which is at position 0 and has no files.
+        let previous = previous ?? Generation.Base(time: start, part: nil)
+        let isUnchanged = committed.rawValue == previous.position
+        let hasAllFiles = previous.part?.isStored(in: existing) ?? true
         if isUnchanged, hasAllFiles {
             // The previous copy is still current, so only its time advances.
-            return Generation.Base(time: max(start, previous?.time ?? 0), part: previous?.part)
+            return Generation.Base(time: max(start, previous.time), part: previous.part)
         }
         let file = try ScratchFile(in: backup.directory)
         let (part, time) = try await export(PartitionID(partition), through: committed, to: file)
         try file.verify(part)
-        let saved = try await archive.save(part, from: file, after: previous?.part, existing: existing)
+        let saved = try await archive.save(part, from: file, after: previous.part, existing: existing)
         try await archive.store.sync(archive.directory)
         return Generation.Base(time: time, part: saved.part)
     }
@@ -74,7 +86,7 @@ final class BaseBackupRound: Sendable {
         _ partition: PartitionID, through committed: LogPosition, to file: ScratchFile
     ) async throws -> (BackupManifest.Part, time: UInt64) {
         let store = backup.store
-        let deadline = ContinuousClock.now + .seconds(20)
+        let deadline = ContinuousClock.now + Self.applyTimeout
         while store.appliedPosition(of: partition) < committed, .now < deadline {
             store.requestApply([partition])
             try await Task.sleep(for: .milliseconds(2))
@@ -88,9 +100,9 @@ final class BaseBackupRound: Sendable {
         guard header.mark.position >= committed else {
             throw OperatorFailure.ended("the state store of partition \(partition.rawValue) is busy")
         }
-        if let disk = DiskSpace(of: backup.directory),
-            disk.freeBytes < 2 * header.byteCount + store.diskReserveBytes
-        {
+        // Leave room for the copy, and for its packs in case the backup folder is on the same disk.
+        let neededBytes = 2 * header.byteCount + store.diskReserveBytes
+        if let disk = DiskSpace(of: backup.directory), disk.freeBytes < neededBytes {
             throw OperatorFailure.ended("the disk has no room for a copy of partition \(partition.rawValue)")
         }
         file.makeAnonymous(bytes: header.byteCount)

@@ -11,14 +11,19 @@ extension Catalog {
         let horizon = min(horizon, period.upperBound)
         let needed = neededGenerations(from: horizon)
         let remainingParts = chains.keys.compactMap { partBecomingOnlyCopy(of: $0, at: horizon) }
-        guard needed.count < generations.count + lostGenerations.count else { return }
+        let hasExpiredGenerations = needed.count < generations.count + lostGenerations.count
+        guard hasExpiredGenerations else { return }
         // A base backup must be intact before it becomes its partition's only one.
         for part in remainingParts {
             guard let file = try await timeline.damagedFile(of: part) else { continue }
             throw OperatorFailure.ended("\(timeline.store.path(file)) is missing or damaged")
         }
+        // Advance the marker first, so that no restore chooses a time whose files are being deleted.
         try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
+        let generationFiles = try await timeline.store.list(timeline.directory + "/generations")
         try await deleteGenerations(except: needed)
+        try await deleteBaseBackups(unusedBy: needed, generationFiles: generationFiles)
+        try await deleteHeartbeats(exceptOf: Set(needed.map(\.node)))
     }
 
     /// Returns the generations whose metadata, base backups or segments are needed from `horizon` onward.
@@ -29,10 +34,10 @@ extension Catalog {
         for (partition, partitionChains) in chains {
             let start = chain(of: partition, at: horizon)?.bases.last
             if let start { needed.insert(start.generation) }
-            // Keep each generation that can have records after that base backup.
-            let replayStart = start?.base.time ?? 0
+            // Keep each generation that can have records after that base backup, or all if there is none.
+            let replayStart = start?.base.time ?? .min
             for name in partitionChains.flatMap(\.startPositions.keys) + lostGenerations {
-                let end = generationEndTimes[name] ?? lastUploads[name.node] ?? 0
+                let end = generationEndTimes[name] ?? lastUploads[name.node, default: name.time]
                 if end + Timeline.skewMax >= replayStart { needed.insert(name) }
             }
         }
@@ -53,47 +58,59 @@ extension Catalog {
     func deleteTimeline() async throws {
         try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: .max))
         try await deleteGenerations(except: [])
+        try await deleteAllFiles(in: timeline.archive.directory)
+        try await deleteHeartbeats(exceptOf: [])
         try await timeline.store.delete(timeline.markerFile)
     }
 
-    /// Deletes generations with their segments, and then the base backups and heartbeats that only they used.
+    /// Deletes the segments and then the file of each generation that is not `needed`.
     private func deleteGenerations(except needed: Set<Generation.Name>) async throws {
-        let store = timeline.store
-        let listed = try await store.list(timeline.directory + "/generations")
-        var used = Set<String>()
-        // The files of deleted generations, each with the time of the last generation that listed it.
-        // A file that is newer than that time has been uploaded again, and must be kept.
-        var released: [String: Date] = [:]
-        var candidates = generations.map { (name: $0.name, files: $0.contents.files) }
-        candidates += lostGenerations.map { (name: $0, files: []) }
-        for (name, files) in candidates {
-            guard !needed.contains(name) else {
-                used.formUnion(files)
-                continue
-            }
-            for file in files {
-                released[file] = listed["\(name).json"]?.modifiedAt
-            }
-            let log = timeline.logDirectory(name)
-            try await delete(Array(store.list(log).keys), in: log)
-            try await store.delete(timeline.file(name))
-        }
-        // Delete a file that no generation lists only if it is a day older than the newest generation,
-        // because a base backup in progress may need it. Both times come from the store's clock.
-        let limit = (listed.values.map(\.modifiedAt).max() ?? .distantPast) - 86_400
-        let unused = try await store.list(timeline.archive.directory).filter { name, file in
-            if needed.isEmpty { return true }
-            let cutoff = released[name] ?? limit
-            return !used.contains(name) && file.modifiedAt <= cutoff
-        }
-        try await delete(Array(unused.keys), in: timeline.archive.directory)
-        for node in lastUploads.keys where !needed.contains(where: { $0.node == node }) {
-            try await store.delete(timeline.heartbeatFile(of: node))
+        for name in generations.map(\.name) + lostGenerations where !needed.contains(name) {
+            try await deleteAllFiles(in: timeline.logDirectory(name))
+            try await timeline.store.delete(timeline.file(name))
         }
     }
 
+    /// Deletes the files of base backups that no `needed` generation lists. `generationFiles` is the listing
+    /// from before the other generations were deleted, so all times come from the store's clock.
+    private func deleteBaseBackups(
+        unusedBy needed: Set<Generation.Name>, generationFiles: [String: StoredFile]
+    ) async throws {
+        guard let newestGeneration = generationFiles.values.map(\.modifiedAt).max() else { return }
+        var used = Set<String>()
+        // The files of deleted generations, each with the time of the last generation that listed it.
+        // A file that is newer than that time has been uploaded again, and must be kept.
+        var lastListedAt: [String: Date] = [:]
+        for (name, generation) in generations {
+            if needed.contains(name) {
+                used.formUnion(generation.files)
+            } else {
+                for file in generation.files {
+                    lastListedAt[file] = generationFiles["\(name).json"]?.modifiedAt
+                }
+            }
+        }
+        let unlistedCutoff = newestGeneration - PartitionArchive.unlistedFileGraceSeconds
+        let unused = try await timeline.store.list(timeline.archive.directory).filter { name, file in
+            let cutoff = lastListedAt[name] ?? unlistedCutoff
+            return !used.contains(name) && file.modifiedAt <= cutoff
+        }
+        try await delete(Array(unused.keys), in: timeline.archive.directory)
+    }
+
+    private func deleteHeartbeats(exceptOf keptNodes: Set<UInt64>) async throws {
+        for node in lastUploads.keys where !keptNodes.contains(node) {
+            try await timeline.store.delete(timeline.heartbeatFile(of: node))
+        }
+    }
+
+    private func deleteAllFiles(in directory: String) async throws {
+        let files = try await timeline.store.list(directory)
+        try await delete(Array(files.keys), in: directory)
+    }
+
     private func delete(_ files: [String], in directory: String) async throws {
-        _ = try await files.mapConcurrently(width: 16) {
+        _ = try await files.mapConcurrently(width: Timeline.concurrentRequestsMax) {
             try await timeline.store.delete(directory + "/" + $0)
         }
     }

@@ -19,6 +19,9 @@ package struct Catalog: Sendable {
         var trustedUntil: [Generation.Name: UInt64] = [:]
         /// The marks in generation files and heartbeats. Segments contain further marks.
         var marks: [ShippingMark] = []
+
+        /// The last restorable time before the chain's gap, or 0 if the chain starts the partition's log.
+        var gapStart: UInt64 { gap?.after ?? 0 }
     }
 
     package let timeline: Timeline
@@ -57,18 +60,19 @@ package struct Catalog: Sendable {
             guard let end = ends[name] else { return true }
             return end >= start
         }
-        let files = try await names.mapConcurrently(width: 16) { name in
+        let files = try await names.mapConcurrently(width: Timeline.concurrentRequestsMax) { name in
             try await timeline.readUnlessDamaged(timeline.file(name)).flatMap(Generation.decode)
         }
         // Read the marker last. Retention advances `earliest` before it deletes files, so the marker then
         // accounts for any file that was deleted during the reads above.
         let marker = try await timeline.marker()
+        // Without a marker, the timeline starts with its first generation, and no time has expired.
         startedAt = marker?.startedAt ?? all.first?.time ?? 0
         earliestTime = marker?.earliest ?? 0
         generationEndTimes = ends
         for (node, name) in latest {
             let last = try await timeline.segments(of: name).last?.end ?? name.time
-            lastUploads[node] = max(last, heartbeats[node]?.time ?? 0)
+            lastUploads[node] = max(last, heartbeats[node]?.time ?? last)
         }
         for (name, file) in zip(names, files) {
             if let file {
@@ -146,6 +150,7 @@ package struct Catalog: Sendable {
         chain.startPositions[name] = entry.position
         chain.marks.append(entry.mark)
         if let base = entry.base {
+            // Keep each base backup once, with the last generation that lists it.
             if chain.bases.last?.base == base { chain.bases.removeLast() }
             chain.bases.append((base, name))
         }
@@ -174,7 +179,7 @@ package struct Catalog: Sendable {
             if let start = chain.bases.first?.base.time, start <= end {
                 periods.append(start...end)
             }
-            end = min(end, chain.gap?.after ?? 0)
+            end = min(end, chain.gapStart)
         }
         return periods.reversed()
     }
@@ -186,6 +191,7 @@ package struct Catalog: Sendable {
 
     /// Returns the generation that has the cluster's identity, access tokens and settings as of `time`. The
     /// map version decides, because a node with an outdated map can write the newest generation.
+    /// If no generation up to `time` has tokens, returns the first that has any, or else the last.
     func metadata(at time: UInt64) -> Generation? {
         let complete = generations.filter { $0.contents.manifest.accessTokens != nil }
         let newest = complete.filter { $0.name.time <= time }.max {
@@ -219,23 +225,24 @@ package struct Catalog: Sendable {
     /// any partition, which the hash chain then verifies.
     func mayContinue(_ chain: Chain, _ name: Generation.Name) -> Bool {
         if chain.startPositions[name] != nil { return true }
-        let chainStart = chain.gap?.after ?? 0
-        return name.time >= chainStart && lostGenerations.contains(name)
+        return name.time >= chain.gapStart && lostGenerations.contains(name)
     }
 
     /// Lists the segments that can follow the last base backup of each chain, in upload order.
     func segments(of chains: [Int: Chain]) async throws -> [Segment.Name] {
         var starts: [Generation.Name: UInt64] = [:]
         for chain in chains.values {
-            // Start early, because the clock of a later owner may be behind.
-            let baseTime = chain.bases.last?.base.time ?? 0
+            // Start early, because the clock of a later owner may be behind. A chain without a base backup
+            // needs all of its segments.
+            let baseTime = chain.bases.last?.base.time ?? .min
             let start = baseTime - min(baseTime, Timeline.skewMax)
             for name in Array(chain.startPositions.keys) + lostGenerations {
                 if let end = generationEndTimes[name], end < start { continue }
                 starts[name] = min(starts[name] ?? start, start)
             }
         }
-        let lists = try await Array(starts).mapConcurrently(width: 16) { name, start in
+        let lists = try await Array(starts).mapConcurrently(width: Timeline.concurrentRequestsMax) {
+            name, start in
             try await timeline.segments(of: name).filter { $0.end >= start }
         }
         return lists.joined().sorted {
@@ -248,12 +255,14 @@ package struct Catalog: Sendable {
     func missingFiles() async throws -> Set<String> {
         let parts = try await timeline.store.list(timeline.archive.directory)
         let absent = generations.flatMap(\.contents.files).filter { parts[$0] == nil }
-        let logs = try await generations.map(\.name).mapConcurrently(width: 16) { name in
+        let logs = try await generations.map(\.name).mapConcurrently(width: Timeline.concurrentRequestsMax) {
+            name in
             let segments = try await timeline.segments(of: name)
             let isWhole = segments.enumerated().allSatisfy { index, segment in index == segment.sequence }
-            return isWhole ? [] : [timeline.logDirectory(name)]
+            return (directory: timeline.logDirectory(name), isWhole: isWhole)
         }
-        let files: [String] = absent.map { timeline.archive.directory + "/" + $0 } + logs.joined()
+        let incompleteLogs = logs.filter { !$0.isWhole }.map(\.directory)
+        let files: [String] = absent.map { timeline.archive.directory + "/" + $0 } + incompleteLogs
         return Set(files.map(timeline.store.path))
     }
 

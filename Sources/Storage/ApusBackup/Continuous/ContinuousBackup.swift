@@ -74,6 +74,13 @@ package final class ContinuousBackup: Sendable {
         }
     }
 
+    private static let uploadIntervalsPerAudit: Int = 20
+    private static let lagCheckInterval: Duration = .seconds(5)
+    /// The longest lag that is not reported as a problem.
+    private static let lagMax: Duration = .seconds(30)
+    /// How long the metric counts a problem after it was last seen.
+    private static let problemLifetime: Duration = .seconds(120)
+
     package let tap: RecordTap
     let settings: Settings
     let timeline: Timeline
@@ -124,6 +131,7 @@ package final class ContinuousBackup: Sendable {
         let flush = ShippingProgress.Flush(
             start: .now, partitions: tap.servedPartitions, tokens: metadata().tokens)
         let isRunning = state.withLock { $0.task != nil }
+        // Without a shipper, waiting cannot help, and only a node without partitions has nothing to upload.
         guard isRunning else { return flush.partitions.isEmpty }
         wakeShipper(for: flush)
 
@@ -136,6 +144,7 @@ package final class ContinuousBackup: Sendable {
             do {
                 try await Task.sleep(for: .milliseconds(5))
             } catch {
+                // The task was cancelled.
                 return isShipped
             }
         }
@@ -179,7 +188,8 @@ package final class ContinuousBackup: Sendable {
     /// Stops without waiting. The next owner of each partition ships the remaining records from its journal.
     package func stop() {
         let tasks = state.withLock { state in
-            state.metadata = { (nil, nil, nil) }
+            // Release the closure, and with it the parts of the node that it captures.
+            state.metadata = { (tokens: nil, settings: nil, mapVersion: nil) }
             return [state.task.take(), state.pause]
         }
         for task in tasks {
@@ -209,6 +219,7 @@ package final class ContinuousBackup: Sendable {
     /// Waits until the next round is due, or until a flush starts.
     private func pause(afterRoundStartedAt start: ContinuousClock.Instant) async {
         let nextRound = start + settings.uploadInterval
+        // The sleep throws only when it is cancelled, which is how a flush ends the pause.
         let pause = Task { _ = try? await Task.sleep(until: nextRound) }
         state.withLock { state in
             state.pause = pause
@@ -218,9 +229,10 @@ package final class ContinuousBackup: Sendable {
         await pause.value
     }
 
+    /// Audits the backup periodically until the task is cancelled.
     private func audit() async {
         var auditor = Auditor(self)
-        await Task.repeating(every: settings.uploadInterval * 20) {
+        await Task.repeating(every: settings.uploadInterval * Self.uploadIntervalsPerAudit) {
             do {
                 try await auditor.run()
             } catch {
@@ -231,9 +243,9 @@ package final class ContinuousBackup: Sendable {
 
     /// Reports stuck uploads. It has its own task, because the other tasks may be waiting for the store.
     private func watchLag() async {
-        await Task.repeating(every: .seconds(5)) {
+        await Task.repeating(every: Self.lagCheckInterval) {
             let lag = currentLag
-            guard lag > .seconds(30) else { return }
+            guard lag > Self.lagMax else { return }
             alert(
                 "the continuous backup is behind",
                 "\(timeline.store.location) lacks the last \(lag.components.seconds) s of changes")
@@ -242,7 +254,7 @@ package final class ContinuousBackup: Sendable {
 
     /// Reads the cluster's identity, access tokens and settings for the next generation. If the tokens have
     /// changed, the backup counts as incomplete until the current round ends.
-    func manifest() -> (BackupManifest, mapVersion: UInt64?) {
+    func refreshManifest() -> (BackupManifest, mapVersion: UInt64?) {
         let identity = store.identity
         let readMetadata = state.withLock { $0.metadata }
         let metadata = readMetadata()
@@ -326,6 +338,7 @@ package final class ContinuousBackup: Sendable {
     }
 
     /// Counts a failure, and logs it at most once a minute for each summary.
+    /// Ignores the failures of a cancelled task, which are a result of stopping.
     func report(_ summary: String, _ error: any Error) {
         guard !Task.isCancelled else { return }
         let isDue = state.withLock { state in
@@ -346,7 +359,7 @@ package final class ContinuousBackup: Sendable {
 
     package func metrics() -> [NodeMetric] {
         let counts = state.withLock { $0.counts }
-        let problems = state.withLock { $0.problems.values.count { .now - $0 < .seconds(120) } }
+        let problems = state.withLock { $0.problems.values.count { .now - $0 < Self.problemLifetime } }
         return [
             NodeMetric(
                 "apus_backup_problems", .gauge,

@@ -55,6 +55,17 @@ package struct Generation: Codable, Sendable {
 
         var mark: ShippingMark { ShippingMark(position: position, completeAt: completeAt) }
 
+        /// Whether there is a base backup, and later records have been shipped.
+        var hasRecordsAfterBase: Bool {
+            guard let base else { return false }
+            return position > base.position
+        }
+
+        /// Returns the entry of a partition that no node has shipped yet.
+        static func atLogStart(epoch: UInt64, base: Base?) -> Entry {
+            Entry(epoch: epoch, base: base, position: 0, hash: 0, completeAt: 0)
+        }
+
         /// Skips the records through `position`. Extends the current gap if no base backup has ended it yet.
         mutating func beginGap(resumingAfter position: LogPosition, isFork: Bool) {
             let open = base == nil ? gap : nil

@@ -28,4 +28,9 @@ package struct Heartbeat: Codable, Sendable {
 struct ShippingMark: Codable, Hashable, Sendable {
     var position: UInt64
     var completeAt: UInt64
+
+    /// Returns a mark that requires the log to reach `position` for any restore time, and proves no time.
+    static func requiring(_ position: UInt64) -> ShippingMark {
+        ShippingMark(position: position, completeAt: 0)
+    }
 }

@@ -103,6 +103,12 @@ package final class RecordTap: Sendable {
         return range == all.indices ? all : Array(all[range])
     }
 
+    /// Discards the records at or before `position`.
+    func discard(_ partition: Int, through position: UInt64) {
+        // No record is at position zero, so none is taken.
+        _ = take(partition, after: position, through: .zero)
+    }
+
     private func replace(_ partition: Int, with ownership: Ownership?) {
         let dropped = state.withLock { state in
             state.ownerships[partition] = ownership
@@ -111,6 +117,7 @@ package final class RecordTap: Sendable {
         release(dropped[...])
     }
 
+    /// Subtracts removed records from the buffer size. Their sizes are added up outside the lock.
     private func release(_ records: ArraySlice<SealedRecord>) {
         let bytes = records.reduce(0) { $0 + $1.bytes.capacity }
         state.withLock { $0.bytes -= bytes }

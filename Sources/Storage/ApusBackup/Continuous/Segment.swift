@@ -25,7 +25,8 @@ package struct Segment: Sendable {
 
     package func encoded() -> [UInt8] {
         let size = batches.joined().reduce(0) { $0 + $1.bytes.count }
-        var writer = ByteWriter(version: Self.version, capacity: size + 32 * (logEnds.count + 1))
+        let headerBytesEstimate = 32 * (logEnds.count + 1)
+        var writer = ByteWriter(version: Self.version, capacity: size + headerBytesEstimate)
         writer.varint(completeAt)
         writer.varint(logEnds.count)
         for (partition, end) in logEnds.sorted(by: { $0.key < $1.key }) {
@@ -34,8 +35,8 @@ package struct Segment: Sendable {
             writer.fixed(end.hash)
         }
         writer.varint(batches.count)
-        for run in batches {
-            writer.varint(run.count)
+        for batch in batches {
+            writer.varint(batch.count)
         }
         // The checksum covers only the header, because each record has its own checksum.
         writer.fixed(XXH64.hash(writer.bytes))
@@ -50,25 +51,27 @@ package struct Segment: Sendable {
         var segment = Segment(completeAt: try reader.varint())
         for _ in 0..<(try reader.count("partitions", limit: bytes.count)) {
             let partition = Int(clamping: try reader.varint())
-            segment.logEnds[partition] = (try reader.varint(), try reader.fixed())
+            segment.logEnds[partition] = (position: try reader.varint(), hash: try reader.fixed())
         }
-        var counts: [UInt64] = []
+        var batchSizes: [UInt64] = []
         for _ in 0..<(try reader.count("runs", limit: bytes.count)) {
-            counts.append(try reader.varint())
+            batchSizes.append(try reader.varint())
         }
         let checksum = XXH64.hash(Array(bytes[..<reader.offset]))
-        guard try reader.fixed(UInt64.self) == checksum else { throw .checksum(what: "backup segment") }
-        for count in counts where count > 0 {
-            var run: [SealedRecord] = []
+        let storedChecksum = try reader.fixed(UInt64.self)
+        guard storedChecksum == checksum else { throw .checksum(what: "backup segment") }
+        // Skip empty batches, because readers identify a batch's partition by its first record.
+        for count in batchSizes where count > 0 {
+            var batch: [SealedRecord] = []
             for _ in 0..<count {
                 let start = reader.offset
                 let (header, _, hash) = try JournalRecord.verify(&reader, from: bytes)
-                run.append(
+                batch.append(
                     SealedRecord(
                         partition: header.partition, position: header.position, hash: hash,
                         bytes: Array(bytes[start..<reader.offset])))
             }
-            segment.batches.append(run)
+            segment.batches.append(batch)
         }
         try reader.finish()
         return segment

@@ -14,31 +14,51 @@ struct Shipper {
         var room: Int = Shipper.segmentBytes
     }
 
+    /// A file that waits to be written.
+    private struct Upload {
+        var file: String
+        var bytes: [UInt8]
+        /// The segment's name, or nil for a generation file.
+        var segment: Segment.Name?
+    }
+
     /// The target size of a segment. If a segment reaches it, the next round starts immediately.
     private static let segmentBytes: Int = 64 << 20
+    /// The size of one read from the journal, whose thread cannot commit while it reads.
+    private static let journalReadBytesMax: Int = 256 << 10
+    /// The least amount of shipped records that causes early base backups.
+    private static let earlyBaseLogBytesMin: Int = 1 << 30
+    private static let basePublishingInterval: Duration = .seconds(60)
+    /// The number of failed rounds of base backups after which the retry delay stops doubling.
+    private static let baseFailuresMax: Int = 8
+    private static let uploadIntervalsPerHeartbeat: Double = 2.5
+    private static let uploadIntervalsPerFolderCheck: Int = 30
 
     private let backup: ContinuousBackup
     private let timeline: Timeline
     /// The shipping progress of each partition. Files that are queued in `uploads` already count as shipped.
     private var entries: [Int: Generation.Entry] = [:]
     /// The files to write, in order. A failed upload is repeated unchanged.
-    private var uploads: [(file: String, bytes: [UInt8], segment: Segment.Name?)] = []
+    private var uploads: [Upload] = []
     /// The final entries that the next generation records.
     private var ended: [Int: Generation.Entry] = [:]
     private var generation: (name: Generation.Name, contents: Generation)?
     private var needsGeneration: Bool = false
-    private var segment: Segment = Segment()
+    /// The last record of each partition in the current generation's segments.
+    private var logEnds: [Int: (position: UInt64, hash: UInt64)] = [:]
     private var sequence: UInt64 = 0
     /// The latest timestamp used in a file name. It keeps file names increasing if the clock moves backward.
     private var lastTime: UInt64 = 0
     private var baseRound: BaseBackupRound?
-    /// The earliest time to start the next round of base backups. During a round, it is instead the next time
-    /// to publish the base backups that have finished.
+    /// The earliest time to start the next round of base backups.
     private var basesDue: ContinuousClock.Instant = .now
+    /// The next time to publish the finished base backups of a round that is still running.
+    private var publishingDue: ContinuousClock.Instant = .now
     private var baseFailures: Int = 0
     private var bytesSinceBases: Int = 0
     private var nextFolderCheck: ContinuousClock.Instant = .now
-    private var nextHeartbeat: ContinuousClock.Instant = .now
+    /// The time of the next heartbeat, or nil if no heartbeat has announced the current generation yet.
+    private var nextHeartbeat: ContinuousClock.Instant?
     /// The clocks at the start of the current generation.
     private var generationClock: ContinuousBackup.Reading = (0, 0)
 
@@ -47,9 +67,10 @@ struct Shipper {
         timeline = backup.timeline
     }
 
-    /// Ships the committed records.
+    /// Ships the committed records, starts any base backups in `tasks`, and publishes the progress.
     /// - Returns: Whether more records are waiting.
     mutating func performRound(_ tasks: inout DiscardingTaskGroup) async throws -> Bool {
+        // Finish the uploads of a failed round first.
         try await upload()
         try await checkFolder()
         let start = ContinuousClock.now
@@ -63,14 +84,16 @@ struct Shipper {
         try await upload()
         if let generation { backup.shipped = (generation.name, entries) }
         startBaseBackups(now: now, &tasks)
+        // Shipped records can be restored only onto a base backup.
         let hasAllBases = entries.values.allSatisfy { $0.base != nil }
         if hasAllBases {
             let completeAt = entries.values.map(\.completeAt).reduce(now, min)
             backup.didShip(isFull ? nil : served, asOf: start - .microseconds(now - completeAt))
         }
-        if nextHeartbeat <= start || backup.awaitsHeartbeat {
+        let isHeartbeatDue = nextHeartbeat.map { $0 <= start } ?? true
+        if isHeartbeatDue || backup.awaitsHeartbeat {
             try await sendHeartbeat(at: now, isFinal: isFinal && hasAllBases && !isFull)
-            nextHeartbeat = start + backup.settings.uploadInterval * 2.5
+            nextHeartbeat = start + backup.settings.uploadInterval * Self.uploadIntervalsPerHeartbeat
             backup.didSendHeartbeat(asOf: start)
         }
         return isFull
@@ -90,11 +113,11 @@ struct Shipper {
 
     /// Writes the queued files in order. After an error, the remaining files stay queued.
     private mutating func upload() async throws {
-        while let (file, bytes, segment) = uploads.first {
+        while let next = uploads.first {
             try Task.checkCancellation()
-            try await timeline.write(bytes, to: file)
+            try await timeline.write(next.bytes, to: next.file)
             uploads.removeFirst()
-            backup.didUpload(segment, bytes: bytes.count)
+            backup.didUpload(next.segment, bytes: next.bytes.count)
         }
     }
 
@@ -114,7 +137,7 @@ struct Shipper {
             let first = try await timeline.generations().first?.time
             try await timeline.write(Timeline.Marker(startedAt: first ?? backup.clock().now))
         }
-        nextFolderCheck = .now + backup.settings.uploadInterval * 30
+        nextFolderCheck = .now + backup.settings.uploadInterval * Self.uploadIntervalsPerFolderCheck
     }
 
     /// Forgets all progress if the current generation's file is gone, so that shipping starts again.
@@ -135,6 +158,7 @@ struct Shipper {
     /// Stops shipping partitions that the node no longer serves, and starts shipping newly acquired
     /// partitions from where their previous owners stopped.
     private mutating func adopt(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws {
+        // A single node is the only owner of its partitions, so all of its entries have epoch 0.
         let isMember = backup.store.identity.role == .member
         func epoch(_ own: RecordTap.Ownership) -> UInt64 { isMember ? own.epoch.rawValue : 0 }
         for (partition, entry) in entries where served[partition].map(epoch) != entry.epoch {
@@ -150,9 +174,10 @@ struct Shipper {
         for (partition, own) in new {
             // A log that was empty needs no copy, because its records alone restore it.
             let emptyBase = own.wasEmpty ? Generation.Base(time: now) : nil
-            let unshipped = Generation.Entry(epoch: 0, base: emptyBase, position: 0, hash: 0, completeAt: 0)
+            let unshipped = Generation.Entry.atLogStart(epoch: epoch(own), base: emptyBase)
             var entry = progress.entries[partition] ?? unshipped
             entry.epoch = epoch(own)
+            // Without a base backup, earlier records are useless, so skip them.
             if entry.base == nil { entry.beginGap(resumingAfter: own.commitPosition, isFork: false) }
             entries[partition] = entry
         }
@@ -169,12 +194,13 @@ struct Shipper {
         try queueGeneration(clock: clock)
         advanceEntries(past: batch, served: served, now: clock.now)
 
-        guard let generation, let start = batch.runs.values.map({ $0[0].time }).min() else { return false }
-        var next = segment
-        next.batches = Array(batch.runs.values)
-        next.completeAt = entries.values.map(\.completeAt).min() ?? 0
+        // An idle round uploads no segment.
+        guard let generation, let start = batch.runs.values.map({ $0[0].time }).min(),
+            let completeAt = entries.values.map(\.completeAt).min()
+        else { return false }
+        let next = Segment(completeAt: completeAt, logEnds: logEnds, batches: Array(batch.runs.values))
         let name = Segment.Name(generation: generation.name, sequence: sequence, start: start, end: lastTime)
-        uploads.append((timeline.file(name), next.encoded(), name))
+        uploads.append(Upload(file: timeline.file(name), bytes: next.encoded(), segment: name))
         sequence += 1
         bytesSinceBases += Self.segmentBytes - batch.room
         return batch.room <= 0
@@ -188,7 +214,7 @@ struct Shipper {
         for (partition, entry) in entries.sorted(by: { $0.value.completeAt < $1.value.completeAt }) {
             guard batch.room > 0 else { break }
             guard let own = served[partition], own.commitPosition.rawValue != entry.position else { continue }
-            let run = await records(
+            let run = await takeRecords(
                 of: partition, after: entry.position, through: own.commitPosition, room: &batch.room)
             if let first = run.first, entry.hash == nil || entry.hash == first.previousHash {
                 batch.runs[partition] = run
@@ -213,39 +239,33 @@ struct Shipper {
             if let last = batch.runs[partition]?.last {
                 entry.position = last.position.rawValue
                 entry.hash = last.hash
-                segment.logEnds[partition] = (last.position.rawValue, last.hash)
+                logEnds[partition] = (last.position.rawValue, last.hash)
                 entry.completeAt = max(entry.completeAt, last.time)
                 lastTime = max(lastTime, last.time)
             }
             // Discard buffered records that were already read from the journal or skipped by a gap.
-            _ = backup.tap.take(partition, after: entry.position, through: .zero)
+            backup.tap.discard(partition, through: entry.position)
             if entry.position == served[partition]?.commitPosition.rawValue { entry.completeAt = now }
             entries[partition] = entry
         }
     }
 
-    /// Returns the consecutive records after `position`, from memory or from the journal. Subtracts their
-    /// size from `room`, and stops when `room` is used up.
-    private func records(
+    /// Takes the consecutive records after `position` from the buffer, or reads them from the journal.
+    /// Subtracts their size from `room`. Stops when `room` is used up, or when neither has the next record.
+    private func takeRecords(
         of partition: Int, after position: UInt64, through end: LogPosition, room: inout Int
     ) async -> [SealedRecord] {
         var run = [SealedRecord]()
         var last = LogPosition(rawValue: position)
-        let id = PartitionID(partition)
         while last < end, room > 0 {
             var next = backup.tap.take(partition, after: last.rawValue, through: end)
             if next.isEmpty {
-                // Keep each read small, because the journal thread cannot commit while it reads.
-                let read: [LogRecord]? = await withCheckedContinuation { continuation in
-                    backup.store.readLog(of: id, after: last, bytesMax: 256 << 10) {
-                        continuation.resume(returning: $0)
-                    }
-                }
-                next = (read ?? []).map { SealedRecord($0, in: id) }.filter { $0.position <= end }
+                next = await readJournal(of: PartitionID(partition), after: last, through: end)
             }
             guard next.first?.position == last.next, let newest = next.last else { break }
             room -= next.reduce(0) { $0 + $1.bytes.count }
             last = newest.position
+            // Avoid a copy in the usual case of a single read.
             if run.isEmpty {
                 run = next
             } else {
@@ -255,11 +275,25 @@ struct Shipper {
         return run
     }
 
+    /// Reads the next few records. Returns none if the journal no longer has them, or the store is closing.
+    private func readJournal(
+        of partition: PartitionID, after position: LogPosition, through end: LogPosition
+    ) async -> [SealedRecord] {
+        let records: [LogRecord]? = await withCheckedContinuation { continuation in
+            backup.store.readLog(of: partition, after: position, bytesMax: Self.journalReadBytesMax) {
+                continuation.resume(returning: $0)
+            }
+        }
+        guard let records else { return [] }
+        return records.map { SealedRecord($0, in: partition) }.filter { $0.position <= end }
+    }
+
     /// Starts a generation and queues its file, if anything that a generation records has changed.
     private mutating func queueGeneration(clock: ContinuousBackup.Reading) throws {
         let identity = backup.store.identity
-        let (manifest, mapVersion) = backup.manifest()
+        let (manifest, mapVersion) = backup.refreshManifest()
         var next = Generation(manifest: manifest, version: identity.markedVersion?.rawValue, entries: entries)
+        // These properties need the same format version as heartbeats.
         if next.hasHeartbeats {
             next.ended = ended
             next.mapVersion = mapVersion
@@ -273,14 +307,13 @@ struct Shipper {
         guard needsGeneration else { return }
         lastTime += 1
         let name = Generation.Name(time: lastTime, node: identity.node.rawValue)
-        uploads.append((timeline.file(name), Array(try JSONEncoder().encode(next)), nil))
+        uploads.append(Upload(file: timeline.file(name), bytes: Array(try JSONEncoder().encode(next))))
         ended = [:]
         generationClock = clock
-        // Make a heartbeat overdue, so that the current round announces the generation.
-        nextHeartbeat = .now - .seconds(3_600)
+        nextHeartbeat = nil
         generation = (name, next)
         needsGeneration = false
-        segment = Segment()
+        logEnds = [:]
         sequence = 0
     }
 
@@ -309,12 +342,10 @@ struct Shipper {
         func age(_ entry: Generation.Entry) -> UInt64 { now - min(now, entry.base?.time ?? now) }
         // Take base backups early if the log has grown large, to limit how much a restore must replay.
         let baseBytes = entries.values.compactMap(\.base?.part?.bytes).reduce(0, +)
-        let hasManyRecordsToReplay = bytesSinceBases > max(1 << 30, baseBytes)
-        let isDue = entries.values.contains { entry in
-            let basePosition = entry.base?.position ?? 0
-            return entry.position > basePosition && age(entry) >= interval
-        }
+        let hasManyRecordsToReplay = bytesSinceBases > max(Self.earlyBaseLogBytesMin, baseBytes)
+        let isDue = entries.values.contains { $0.hasRecordsAfterBase && age($0) >= interval }
         let repair = backup.takeRepair()
+        // The damage can be in the current generation, so a repair always starts another.
         if repair != nil { needsGeneration = true }
         let damaged = repair?.partitions ?? []
         let selected = entries.filter { partition, entry in
@@ -326,7 +357,7 @@ struct Shipper {
         if hasManyRecordsToReplay || isDue { bytesSinceBases = 0 }
         let round = BaseBackupRound(backup)
         baseRound = round
-        basesDue = .now + .seconds(60)
+        publishingDue = .now + Self.basePublishingInterval
         tasks.addTask { await round.run(selected, replacing: repair?.files ?? []) }
     }
 
@@ -335,20 +366,21 @@ struct Shipper {
         guard let baseRound else { return }
         // Read the result first, so that no base backup can finish after the last collection.
         let succeeded = baseRound.succeeded
-        guard succeeded != nil || basesDue <= .now else { return }
+        guard succeeded != nil || publishingDue <= .now else { return }
         for (partition, new) in baseRound.takeFinished() {
             // A copy from before a change of ownership or a new gap does not belong to the current chain.
             guard var entry = entries[partition], entry.epoch == new.epoch, entry.gap == new.gap else {
                 continue
             }
             entry.base = new.base
+            // After a gap, the base backup supplies the hash that the next record must continue.
             if entry.position == new.base?.position { entry.hash = new.base?.hash }
             entries[partition] = entry
             needsGeneration = true
         }
-        basesDue = .now + .seconds(60)
+        publishingDue = .now + Self.basePublishingInterval
         guard let succeeded else { return }
-        baseFailures = succeeded ? 0 : min(baseFailures + 1, 8)
+        baseFailures = succeeded ? 0 : min(baseFailures + 1, Self.baseFailuresMax)
         let backoffFactor = (1 << baseFailures) - 1
         basesDue = .now + backup.settings.uploadInterval * backoffFactor
         self.baseRound = nil

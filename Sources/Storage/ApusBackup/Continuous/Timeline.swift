@@ -22,6 +22,7 @@ package struct Timeline: Sendable {
     static let handoverMax: UInt64 = 3_000_000
     /// A bound on all times in a backup, so that calculations with them cannot overflow.
     static let timeMax: UInt64 = 1 << 61
+    static let concurrentRequestsMax: Int = 16
 
     let store: any BackupStore
     /// The timeline's name, in the form `CLUSTER-ID.SUFFIX`.
@@ -35,10 +36,14 @@ package struct Timeline: Sendable {
     /// Lists the timelines in a backup folder, including any whose marker is missing.
     package static func all(in store: any BackupStore) async throws(OperatorFailure) -> [Timeline] {
         let files = try await store.list(root)
-        let names = files.keys.compactMap { $0.wholeMatch(of: /([0-9a-f-]+\.[0-9a-f]+)(?:\.json)?/)?.1 }
+        // A timeline appears as a folder, as a marker file, or as both.
+        let names = files.keys.compactMap {
+            $0.wholeMatch(of: /(?<name>[0-9a-f-]+\.[0-9a-f]+)(?:\.json)?/)?.name
+        }
         var found: [Timeline] = []
         for timeline in Set(names).sorted().map({ Self(store: store, name: String($0)) }) {
             if files[timeline.name + ".json"] == nil {
+                // Some object stores keep listing the empty folder of a deleted timeline.
                 let generations = try await store.list(timeline.directory + "/generations")
                 if generations.isEmpty { continue }
             }
@@ -54,6 +59,11 @@ package struct Timeline: Sendable {
         guard fraction > 0 else { return "\(second)Z" }
         let sixDigits = String(1_000_000 + fraction).dropFirst()
         return "\(second).\(sixDigits)Z"
+    }
+
+    /// Formats a time in UTC, without its fraction of a second and its zone.
+    static func formattedSecond(_ time: UInt64) -> String {
+        String(formattedTime(time).prefix("0000-00-00T00:00:00".count))
     }
 
     func file(_ name: Generation.Name) -> String { "\(directory)/generations/\(name).json" }
@@ -75,7 +85,8 @@ package struct Timeline: Sendable {
     /// Reads the marker. Returns nil if it is missing or damaged.
     func marker() async throws -> Marker? {
         struct Head: Decodable { var format: Int }
-        let data = Data(try await readUnlessDamaged(markerFile) ?? [])
+        guard let bytes = try await readUnlessDamaged(markerFile) else { return nil }
+        let data = Data(bytes)
         if let head = try? JSONDecoder().decode(Head.self, from: data), head.format != 1 {
             throw OperatorFailure.ended("\(store.path(markerFile)) was created by a newer release")
         }
@@ -125,7 +136,7 @@ package struct Timeline: Sendable {
     func heartbeats() async throws -> [UInt64: Heartbeat] {
         let files = try await numberedFiles(in: directory + "/nodes", count: 1, suffix: ".json")
         let nodes = files.map { $0.numbers[0] }
-        let contents = try await nodes.mapConcurrently(width: 16) { node in
+        let contents = try await nodes.mapConcurrently(width: Self.concurrentRequestsMax) { node in
             try await readUnlessDamaged(heartbeatFile(of: node))
         }
         var heartbeats: [UInt64: Heartbeat] = [:]
@@ -158,18 +169,18 @@ package struct Timeline: Sendable {
     /// Finds how far the previous owners shipped these partitions. Damaged files are skipped, so the result
     /// may understate the progress but never overstates it.
     /// - Returns: The progress by partition, and the latest timestamp seen in a file name, which new file
-    ///   names must follow.
+    ///   names must follow. It is 0 in an empty timeline.
     func progress(of partitions: Set<Int>) async throws -> (entries: [Int: Generation.Entry], time: UInt64) {
         let heartbeats = try await heartbeats()
         let names = try await generations()
         var found = [Int: Generation.Entry]()
         var time = names.last?.time ?? 0
-        var depths: [UInt64: Int] = [:]
+        var visitsByNode: [UInt64: Int] = [:]
         for name in names.reversed() {
-            depths[name.node, default: 0] += 1
+            visitsByNode[name.node, default: 0] += 1
             // Read each node's last two generations even if all partitions have been found. The newest
             // generation can come from a former owner that had not noticed the failover.
-            let isRecent = depths[name.node, default: 0] <= 2
+            let isRecent = visitsByNode[name.node, default: 0] <= 2
             guard isRecent || found.count < partitions.count else { continue }
             let bytes = try await readUnlessDamaged(file(name))
             guard let generation = bytes.flatMap(Generation.decode) else { continue }
@@ -179,31 +190,41 @@ package struct Timeline: Sendable {
             }
             guard !newer.isEmpty else { continue }
             // The generation's last segment and heartbeat show how far its entries advanced.
-            var last = Segment()
-            if let segment = try await segments(of: name).last {
-                last = try await self.segment(segment) ?? last
-                time = max(time, segment.end)
+            var lastSegment: Segment?
+            if let segmentName = try await segments(of: name).last {
+                lastSegment = try await segment(segmentName)
+                time = max(time, segmentName.end)
             }
-            for (partition, var entry) in newer {
-                if let end = last.logEnds[partition] {
-                    entry.position = end.position
-                    entry.hash = end.hash
-                }
-                entry.completeAt = max(entry.completeAt, last.completeAt)
-                if let heartbeat = heartbeats[name.node], heartbeat.generation == name.time,
-                    let mark = heartbeat.marks[partition], mark.position == entry.position
-                {
-                    entry.completeAt = max(entry.completeAt, mark.completeAt)
-                }
-                found[partition] = entry
+            let heartbeat = heartbeats[name.node].flatMap { $0.generation == name.time ? $0 : nil }
+            for (partition, entry) in newer {
+                found[partition] = Self.advancing(entry, of: partition, to: lastSegment, heartbeat)
             }
         }
         return (found, time)
     }
 
-    /// Reads a file. Returns an empty array if the file cannot be decrypted, and nil if it does not exist.
+    /// Returns an entry with the progress that its generation's last segment and heartbeat prove.
+    private static func advancing(
+        _ entry: Generation.Entry, of partition: Int, to segment: Segment?, _ heartbeat: Heartbeat?
+    ) -> Generation.Entry {
+        var entry = entry
+        if let segment {
+            if let end = segment.logEnds[partition] {
+                entry.position = end.position
+                entry.hash = end.hash
+            }
+            entry.completeAt = max(entry.completeAt, segment.completeAt)
+        }
+        // A mark at another position is outdated, or refers to a segment that could not be read.
+        if let mark = heartbeat?.marks[partition], mark.position == entry.position {
+            entry.completeAt = max(entry.completeAt, mark.completeAt)
+        }
+        return entry
+    }
+
+    /// Reads a file. Returns nil if it does not exist or cannot be decrypted.
     func readUnlessDamaged(_ file: String) async throws -> [UInt8]? {
         guard let encrypted = store as? EncryptedStore else { return try await store.read(file) }
-        return try await encrypted.base.read(file).map { encrypted.decrypt($0, named: file) ?? [] }
+        return try await encrypted.base.read(file).flatMap { encrypted.decrypt($0, named: file) }
     }
 }

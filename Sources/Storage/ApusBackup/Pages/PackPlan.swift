@@ -35,18 +35,9 @@ struct PackPlan {
         }
 
         let candidates = used.indices.filter { 2 * used[$0] >= previous.packSizes[$0] && isIntact($0) }
-        var small = candidates.filter { 2 * previous.packSizes[$0] < packPagesMax }
-            .sorted { (used[$0], $0) > (used[$1], $1) }
-        var merged: Set<Int> = []
-        if small.count > Self.smallPacksMax {
-            // Merge the smallest packs until `smallPacksMax` remain. Then also merge each pack that is no
-            // larger than the data being written, so that a page is rewritten only O(log n) times.
-            var written = wanted.count - candidates.reduce(0) { $0 + used[$1] }
-            while let pack = small.last, small.count > Self.smallPacksMax || used[pack] <= written {
-                merged.insert(small.removeLast())
-                written += used[pack]
-            }
-        }
+        let newPageCount = wanted.count - candidates.reduce(0) { $0 + used[$1] }
+        let small = candidates.filter { 2 * previous.packSizes[$0] < packPagesMax }
+        let merged = Self.packsToMerge(among: small, usedPages: used, newPageCount: newPageCount)
         keptPacks = candidates.filter { !merged.contains($0) }
 
         let renumbered = Dictionary(uniqueKeysWithValues: zip(keptPacks, 0...))
@@ -54,11 +45,31 @@ struct PackPlan {
             renumbered[page.pack].map { PageIndex.Page(digest: page.digest, pack: $0, slot: page.slot) }
         }
         for (number, digest) in pages.enumerated() {
-            let page = stored[digest] ?? append(number, digest, packPagesMax: packPagesMax)
-            stored[digest] = page
-            index.pages.append(page)
+            if let page = stored[digest] {
+                index.pages.append(page)
+            } else {
+                let page = append(number, digest, packPagesMax: packPagesMax)
+                stored[digest] = page
+                index.pages.append(page)
+            }
         }
         index.packSizes = keptPacks.map { previous.packSizes[$0] } + newPacks.map(\.count)
+    }
+
+    /// If there are too many small packs, selects the smallest until `smallPacksMax` remain. Then also
+    /// selects each pack that is no larger than the data being written, so that a page is rewritten only
+    /// O(log n) times. `usedPages` has the number of needed pages in each pack.
+    private static func packsToMerge(among small: [Int], usedPages: [Int], newPageCount: Int) -> Set<Int> {
+        guard small.count > smallPacksMax else { return [] }
+        var merged: Set<Int> = []
+        var writtenPages = newPageCount
+        for pack in small.sorted(by: { (usedPages[$0], $0) < (usedPages[$1], $1) }) {
+            let hasTooMany = small.count - merged.count > smallPacksMax
+            guard hasTooMany || usedPages[pack] <= writtenPages else { break }
+            merged.insert(pack)
+            writtenPages += usedPages[pack]
+        }
+        return merged
     }
 
     /// Adds a page to the last new pack, or to another pack if that one is full.

@@ -52,7 +52,8 @@ package struct PageIndex: Hashable, Sendable {
     var pages: [Page] = []
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version, capacity: 20 * pages.count)
+        let entryBytesEstimate = 20
+        var writer = ByteWriter(version: Self.version, capacity: entryBytesEstimate * pages.count)
         writer.varint(packSizes.count)
         for size in packSizes {
             writer.varint(size)

@@ -1,8 +1,11 @@
 import ApusTransport
+import Foundation
 
 /// Saves a partition's state store in a backup folder as packs of pages, and reassembles it.
 package struct PartitionArchive: Sendable {
     package static let directory = "parts"
+    /// How long a file that no backup lists is kept, because a backup in progress may need it: one day.
+    static let unlistedFileGraceSeconds: TimeInterval = 86_400
 
     package let store: any BackupStore
     var directory: String = Self.directory
@@ -20,9 +23,7 @@ package struct PartitionArchive: Sendable {
         _ part: BackupManifest.Part, from file: ScratchFile, after previous: BackupManifest.Part?,
         existing: [String: StoredFile]
     ) async throws(OperatorFailure) -> (part: BackupManifest.Part, written: Int) {
-        var base = PageIndex()
-        // If the previous index is missing or unreadable, start from an empty index, which stores every page.
-        if let previous, previous.index != nil { base = (try? await index(of: previous)) ?? base }
+        let base = await reusableIndex(of: previous)
         let oldPacks = previous?.packs ?? []
         let plan = PackPlan(pages: try Self.digests(of: file, bytes: part.bytes), previous: base) { pack in
             existing[part.packFile(oldPacks[pack])]?.bytes == base.packSizes[pack] * PageIndex.pageBytes
@@ -42,6 +43,13 @@ package struct PartitionArchive: Sendable {
         part.packs = packs
         try await store.write(bytes, to: directory + "/" + part.mainFile)
         return (part, written + bytes.count)
+    }
+
+    /// Returns the index of the previous backup. If it is missing or unreadable, returns an empty index, so
+    /// that every page is stored again.
+    private func reusableIndex(of previous: BackupManifest.Part?) async -> PageIndex {
+        guard let previous, previous.index != nil else { return PageIndex() }
+        return (try? await index(of: previous)) ?? PageIndex()
     }
 
     private static func digests(of file: ScratchFile, bytes: Int) throws(OperatorFailure) -> [PageDigest] {
@@ -72,16 +80,17 @@ package struct PartitionArchive: Sendable {
         return file
     }
 
+    /// Downloads each pack once, verifies the pages that `part` uses, and writes them to their offsets.
     private func copyPages(of part: BackupManifest.Part, to file: ScratchFile) async throws(OperatorFailure) {
         let index = try await index(of: part)
         let size = PageIndex.pageBytes
-        let numbers = Dictionary(grouping: index.pages.indices) { index.pages[$0].pack }
+        let pageNumbersByPack = Dictionary(grouping: index.pages.indices) { index.pages[$0].pack }
         for (pack, name) in (part.packs ?? []).map(part.packFile).enumerated() {
             let bytes = try await read(name)
             guard bytes.count == index.packSizes[pack] * size else {
                 throw corruptionError(name, "its size is wrong")
             }
-            for number in numbers[pack] ?? [] {
+            for number in pageNumbersByPack[pack] ?? [] {
                 let page = index.pages[number]
                 let contents = Array(bytes[page.slot * size..<(page.slot + 1) * size])
                 guard contents.withUnsafeBytes(PageDigest.init(of:)) == page.digest else {
@@ -107,6 +116,7 @@ package struct PartitionArchive: Sendable {
         }
     }
 
+    /// Downloads a part's page index, and verifies it against the manifest.
     private func index(of part: BackupManifest.Part) async throws(OperatorFailure) -> PageIndex {
         let bytes = try await read(part.mainFile)
         guard PageDigest.hexDigest(of: bytes) == part.index else {

@@ -19,8 +19,11 @@ package final class ScratchFile: Sendable {
 
     /// Unlinks the file, so that it is deleted even if the process is killed. Afterwards, `path` is invalid,
     /// and `verify` works only once. `bytes` is the final size of the file.
+    ///
+    /// A failure is harmless: the file keeps its name until `deinit`, and `verify` opens it by path.
     package func makeAnonymous(bytes: Int) {
-        guard ftruncate(descriptor, off_t(bytes)) == 0 else { return }
+        let isResized = ftruncate(descriptor, off_t(bytes)) == 0
+        guard isResized else { return }
         connection.withLock { connection in
             // Open the connection before unlinking, because SQLite needs a path. It reads the file size now
             // and the pages later.
@@ -57,13 +60,16 @@ package final class ScratchFile: Sendable {
 
     /// Verifies the structure of the state store, and that it ends at the part's position in the hash chain.
     package func verify(_ part: BackupManifest.Part) throws(OperatorFailure) {
+        // A malformed hash becomes that of an empty log, so it is reported as a mismatch.
+        let hash = UInt64(part.hash, radix: 16) ?? 0
         do throws(StoreError) {
             try connection.withLock { (connection) throws(StoreError) in
                 try StagedBackup.verifyStateStore(
                     path, position: LogPosition(rawValue: part.position),
-                    hash: UInt64(part.hash, radix: 16) ?? 0, opened: connection.take())
+                    hash: hash, opened: connection.take())
             }
         } catch {
+            // The temporary path means nothing to the operator.
             throw .ended("\(error)".replacing(path, with: "the state store of partition \(part.partition)"))
         }
     }

@@ -11,8 +11,8 @@ extension BackupFolder {
     /// Returns the continuous backups, oldest first. If `cluster` is given, only backups whose names start
     /// with it are included.
     package func catalogs(of cluster: String? = nil) async throws -> [Catalog] {
-        let prefix = cluster?.lowercased() ?? ""
-        let timelines = try await Timeline.all(in: store).filter { $0.name.hasPrefix(prefix) }
+        var timelines = try await Timeline.all(in: store)
+        if let cluster { timelines = timelines.filter { $0.name.hasPrefix(cluster.lowercased()) } }
         let catalogs = try await timelines.mapConcurrently { try await Catalog($0) }
         // A timeline whose earliest time is `.max` is being deleted.
         return catalogs.filter { $0.earliestTime < .max }.sorted { $0.startedAt < $1.startedAt }
@@ -21,7 +21,8 @@ extension BackupFolder {
     /// Throws if the backups of several clusters match. Choosing the newest would be unsafe: after a data
     /// loss, it may be a backup of the empty replacement node.
     package func requireSingleCluster(matching cluster: String?) async throws(OperatorFailure) {
-        let candidates = try await clusters().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
+        var candidates = try await clusters()
+        if let cluster { candidates = candidates.filter { $0.hasPrefix(cluster.lowercased()) } }
         guard candidates.count > 1 else { return }
         throw .ended(
             """
@@ -35,18 +36,21 @@ extension BackupFolder {
     ///   - text: The value of `--at`, or nil for the newest data.
     ///   - cluster: The value of `--cluster`.
     ///   - actor: The actor, when restoring a single one. Gaps in other partitions are then ignored.
+    ///     Without `text`, only a snapshot backup is used, because a continuous backup's newest data is
+    ///     the actor's current state.
     package func restorePoint(
         at text: String?, of cluster: String?, for actor: ActorAddress? = nil
     ) async throws -> RestorePoint {
         try await store.requireMatchingKey()
-        if let text, try await backupNames().contains(text) {
-            return try await restorePoint(named: backupName(at: text, of: cluster))
+        if let text {
+            let isBackupName = try await backupNames().contains(text)
+            if isBackupName { return try await snapshotPoint(at: text, of: cluster) }
         }
         let catalogs = try await catalogs(of: cluster)
         let wall = text.flatMap(RestorePoint.parseTime)
         if let wall { try Self.requirePast(wall, catalogs) }
         guard !catalogs.isEmpty else {
-            var point = try await restorePoint(named: backupName(at: text, of: cluster))
+            var point = try await snapshotPoint(at: text, of: cluster)
             if let wall, point.isNamed(after: wall) {
                 point.report.warnings.append(
                     "the backup is after \(Timeline.formattedTime(wall)); add seconds to --at to exclude it"
@@ -55,19 +59,27 @@ extension BackupFolder {
             return point
         }
         if let text, wall == nil { throw Self.invalidTimeError(text) }
-        let second = wall.map { String(Timeline.formattedTime($0).prefix(19)) }
-        let snapshot = try? await restorePoint(named: backupName(at: second, of: cluster))
+        let second = wall.map(Timeline.formattedSecond)
+        // A snapshot backup is only an alternative here, so its error matters only if all else fails.
+        let snapshot = try? await snapshotPoint(at: second, of: cluster)
         if actor != nil, text == nil {
             guard let snapshot else { throw OperatorFailure.ended("specify the time to restore with --at") }
             return snapshot
         }
         if let point = try newestPoint(in: catalogs, or: snapshot, at: wall, for: actor) { return point }
         // Nothing can be restored. Repeat the search for a snapshot backup to throw its error.
-        return try await restorePoint(named: backupName(at: second, of: cluster))
+        return try await snapshotPoint(at: second, of: cluster)
+    }
+
+    /// Returns the newest backup from `apus backup create` at or before `time`.
+    private func snapshotPoint(
+        at time: String?, of cluster: String?
+    ) async throws(OperatorFailure) -> RestorePoint {
+        try await restorePoint(named: backupName(at: time, of: cluster))
     }
 
     /// Chooses the newest continuous backup that can restore the system time `wall`, or else `snapshot`.
-    /// The result's report names the newer backups that were unusable.
+    /// The result's report names the newer backups that were unusable. A nil `wall` selects the newest data.
     private func newestPoint(
         in catalogs: [Catalog], or snapshot: RestorePoint?, at wall: UInt64?, for actor: ActorAddress?
     ) throws -> RestorePoint? {
@@ -84,15 +96,7 @@ extension BackupFolder {
             {
                 break
             }
-            let partition = actor.flatMap {
-                catalog.metadata(at: time)?.manifest.origin?.ring.partition(of: $0)
-            }
-            var periods = catalog.restorablePeriods(of: partition.map { [Int($0.rawValue)] })
-            // Without an older backup, the best result omits the partitions that have no base backup.
-            if periods.isEmpty, !hasFallback, !catalog.generations.isEmpty {
-                periods = catalog.restorablePeriods(
-                    of: catalog.partitions.filter { catalog.chain(of: $0, at: .max) != nil })
-            }
+            let periods = Self.periods(in: catalog, for: actor, at: time, hasFallback: hasFallback)
             guard let period = periods.last(where: { $0.lowerBound <= time }) else {
                 let start = periods.first.map { "starts at \(Timeline.formattedTime($0.lowerBound))" }
                 let problem =
@@ -119,6 +123,18 @@ extension BackupFolder {
         return fallback
     }
 
+    /// Returns the periods in which the actor's partition can be restored, or all partitions if `actor` is
+    /// nil. If there is no such period and no older backup, ignores the partitions without a base backup.
+    private static func periods(
+        in catalog: Catalog, for actor: ActorAddress?, at time: UInt64, hasFallback: Bool
+    ) -> [ClosedRange<UInt64>] {
+        let partition = actor.flatMap { catalog.metadata(at: time)?.manifest.origin?.ring.partition(of: $0) }
+        let periods = catalog.restorablePeriods(of: partition.map { [Int($0.rawValue)] })
+        guard periods.isEmpty, !hasFallback, !catalog.generations.isEmpty else { return periods }
+        let partitionsWithBase = catalog.partitions.filter { catalog.chain(of: $0, at: .max) != nil }
+        return catalog.restorablePeriods(of: partitionsWithBase)
+    }
+
     /// Throws if `time` is later than both this machine's clock and the newest upload.
     private static func requirePast(_ time: UInt64, _ catalogs: [Catalog]) throws(OperatorFailure) {
         let present = catalogs.map(\.lastUpload).reduce(UInt64(Date().timeIntervalSince1970 * 1e6), max)
@@ -131,6 +147,7 @@ extension BackupFolder {
     }
 
     /// Returns the time to restore within a period, and reports if that is earlier than requested.
+    /// A nil `time` requests the newest data. An explicit time in a gap is an error.
     private static func end(
         of period: ClosedRange<UInt64>, among periods: [ClosedRange<UInt64>], in catalog: Catalog,
         for time: UInt64?, _ report: inout RestoreReport

@@ -30,6 +30,7 @@ struct CompletenessReview {
     }
 
     /// Reports the partitions that may lack data, with one shortfall for each cause.
+    /// The report has no `completeUntil` if a partition is missing entirely.
     private func reportOnRecords(of partitions: [Int], damaged: [Segment.Name]) -> RestoreReport {
         var report = RestoreReport()
         var completeUntil = time
@@ -61,10 +62,10 @@ struct CompletenessReview {
     private func addLostGenerations(to report: inout RestoreReport) {
         let timeline = catalog.timeline
         // A later generation repeats the access tokens and settings of a lost one.
-        let known = catalog.generations.last { $0.name.time <= time }?.name.time ?? 0
+        let newestIntact = catalog.generations.last { $0.name.time <= time }?.name
         for name in catalog.lostGenerations where name.time <= time && name.time >= catalog.earliestTime {
             let path = timeline.store.path(timeline.file(name))
-            if name.time < known {
+            if let newestIntact, name.time < newestIntact.time {
                 report.damagedFiles.append(path)
             } else {
                 report.shortfalls.append(
@@ -126,14 +127,15 @@ struct CompletenessReview {
         return (since, problem)
     }
 
+    /// Describes the partitions that were held back, that others depend on, or whose state is unproven.
     private func warnings(about partitions: [Int]) -> [String] {
         var warnings: [String] = []
-        let times = cut.logs.values.compactMap { $0.blockedRecords.first?.record.time }
-        if let oldest = times.min() {
+        let blockedTimes = cut.logs.values.compactMap { $0.blockedRecords.first?.record.time }
+        if let oldest = blockedTimes.min() {
             warnings.append(
                 """
-                to keep messages consistent, \(times.count) partitions were restored to earlier times, \
-                back to \(Timeline.formattedTime(oldest))
+                to keep messages consistent, \(blockedTimes.count) partitions were restored to earlier \
+                times, back to \(Timeline.formattedTime(oldest))
                 """)
         }
         let peers = Set(cut.conflicts.map(\.peer))

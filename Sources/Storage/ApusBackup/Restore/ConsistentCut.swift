@@ -15,9 +15,9 @@ struct ConsistentCut {
         var hash: UInt64
         /// The time of the last accepted record, or of the base backup if no record has been accepted.
         var time: UInt64
-        /// The time up to which this partition may have lost records, or 0 if it lost none. Records of other
-        /// partitions from before this time are accepted even if they depend on lost records.
-        var forkedAt: UInt64 = 0
+        /// The time up to which this partition may have lost records, or nil if it lost none. Earlier
+        /// records of other partitions are accepted even if they depend on lost records.
+        var forkedAt: UInt64?
         /// The time before which every committed record is known to have been received.
         var provenUntil: UInt64 = 0
         /// The marks beyond `position`, which show that more records exist.
@@ -44,7 +44,7 @@ struct ConsistentCut {
         }
 
         /// Extends the log with the records of `batch` that continue it, up to the restore time. They stay
-        /// blocked until `advance` accepts them.
+        /// blocked until `advance` accepts them. The first record after the restore time closes the log.
         /// - Returns: The size of the added records.
         mutating func extend(with batch: RecordBatch, until restoreTime: UInt64) -> Int {
             var addedBytes = 0
@@ -53,7 +53,7 @@ struct ConsistentCut {
                 let record = entry.record
                 guard record.previousHash == hash else {
                     // The record belongs to a diverged log, so the right record is still missing.
-                    expect(ShippingMark(position: record.position.rawValue, completeAt: 0))
+                    expect(.requiring(record.position.rawValue))
                     break
                 }
                 guard record.time <= restoreTime else {
@@ -139,6 +139,7 @@ struct ConsistentCut {
     }
 
     /// Accepts all records whose dependencies are satisfied.
+    /// Repeats until nothing changes, because an accepted record can unblock other partitions.
     mutating func advance() {
         var before: Int
         repeat {
@@ -192,7 +193,8 @@ struct ConsistentCut {
         guard let bound = count.key.upperBoundKey else { return true }
         if count.value <= counts[bound, default: 0] { return true }
         guard let peerLog = logs[bound.partition] else { return true }
-        return time < peerLog.forkedAt
+        guard let forkedAt = peerLog.forkedAt else { return false }
+        return time < forkedAt
     }
 
     private mutating func mergeCounts(_ new: [MessageCount]) {

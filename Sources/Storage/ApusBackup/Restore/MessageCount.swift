@@ -24,6 +24,15 @@ struct MessageCount: Sendable {
         }
     }
 
+    /// The size of an inbox item's ID: one byte for the flow, and four for the peer.
+    static let inboxIDBytes: Int = 5
+    /// The size of an outbox item's ID, which adds a message number.
+    private static let outboxIDBytes: Int = inboxIDBytes + MemoryLayout<UInt64>.size
+    /// The offset of the kind in a journal record's header.
+    private static let recordKindOffset: Int = 1
+    /// The size of the header before the turn in a staged `SplitRecord`.
+    private static let stagedHeaderBytes: Int = 2
+
     var key: Key
     var value: UInt64
 
@@ -31,22 +40,20 @@ struct MessageCount: Sendable {
     static func all(
         inItem id: [UInt8], _ body: [UInt8], _ space: ItemSpace, of partition: Int
     ) throws -> [Self] {
-        // An ID has one byte for the flow and four for the peer. An outbox ID adds a message number.
-        let isInboxItem = space == .inbox && id.count == 5
-        let isOutboxItem = space == .outbox && id.count == 13
+        let isInboxItem = space == .inbox && id.count == inboxIDBytes
+        let isOutboxItem = space == .outbox && id.count == outboxIDBytes
         guard isInboxItem || isOutboxItem else { return [] }
-        let peer = id[1..<5].reduce(0) { $0 << 8 | Int($1) }
-        var value = id[5...].reduce(0) { $0 << 8 | UInt64($1) }
-        var stages: [Stage] = isInboxItem ? [.received] : [.sent]
-        if value == 0 {
-            // An item without a message number is a watermark, whose body is a version and the count.
-            if isOutboxItem { stages.append(.deleted) }
-            var reader = ByteReader(Array(body.dropFirst()))
-            value = try reader.varint()
+        let peer = id[1..<inboxIDBytes].reduce(0) { $0 << 8 | Int($1) }
+        func count(_ stage: Stage, _ value: UInt64) -> Self {
+            Self(key: Key(stage: stage, flow: id[0], partition: partition, peer: peer), value: value)
         }
-        return stages.map {
-            Self(key: Key(stage: $0, flow: id[0], partition: partition, peer: peer), value: value)
-        }
+        let messageNumber = id[inboxIDBytes...].reduce(0) { $0 << 8 | UInt64($1) }
+        if messageNumber > 0 { return [count(.sent, messageNumber)] }
+        // An item without a message number is a watermark, whose body is a version and the count.
+        var reader = ByteReader(Array(body.dropFirst()))
+        let watermark = try reader.varint()
+        if isInboxItem { return [count(.received, watermark)] }
+        return [count(.sent, watermark), count(.deleted, watermark)]
     }
 
     /// Returns the counts that a partition's state store contains.
@@ -60,7 +67,7 @@ struct MessageCount: Sendable {
 
     /// Returns the counts that a record changes.
     static func all(in record: SealedRecord) throws -> [Self] {
-        guard record.bytes[1] == JournalRecord.Kind.turn.rawValue else { return [] }
+        guard record.bytes[recordKindOffset] == JournalRecord.Kind.turn.rawValue else { return [] }
         var counts = [Self]()
         var turn = try TurnBody.Reader(record.bytes, from: JournalRecord.headerBytes)
         let partition = Int(record.partition.rawValue)
@@ -69,7 +76,7 @@ struct MessageCount: Sendable {
             counts += try all(inItem: id, body, space, of: partition)
             guard space == .completion else { continue }
             // Also count inbox updates in a staged `SplitRecord`, because the restored node may apply them.
-            let staged = try TurnBody.decode(Array(body.dropFirst(2)))
+            let staged = try TurnBody.decode(Array(body.dropFirst(stagedHeaderBytes)))
             for case .ofPartition(.put(.inbox, let id, let body)) in staged.operations {
                 counts += try all(inItem: id, body, .inbox, of: partition)
             }

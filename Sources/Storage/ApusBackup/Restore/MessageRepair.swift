@@ -11,6 +11,8 @@ import Foundation
 /// A sender that is behind its receiver skips the numbers that the receiver has seen. A call whose request or
 /// response was lost receives an error as its response, so that its run does not wait forever.
 package struct MessageRepair {
+    private static let actorsPerRead: Int = 1_024
+
     private var counts: [MessageCount.Key: UInt64] = [:]
     private var operations: [Int: [TurnOperation]] = [:]
     private var findings: [String] = []
@@ -67,23 +69,12 @@ package struct MessageRepair {
             peers[key.partition, default: []].insert(key.peer)
             peers[key.peer, default: []].insert(key.partition)
             counts[bound] = value
-            var watermark = ByteWriter()
-            watermark.byte(key.stage == .received ? OutboxCore.version : InboxCore.version)
-            watermark.varint(value)
-            let first = Self.outboxID(key.flow, key.partition, 0)
             if key.stage == .received {
-                // The peer has forgotten messages that it sent, so it skips their numbers.
                 repeated += value - limit
-                operations[key.peer, default: []] += [
-                    .deleteRange(
-                        .outbox, from: first, through: Self.outboxID(key.flow, key.partition, value)),
-                    .put(.outbox, id: first, watermark.bytes),
-                ]
+                advanceSender(bound, to: value)
             } else {
-                // The peer lacks messages that their sender has deleted, so it stops expecting them.
                 lost += value - limit
-                let inboxID = Array(first.dropLast(8))
-                operations[key.peer, default: []].append(.put(.inbox, id: inboxID, watermark.bytes))
+                advanceReceiver(bound, to: value)
             }
         }
         if !peers.isEmpty {
@@ -93,15 +84,42 @@ package struct MessageRepair {
         return peers
     }
 
+    /// Makes a sender skip the numbers of the messages that it has forgotten, but that its peer has received.
+    private mutating func advanceSender(_ sent: MessageCount.Key, to count: UInt64) {
+        let watermarkID = Self.watermarkID(of: sent)
+        operations[sent.partition, default: []] += [
+            .deleteRange(.outbox, from: watermarkID, through: Self.outboxID(sent.flow, sent.peer, count)),
+            .put(.outbox, id: watermarkID, Self.watermark(count, version: OutboxCore.version)),
+        ]
+    }
+
+    /// Makes a receiver stop expecting the messages that it lacks, but that their sender has deleted.
+    private mutating func advanceReceiver(_ received: MessageCount.Key, to count: UInt64) {
+        let id = Array(Self.watermarkID(of: received).prefix(MessageCount.inboxIDBytes))
+        let watermark = Self.watermark(count, version: InboxCore.version)
+        operations[received.partition, default: []].append(.put(.inbox, id: id, watermark))
+    }
+
+    /// The ID of a stream's outbox watermark, which takes the place of message 0.
+    private static func watermarkID(of key: MessageCount.Key) -> [UInt8] { outboxID(key.flow, key.peer, 0) }
+
+    private static func watermark(_ count: UInt64, version: UInt8) -> [UInt8] {
+        var writer = ByteWriter()
+        writer.byte(version)
+        writer.varint(count)
+        return writer.bytes
+    }
+
     /// Fails each waiting call whose request will not be sent again, and whose callee will not respond.
     private mutating func failLostCalls(
         from caller: Int, to peers: Set<Int>, _ files: [PartitionID: String]
     ) throws {
         guard let store = try files[PartitionID(caller)].map(StateStoreCopy.init) else { return }
+        // Caches the results of `pendingCalls`, by callee.
         var pending = [Int: Set<UInt64>]()
         var last: ActorAddress?
         while true {
-            let actors = try store.actors(limit: 1_024, after: last)
+            let actors = try store.actors(limit: Self.actorsPerRead, after: last)
             guard !actors.isEmpty else { return }
             last = actors.last?.address
             for actor in actors {
@@ -124,6 +142,7 @@ package struct MessageRepair {
     /// Returns the calls for which the actor's current run awaits a response.
     private static func waitingCalls(of actor: StoredActor, in store: StateStoreCopy) throws -> [SentMessage]
     {
+        // Skip the entries of earlier runs. Without a run record, there are none to skip.
         let first = try actor.run.map { try RunRecord.decode($0).lineage.firstSequence } ?? 0
         let entries = try store.items(of: actor.id, space: .history).map { try HistoryEntry.decode($0.body) }
             .filter { $0.sequence >= first }
@@ -141,11 +160,13 @@ package struct MessageRepair {
     private func pendingCalls(
         from caller: Int, at callee: Int, _ files: [PartitionID: String]
     ) throws -> Set<UInt64> {
+        // A partition without a file is empty.
         guard let store = try files[PartitionID(callee)].map(StateStoreCopy.init) else { return [] }
+        // The ID of a call in progress starts with the caller's partition, and ends with the call's number.
         let source = TurnOperation.itemID(UInt64(caller))
         let flow = MessageFlow.answer.rawValue
         var numbers = try store.items(of: .partition, space: .call).filter { $0.id.starts(with: source) }
-            .map { try TurnOperation.itemNumber(Array($0.id.suffix(8))) }
+            .map { try TurnOperation.itemNumber(Array($0.id.suffix(MemoryLayout<UInt64>.size))) }
         let received = count(.received, .answer, at: caller, callee)
         let undelivered = try store.items(
             of: .partition, space: .outbox, from: Self.outboxID(flow, caller, received + 1),
@@ -164,6 +185,7 @@ package struct MessageRepair {
         let flow = MessageFlow.answer.rawValue
         let number = count(.sent, .answer, at: callee, caller) + 1
         counts[MessageCount.Key(stage: .sent, flow: flow, partition: callee, peer: caller)] = number
+        // The call's number identifies the response, so any sender will do if the target is malformed.
         let response = ActorMessage(
             sender: ActorAddress(path: call.target) ?? actor.address, target: actor.address,
             actorID: actor.id,
@@ -176,13 +198,16 @@ package struct MessageRepair {
 
     /// The error of a lost call, in version 1 of `ReplyRecord`.
     static var lostCallReply: [UInt8] {
+        let version: UInt8 = 1
+        let failureTag: UInt8 = 5
+        let metadataCount: UInt8 = 0
         var writer = ByteWriter()
-        writer.raw([1, 5])
+        writer.raw([version, failureTag])
         let code = ActorError.Code.outcomeUnknown
         for text in [code.group, code.name, "the call was lost in a recovery, and may have been executed"] {
             writer.string(text)
         }
-        writer.byte(0)
+        writer.byte(metadataCount)
         return writer.bytes
     }
 

@@ -58,6 +58,7 @@ package struct RestorePoint: Sendable {
 
     /// Verifies all data in the temporary directory, and returns the number of partitions that have any.
     package func verify() async throws -> (partitionCount: Int, report: RestoreReport) {
+        // Decoding verifies the access tokens.
         _ = try manifest.accessTable()
         if let catalog = continuousBackup?.catalog {
             var outcome = try await load(into: NSTemporaryDirectory())
@@ -100,6 +101,7 @@ package struct RestorePoint: Sendable {
             var paths = outcome.files.mapValues(\.path)
             outcome.report.warnings += try MessageRepair.run(on: &paths, scratch: directory)
             try staged.stage(origin, paths, accessTokens: tokens?.encoded(), moving: true)
+            // A later recovery uses the map version to choose the newest access tokens.
             if let (catalog, time) = continuousBackup, let version = catalog.metadata(at: time)?.mapVersion {
                 try StoreFile.replace(AccessSource.versionFile(in: data), with: Array("\(version)".utf8))
             }
@@ -126,25 +128,28 @@ package struct RestorePoint: Sendable {
     }
 
     /// Parses a time into microseconds since 1970. Omitted fields are zero, and the default zone is UTC.
+    /// Returns nil if the text is not a valid time, or is before 1970.
     static func parseTime(_ text: String) -> UInt64? {
         // Backup names separate hours, minutes and seconds with hyphens. In a time that contains colons, a
         // hyphen starts the UTC offset instead.
         let mark = text.contains(":") ? ":" : "-"
-        let clock = #"[T ](\d\d)(?:\#(mark)(\d\d)(?:\#(mark)(\d\d)(?:[.,](\d+))?)?)?"#
-        let pattern = #"(\d{4}-\d\d-\d\d)(?:\#(clock)(?: ?([+-])([01]\d)(?::?([0-5]\d))?)?)? ?(?:Z|UTC)?"#
+        let second = #"(?<second>\d\d)(?:[.,](?<fraction>\d+))?"#
+        let clock = #"[T ](?<hour>\d\d)(?:\#(mark)(?<minute>\d\d)(?:\#(mark)\#(second))?)?"#
+        let offset = #" ?(?<sign>[+-])(?<offsetHours>[01]\d)(?::?(?<offsetMinutes>[0-5]\d))?"#
+        let pattern = #"(?<date>\d{4}-\d\d-\d\d)(?:\#(clock)(?:\#(offset))?)? ?(?:Z|UTC)?"#
         let trimmed = text.uppercased().trimmingCharacters(in: .whitespacesAndNewlines)
         guard let match = try? Regex(pattern).asciiOnlyDigits().wholeMatch(in: trimmed) else { return nil }
-        // The groups: 1 date, 2 to 4 time of day, 5 fraction, 6 to 8 sign, hours and minutes of the offset.
-        let fields = match.output.map { String($0.substring ?? "00") }
-        let plain = "\(fields[1])T\(fields[2]):\(fields[3]):\(fields[4])Z"
+        func field(_ name: String) -> String { String(match.output[name]?.substring ?? "00") }
+        let plain = "\(field("date"))T\(field("hour")):\(field("minute")):\(field("second"))Z"
         // Formatting the date again rejects days that do not exist, such as February 30.
         guard let date = try? Date(plain, strategy: .iso8601), date.formatted(.iso8601) == plain else {
             return nil
         }
-        guard let fraction = Int((fields[5] + "00000").prefix(6)), let hours = Int(fields[7]),
-            let minutes = Int(fields[8])
+        let microsecondDigits = (field("fraction") + "00000").prefix(6)
+        guard let fraction = Int(microsecondDigits), let hours = Int(field("offsetHours")),
+            let minutes = Int(field("offsetMinutes"))
         else { return nil }
-        let sign = fields[6] == "-" ? -1 : 1
+        let sign = field("sign") == "-" ? -1 : 1
         let offsetSeconds: Int = sign * (hours * 3_600 + minutes * 60)
         let seconds = Int(date.timeIntervalSince1970) - offsetSeconds
         return UInt64(exactly: seconds * 1_000_000 + fraction)

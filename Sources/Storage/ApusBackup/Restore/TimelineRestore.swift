@@ -19,6 +19,15 @@ package struct TimelineRestore: Sendable {
         var runs: [ConsistentCut.RecordBatch] = []
     }
 
+    /// The result of loading one chain's newest intact base backup.
+    private struct LoadedBase: Sendable {
+        /// The chain without the base backups that were found to be damaged.
+        var chain: Catalog.Chain
+        var damagedFiles: [String] = []
+        /// The state store, or nil if the partition was empty or no base backup is intact.
+        var file: ScratchFile?
+    }
+
     /// The total size of the records that are applied in one batch.
     private static let batchBytes: Int = 64 << 20
     /// The time within which a sender normally deletes an acknowledged message, in microseconds.
@@ -46,10 +55,11 @@ package struct TimelineRestore: Sendable {
         for partition in partitions {
             chains[partition] = catalog.chain(of: partition, at: time)
         }
+        // Each retry has fewer base backups to choose from, so the loop ends.
         while true {
             var cut = ConsistentCut(at: time)
-            var files = [PartitionID: ScratchFile]()
-            var damaged = [Segment.Name]()
+            var files: [PartitionID: ScratchFile]
+            let damaged: [Segment.Name]
             let segments: [Segment.Name]
             do {
                 files = try await loadBases(of: &chains, &damagedParts)
@@ -75,8 +85,8 @@ package struct TimelineRestore: Sendable {
     private func dropConflictingBases(of chains: inout [Int: Catalog.Chain], in cut: ConsistentCut) -> Bool {
         var didDrop = false
         for conflict in cut.conflicts {
-            guard var bases = chains[conflict.partition]?.bases else { continue }
-            let peerTime = cut.logs[conflict.peer]?.time ?? 0
+            guard var bases = chains[conflict.partition]?.bases, let peerTime = cut.logs[conflict.peer]?.time
+            else { continue }
             while bases.count > 1, let newest = bases.last?.base, newest.time &+ Self.settlingTime > peerTime
             {
                 bases.removeLast()
@@ -93,32 +103,34 @@ package struct TimelineRestore: Sendable {
         of chains: inout [Int: Catalog.Chain], _ damaged: inout [String]
     ) async throws -> [PartitionID: ScratchFile] {
         let loaded = try await Array(chains).mapConcurrently { partition, chain in
-            var bases = chain.bases
-            var damaged = [String]()
-            var file: ScratchFile?
-            while file == nil, let part = bases.last?.base.part {
-                do {
-                    file = try await timeline.archive.load(part, into: directory)
-                } catch {
-                    guard let path = try await timeline.damagedFile(of: part) else { throw error }
-                    damaged.append(path)
-                    // Base backups share files, so older ones can have the same damage.
-                    bases.removeAll { candidate in
-                        let files = candidate.base.part?.files ?? []
-                        return files.contains { path.hasSuffix("/" + $0) }
-                    }
-                }
-            }
-            return (partition: partition, bases: bases, damaged: damaged, file: file)
+            (partition, try await loadNewestBase(of: chain))
         }
         var files: [PartitionID: ScratchFile] = [:]
-        for result in loaded {
-            chains[result.partition]?.bases = result.bases
-            if result.bases.isEmpty { chains[result.partition] = nil }
-            files[PartitionID(result.partition)] = result.file
-            damaged += result.damaged
+        for (partition, base) in loaded {
+            chains[partition] = base.chain.bases.isEmpty ? nil : base.chain
+            files[PartitionID(partition)] = base.file
+            damaged += base.damagedFiles
         }
         return files
+    }
+
+    /// Tries a chain's base backups, the newest first. Throws only errors that no damaged file explains.
+    private func loadNewestBase(of chain: Catalog.Chain) async throws -> LoadedBase {
+        var loaded = LoadedBase(chain: chain)
+        while loaded.file == nil, let part = loaded.chain.bases.last?.base.part {
+            do {
+                loaded.file = try await timeline.archive.load(part, into: directory)
+            } catch {
+                guard let path = try await timeline.damagedFile(of: part) else { throw error }
+                loaded.damagedFiles.append(path)
+                // Base backups share files, so older ones can have the same damage.
+                loaded.chain.bases.removeAll { candidate in
+                    let files = candidate.base.part?.files ?? []
+                    return files.contains { path.hasSuffix("/" + $0) }
+                }
+            }
+        }
+        return loaded
     }
 
     /// Starts each partition's log in `cut` at its base backup, with the marks that the log must reach.
@@ -128,6 +140,7 @@ package struct TimelineRestore: Sendable {
         for (partition, chain) in chains {
             guard let base = chain.bases.last?.base else { continue }
             var log = ConsistentCut.Log(position: base.position, hash: base.hash, time: base.time)
+            // After a fork, other partitions can refer to the lost records until their messages have settled.
             if chain.gap?.isFork == true { log.forkedAt = chain.bases[0].base.time &+ Self.settlingTime }
             // The time of an empty base backup proves nothing, because it can follow the first records.
             if base.part != nil { log.provenUntil = base.time }
@@ -156,7 +169,7 @@ package struct TimelineRestore: Sendable {
         var damaged = [Segment.Name]()
         let version: FormatVersion? = catalog.formatVersion(of: names)
         while true {
-            var batch = Array(names.prefix(16))
+            var batch = Array(names.prefix(Timeline.concurrentRequestsMax))
             names = names.dropFirst(batch.count)
             if batch.isEmpty {
                 // Continue with the next later segment that can concern an undecided partition.
@@ -164,10 +177,13 @@ package struct TimelineRestore: Sendable {
                 later = later.drop { name in
                     !undecided.values.contains { catalog.mayContinue($0, name.generation) }
                 }
-                guard let next = later.popFirst() else { break }
+                guard let next = later.first else { break }
+                later = later.dropFirst()
                 batch = [next]
             }
-            let downloads = try await batch.mapConcurrently(width: 16) { try await download($0, for: chains) }
+            let downloads = try await batch.mapConcurrently(width: Timeline.concurrentRequestsMax) {
+                try await download($0, for: chains)
+            }
             for segment in downloads {
                 if segment.isDamaged { damaged.append(segment.name) }
                 for run in segment.runs {
@@ -201,8 +217,12 @@ package struct TimelineRestore: Sendable {
         for (partition, chain) in chains {
             let start = chain.startPositions[name.generation]
             guard let position = segment.logEnds[partition]?.position ?? start else { continue }
-            // Without its generation, a segment does not show whether its node still owned the partition.
-            let limit = start == nil ? 0 : chain.trustedUntil[name.generation, default: .max]
+            guard start != nil else {
+                // Without its generation, a segment does not show whether its node still owned the partition.
+                result.marks[partition] = .requiring(position)
+                continue
+            }
+            let limit = chain.trustedUntil[name.generation, default: .max]
             result.marks[partition] = ShippingMark(
                 position: position, completeAt: min(segment.completeAt, limit))
         }

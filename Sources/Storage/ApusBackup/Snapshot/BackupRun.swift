@@ -8,6 +8,8 @@ import Synchronization
 package final class BackupRun: Sendable {
     /// How long to wait for a failover, or for the lease of an interrupted backup to expire.
     private static let retryTimeout: Duration = .seconds(7)
+    private static let leaseRenewalInterval: Duration = .seconds(1)
+    private static let keepAliveInterval: Duration = .seconds(20)
 
     let folder: BackupFolder
     /// The read limit in bytes per second, or `nil` for no limit.
@@ -24,12 +26,32 @@ package final class BackupRun: Sendable {
 
     /// A partition and the node that serves its snapshot.
     private typealias Source = (part: BackupManifest.Part, node: any NodeClient)
+    private typealias NodeSnapshot = (node: any NodeClient, response: BackupMarks)
 
     private struct ClusterSnapshot: Sendable {
         var description: BackupNode
         var sources: [Source]
         var chunkBytes: Int
         var unavailablePartitions: [UInt32]
+    }
+
+    /// A request of the backup protocol. See `BackupOperation`.
+    private enum Step: String {
+        case pauseDelivery = "hold"
+        case openSnapshots = "mark"
+        /// Can be repeated, and is rejected if another backup has taken over.
+        case resumeDelivery = "flow"
+        case renewLease = "renew"
+        /// Releases the lock, and records a successful backup.
+        case complete = "done"
+        /// Only releases the lock.
+        case end
+    }
+
+    private enum SnapshotAttempt {
+        case taken(ClusterSnapshot)
+        /// A failure that another attempt may not have.
+        case failed(reason: String)
     }
 
     package struct Outcome: Sendable {
@@ -64,7 +86,7 @@ package final class BackupRun: Sendable {
         // message delivery.
         let existing = try await folder.store.list(PartitionArchive.directory)
         try await folder.store.requireMatchingKey()
-        let renewals = nodes.map { repeatRequest("renew", to: [$0], every: .seconds(1)) }
+        let renewals = nodes.map { repeatRequest(.renewLease, to: [$0], every: Self.leaseRenewalInterval) }
         defer { for task in renewals { task.cancel() } }
         do {
             let snapshot = try await takeConsistentSnapshot()
@@ -72,13 +94,13 @@ package final class BackupRun: Sendable {
             guard missing == 0 || !isTemporary else {
                 throw OperatorFailure.ended("\(missing) partitions are unavailable at the moment")
             }
-            // Send a keep-alive request every 20 s. Nodes of earlier releases do not support leases, and
+            // Send keep-alive requests as well. Nodes of earlier releases do not support leases, and
             // abort a backup that stays idle for too long.
-            let reminder = repeatRequest("flow", to: nodes, every: .seconds(20))
+            let reminder = repeatRequest(.resumeDelivery, to: nodes, every: Self.keepAliveInterval)
             defer { reminder.cancel() }
             let outcome = try await copy(snapshot, existing: existing)
             let countsAsBackup = !isTemporary && missing == 0
-            await releaseLocks(countsAsBackup ? "done" : "end")
+            await releaseLocks(with: countsAsBackup ? .complete : .end)
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
@@ -100,13 +122,15 @@ package final class BackupRun: Sendable {
         if let count { try await folder.pruneToNewest(count, of: outcome.cluster) }
     }
 
-    /// Requests a step of this backup from a node. See `BackupOperation`.
-    private func request(_ step: String, from node: any NodeClient) async throws(OperatorFailure) -> [UInt8] {
-        try await node.post("/backup/\(step)", body: session)
+    /// Requests a step of this backup from a node.
+    private func request(_ step: Step, from node: any NodeClient) async throws(OperatorFailure) -> [UInt8] {
+        try await node.post("/backup/\(step.rawValue)", body: session)
     }
 
+    /// Repeats a step until the returned task is cancelled. Errors are ignored: a node may lack the step or
+    /// not be locked yet, and `requireLocks` detects a lost lease.
     private func repeatRequest(
-        _ step: String, to nodes: [any NodeClient], every period: Duration
+        _ step: Step, to nodes: [any NodeClient], every period: Duration
     ) -> Task<Void, Never> {
         Task {
             await Task.repeating(every: period) {
@@ -117,8 +141,8 @@ package final class BackupRun: Sendable {
         }
     }
 
-    /// Releases the backup locks on the nodes. `step` is `done` after a complete backup, and `end` otherwise.
-    private func releaseLocks(_ step: String = "end") async {
+    /// Releases the backup locks on the nodes. Errors are ignored, because an unreleased lock expires.
+    private func releaseLocks(with step: Step = .end) async {
         let held = lockedNodes.withLock { exchange(&$0, with: []) }
         for index in held {
             _ = try? await request(step, from: nodes[index])
@@ -128,72 +152,82 @@ package final class BackupRun: Sendable {
     // MARK: Consistent snapshot
 
     /// Takes a snapshot on every node while message delivery is paused on all of them.
+    /// Retries for `retryTimeout` while a node is unavailable or busy with another backup.
     private func takeConsistentSnapshot() async throws -> ClusterSnapshot {
-        var lastFailure = ""
         let deadline = ContinuousClock.now + Self.retryTimeout
-        for attempt in 0... {
-            let isLast = ContinuousClock.now >= deadline
-            if attempt > 0 {
-                await releaseLocks()
-                try await Task.sleep(for: .seconds(1))
-            }
+        var isLastAttempt = false
+        while true {
+            let attempt: SnapshotAttempt
             do {
-                let snapshot = try await attemptSnapshot(&lastFailure)
-                // Accept a partial snapshot only when no time remains to wait for a failover.
-                if let snapshot, snapshot.unavailablePartitions.isEmpty || isLast {
-                    return snapshot
-                }
-            } catch let failure as OperatorFailure {
-                guard case .refused(let error) = failure, error.group == "node" || error.is(.backupBusy)
-                else { throw failure }
-                lastFailure = error.message
+                attempt = try await attemptSnapshot()
+            } catch OperatorFailure.refused(let error) where error.group == "node" || error.is(.backupBusy) {
+                attempt = .failed(reason: error.message)
             }
-            if isLast { break }
+            switch attempt {
+            case .taken(let snapshot):
+                // Accept a partial snapshot only when no time remains to wait for a failover.
+                if snapshot.unavailablePartitions.isEmpty || isLastAttempt { return snapshot }
+            case .failed(let reason):
+                if isLastAttempt { throw OperatorFailure.ended("the backup failed: \(reason)") }
+            }
+            isLastAttempt = ContinuousClock.now >= deadline
+            await releaseLocks()
+            try await Task.sleep(for: .seconds(1))
         }
-        throw OperatorFailure.ended("the backup failed: \(lastFailure)")
     }
 
     /// Pauses message delivery on all nodes, opens their snapshots, and resumes delivery.
-    /// - Returns: Nil if the snapshots may be inconsistent. `lastFailure` then has the reason.
-    private func attemptSnapshot(_ lastFailure: inout String) async throws -> ClusterSnapshot? {
+    private func attemptSnapshot() async throws -> SnapshotAttempt {
         var description: BackupNode?
         for (index, node) in nodes.enumerated() {
-            let found = try node.decode(BackupNode.self, from: await request("hold", from: node))
+            let found = try node.decode(BackupNode.self, from: await request(.pauseDelivery, from: node))
             lockedNodes.withLock { $0.append(index) }
             if let description, description.cluster != found.cluster {
                 throw OperatorFailure.ended("\(node.location) belongs to another cluster")
             }
             description = found
         }
-        let marks = try await withThrowingTaskGroup(of: (any NodeClient, BackupMarks).self) { group in
+        let marks = try await withThrowingTaskGroup(of: NodeSnapshot.self) { group in
             for node in nodes {
                 group.addTask {
-                    (node, try node.decode(BackupMarks.self, from: await self.request("mark", from: node)))
+                    (
+                        node,
+                        try node.decode(
+                            BackupMarks.self, from: await self.request(.openSnapshots, from: node))
+                    )
                 }
             }
             return try await group.reduce(into: []) { $0.append($1) }
         }
         var isHeld = true
         for node in nodes {
-            let flow = try node.decode(BackupFlow.self, from: await request("flow", from: node))
+            let flow = try node.decode(BackupFlow.self, from: await request(.resumeDelivery, from: node))
             isHeld = isHeld && flow.held
         }
         guard let description, isHeld else {
-            lastFailure = "the nodes took too long to take their snapshots"
-            return nil
+            return .failed(reason: "the nodes took too long to take their snapshots")
         }
-        let responses: [BackupMarks] = marks.map { _, response in response }
+        return Self.combine(marks, of: description)
+    }
+
+    /// Combines the nodes' snapshots, unless they contain no partition, or one partition twice.
+    private static func combine(
+        _ snapshots: [NodeSnapshot], of description: BackupNode
+    ) -> SnapshotAttempt {
+        let responses: [BackupMarks] = snapshots.map { $0.response }
         let served = responses.flatMap { $0.marks.map(\.partition) + $0.empty }
-        let unavailable = Set(0..<UInt32(description.partitions)).subtracting(served).sorted()
-        // The counts disagree if two nodes have reported the same partition.
-        guard !served.isEmpty, served.count + unavailable.count == description.partitions else {
-            lastFailure = served.isEmpty ? "no partition is available" : "partitions are changing owners"
-            return nil
+        // A node whose partitions are all empty reports a chunk size of 0.
+        guard !served.isEmpty, let chunkBytes = responses.map(\.pieceBytes).max() else {
+            return .failed(reason: "no partition is available")
         }
-        let sources: [Source] = marks.flatMap { node, marks in marks.marks.map { ($0, node) } }
-        return ClusterSnapshot(
+        let unavailable = Set(0..<UInt32(description.partitions)).subtracting(served).sorted()
+        let hasDuplicates = served.count + unavailable.count != description.partitions
+        if hasDuplicates { return .failed(reason: "partitions are changing owners") }
+        let sources: [Source] = snapshots.flatMap { node, response in response.marks.map { ($0, node) } }
+        let snapshot = ClusterSnapshot(
             description: description, sources: sources.sorted { $0.part.partition < $1.part.partition },
-            chunkBytes: responses.map(\.pieceBytes).max() ?? 0, unavailablePartitions: unavailable)
+            chunkBytes: chunkBytes, unavailablePartitions: unavailable)
+        return .taken(snapshot)
     }
 
     // MARK: Copying
@@ -226,15 +260,8 @@ package final class BackupRun: Sendable {
             let file = try await download(source, chunkBytes: snapshot.chunkBytes, since: start)
             return try await folder.archive.save(source.part, from: file, after: base, existing: existing)
         }
-        // Verify that this backup still holds every node's lock. If another backup has taken over, the
-        // downloaded files could mix data from both snapshots.
-        for node in nodes {
-            do throws(OperatorFailure) {
-                _ = try await request("flow", from: node)
-            } catch {
-                if case .refused = error { throw error }
-            }
-        }
+        try await requireLocks()
+        // For an unavailable partition, keep its data from the previous backup.
         let earlier = snapshot.unavailablePartitions.compactMap { bases[$0] }.filter {
             $0.isStored(in: existing)
         }
@@ -250,6 +277,19 @@ package final class BackupRun: Sendable {
             name: name, cluster: node.cluster, hasAccessTokens: tokens != nil,
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copiedBytes: saved.reduce(0) { $0 + $1.written },
             partitionCount: saved.count, unavailablePartitions: snapshot.unavailablePartitions)
+    }
+
+    /// Throws if another backup has taken over a node's lock, because the downloaded files could then mix
+    /// data from both snapshots.
+    private func requireLocks() async throws(OperatorFailure) {
+        for node in nodes {
+            do throws(OperatorFailure) {
+                _ = try await request(.resumeDelivery, from: node)
+            } catch {
+                // Only a rejection shows a takeover. A node may become unreachable after its downloads.
+                if case .refused = error { throw error }
+            }
+        }
     }
 
     /// Downloads and verifies a state store. Verification needs the whole file, even if few pages changed.

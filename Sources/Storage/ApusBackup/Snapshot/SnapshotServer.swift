@@ -20,6 +20,7 @@ package final class SnapshotServer: Sendable {
     private static let idleTimeout = Duration.seconds(120)
     /// The duration of a backup's lease. If the client does not renew it, another backup may take over.
     private static let leaseTime: Duration = .seconds(5)
+    private static let idleCheckInterval: Duration = .seconds(10)
 
     private struct State {
         /// The session ID of the backup in progress, or nil if there is none.
@@ -56,21 +57,14 @@ package final class SnapshotServer: Sendable {
 
     /// Performs a step of the backup `session`, and renews its lease. Older clients send a null session.
     package func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
-        try state.withLock { (state) throws(ActorError) in
-            guard operation != .hold else { return }
-            let currentSession = state.session ?? .null
-            guard operation.returnsBytes || session == currentSession else {
-                throw Self.backupError("its lease has expired, or another backup has taken over")
-            }
-            if operation != .tokens { state.lastUsedAt = .now }
-        }
+        if operation != .hold { try renewLease(of: session, for: operation) }
         switch operation {
         case .hold: return try await pauseDelivery(session)
         case .renew: return Payload("{}")
         case .mark: return try await openSnapshots()
         case .flow:
             let since = state.withLock { $0.pausedAt.take() }
-            _ = await pauseMessages(.zero)
+            await resumeDelivery()
             let wasHeld = since.map { .now - $0 < Self.deliveryPauseMax } ?? false
             return Payload(encoding: BackupFlow(held: wasHeld))
         case .end, .done:
@@ -79,13 +73,31 @@ package final class SnapshotServer: Sendable {
                 try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: timeFile)
             }
             endBackup()
-            _ = await pauseMessages(.zero)
+            await resumeDelivery()
             return Payload("{}")
         case .tokens:
             guard let table = tokens() else { throw Self.backupError("the node is still starting") }
             return Payload(table.encoded())
         case .read(let partition, let piece): return try await read(partition, piece)
         }
+    }
+
+    /// Renews the lease, or throws if `session` does not hold it.
+    private func renewLease(of session: Payload, for operation: BackupOperation) throws(ActorError) {
+        try state.withLock { (state) throws(ActorError) in
+            // Downloads carry no session, and an older client's null session also matches an idle node.
+            let currentSession = state.session ?? .null
+            guard operation.returnsBytes || session == currentSession else {
+                throw Self.backupError("its lease has expired, or another backup has taken over")
+            }
+            // Reading the tokens needs no backup, so it must not keep an abandoned one alive.
+            if operation != .tokens { state.lastUsedAt = .now }
+        }
+    }
+
+    /// Replaces the current pause with one that has already ended.
+    private func resumeDelivery() async {
+        _ = await pauseMessages(.zero)
     }
 
     /// Starts a backup and pauses message delivery, unless another backup holds the lease.
@@ -107,16 +119,7 @@ package final class SnapshotServer: Sendable {
             state.lastUsedAt = since
         }
         _ = await pauseMessages(Self.deliveryPauseMax)
-        state.withLock { state in
-            state.expiryTask = Task { [weak self] in
-                while !Task.isCancelled {
-                    try? await Task.sleep(for: .seconds(10))
-                    guard let self else { return }
-                    let didExpire = self.endBackup { .now - $0.lastUsedAt > Self.idleTimeout }
-                    if didExpire { return }
-                }
-            }
-        }
+        state.withLock { $0.expiryTask = startExpiryTask() }
         let identity = store.identity
         let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
         return Payload(
@@ -125,26 +128,30 @@ package final class SnapshotServer: Sendable {
                 partitions: identity.ring.partitionCount, seed: "\(seed)"))
     }
 
+    /// Starts a task that ends the backup once it has been idle for `idleTimeout`.
+    private func startExpiryTask() -> Task<Void, Never> {
+        Task { [weak self] in
+            while !Task.isCancelled {
+                // The sleep throws only on cancellation, which ends the loop.
+                try? await Task.sleep(for: Self.idleCheckInterval)
+                guard let self else { return }
+                let didExpire = self.endBackup { .now - $0.lastUsedAt > Self.idleTimeout }
+                if didExpire { return }
+            }
+        }
+    }
+
     /// Opens a snapshot of each partition, after all nodes have paused message delivery. It first waits until
     /// each partition's log is fully applied, so that the backup never contains a received message without
     /// the turn that sent it.
     private func openSnapshots() async throws(ActorError) -> Payload {
-        let (held, number) = state.withLock { ($0.pausedAt, $0.generation) }
-        guard let since = held else {
+        let (pausedAt, generation) = state.withLock { ($0.pausedAt, $0.generation) }
+        guard let pausedAt else {
             throw Self.backupError("message delivery must be paused first")
         }
-        var ends = await pauseMessages(Self.deliveryPauseMax - (.now - since))
-        store.requestApply(Array(ends.keys))
-        while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
-            // If the delivery pause is about to expire, skip the partitions whose logs are not fully applied,
-            // so that the others can still be backed up.
-            if .now - since > Self.deliveryPauseMax * 3 / 4 {
-                ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
-            }
-            try? await Task.sleep(for: .milliseconds(5))
-        }
+        let partitions = await applyLogs(pausedAt: pausedAt)
         var marks = BackupMarks()
-        for partition in ends.keys.sorted() {
+        for partition in partitions {
             guard store.appliedPosition(of: partition) > .zero else {
                 marks.empty.append(partition.rawValue)
                 continue
@@ -159,7 +166,7 @@ package final class SnapshotServer: Sendable {
             marks.pieceBytes = reader.header.chunkBytes
             marks.marks.append(part)
             let isWanted = state.withLock { state in
-                guard state.generation == number else { return false }
+                guard state.generation == generation else { return false }
                 state.readers[partition] = reader
                 return true
             }
@@ -171,6 +178,24 @@ package final class SnapshotServer: Sendable {
         return Payload(encoding: marks)
     }
 
+    /// Waits until the state stores have applied their logs, and returns those partitions in order. Omits the
+    /// partitions that are still behind late in the delivery pause, so that the others can be backed up.
+    private func applyLogs(pausedAt: ContinuousClock.Instant) async -> [PartitionID] {
+        // Pausing again for the remaining time returns the current log ends.
+        var ends = await pauseMessages(Self.deliveryPauseMax - (.now - pausedAt))
+        store.requestApply(Array(ends.keys))
+        let deadline = pausedAt + Self.deliveryPauseMax * 3 / 4
+        while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
+            if .now > deadline {
+                ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
+            }
+            // The deadline also bounds the wait of a cancelled task.
+            try? await Task.sleep(for: .milliseconds(5))
+        }
+        return ends.keys.sorted()
+    }
+
+    /// Returns one chunk of a partition's open snapshot.
     private func read(_ partition: PartitionID, _ piece: Int) async throws(ActorError) -> Payload {
         guard let reader = state.withLock({ $0.readers[partition] }) else {
             throw Self.backupError("this node has no replica of partition \(partition.rawValue)")

@@ -9,6 +9,10 @@ import Foundation
 package struct EncryptedStore: BackupStore {
     fileprivate static let magic: [UInt8] = Array("APUSENC1".utf8)
     private static let headerBytes: Int = 40
+    private static let keyIDBytes: Int = 8
+    fileprivate static let prefixBytes: Int = magic.count + keyIDBytes
+    private static let keyBytesMin: Int = 32
+    private static let keyFileBytesMax: Int = 4_096
 
     let base: any BackupStore
     /// The magic bytes and the key ID.
@@ -19,20 +23,23 @@ package struct EncryptedStore: BackupStore {
     package var scratchDirectory: String { base.scratchDirectory }
 
     package init(_ base: any BackupStore, keyFile: String) throws(OperatorFailure) {
-        guard let data = try? FileHandle(forReadingAtPath: keyFile)?.read(upToCount: 4_097) else {
+        // Read one extra byte to detect a file that is too long. One message covers all read errors.
+        let data = try? FileHandle(forReadingAtPath: keyFile)?.read(upToCount: Self.keyFileBytesMax + 1)
+        guard let data else {
             throw .ended("the backup key file \(keyFile) is missing, unreadable or empty")
         }
         // Trim whitespace and any byte order mark, which a text editor may add to the key file.
+        // A key that is not UTF-8 text is used unchanged.
         let padding = CharacterSet.whitespacesAndNewlines.union(CharacterSet(charactersIn: "\u{FEFF}"))
         secret =
             String(validating: data, as: UTF8.self).map { Array($0.trimmingCharacters(in: padding).utf8) }
             ?? Array(data)
-        guard secret.count >= 32, data.count <= 4_096 else {
+        guard secret.count >= Self.keyBytesMin, data.count <= Self.keyFileBytesMax else {
             throw .ended(
                 "the backup key in \(keyFile) must have 32 to 4096 bytes; use `openssl rand -hex 32`")
         }
         self.base = base
-        prefix = Self.magic + HashFunction.sha256.hmac(Self.magic, key: secret).prefix(8)
+        prefix = Self.magic + HashFunction.sha256.hmac(Self.magic, key: secret).prefix(Self.keyIDBytes)
     }
 
     package func create() async throws(OperatorFailure) { try await base.create() }
@@ -79,14 +86,16 @@ extension BackupStore {
             try await files.list("").keys.filter { $0.hasSuffix("Z.json") }.sorted()
             + Timeline.all(in: files).map(\.markerFile)
         for name in names {
-            let start = try await files.read(name, range: 0..<16) ?? []
-            let found = start.starts(with: EncryptedStore.magic) ? start : nil
+            let start = try await files.read(name, range: 0..<EncryptedStore.prefixBytes)
+            guard let start else { continue }
+            let storedPrefix = start.starts(with: EncryptedStore.magic) ? start : nil
             // The first file that has a whole encryption prefix or is plain JSON decides. Others are damaged.
-            let isRecognized = found?.count == 16 || start.first == UInt8(ascii: "{")
+            let isRecognized =
+                storedPrefix?.count == EncryptedStore.prefixBytes || start.first == UInt8(ascii: "{")
             guard isRecognized else { continue }
-            if found == encrypted?.prefix { return }
+            if storedPrefix == encrypted?.prefix { return }
             let problem =
-                switch (found, encrypted) {
+                switch (storedPrefix, encrypted) {
                 case (nil, _): "not encrypted; omit the backup key, or use another folder"
                 case (_, nil): "encrypted; pass --backup-key-file FILE or set APUS_BACKUP_KEY_FILE"
                 default: "encrypted with another key; use that key, or another folder"

@@ -30,8 +30,10 @@ package struct LocalStore: BackupStore {
         guard StoreFile.exists(path(name)) else { return nil }
         do {
             let file = try FileHandle(forReadingFrom: URL(filePath: path(name)))
+            // The file is only read, so a failure to close it loses nothing.
             defer { try? file.close() }
             try file.seek(toOffset: UInt64(range.lowerBound))
+            // `FileHandle` returns nil for a range that starts at or after the end of the file.
             return try file.read(upToCount: range.count)?.withUnsafeBytes { [UInt8]($0) } ?? []
         } catch {
             throw .ended("cannot read \(path(name)): \(error.localizedDescription)")
@@ -53,6 +55,7 @@ package struct LocalStore: BackupStore {
     }
 
     package func list(_ directory: String) throws(OperatorFailure) -> [String: StoredFile] {
+        // As in object storage, a missing subdirectory is empty. Only a missing root is an error.
         guard directory.isEmpty || StoreFile.exists(path(directory)) else { return [:] }
         let names: [String]
         do {
@@ -66,10 +69,13 @@ package struct LocalStore: BackupStore {
         var files: [String: StoredFile] = [:]
         for name in names {
             let url = URL(filePath: path(directory) + "/" + name).resolvingSymlinksInPath()
-            guard let facts = try? FileManager.default.attributesOfItem(atPath: url.path) else { continue }
+            // Skip broken links, and files that were deleted since the listing.
+            guard let attributes = try? FileManager.default.attributesOfItem(atPath: url.path) else {
+                continue
+            }
             files[name] = StoredFile(
-                bytes: (facts[.size] as? NSNumber)?.intValue ?? 0,
-                modified: facts[.modificationDate] as? Date ?? Date())
+                bytes: (attributes[.size] as? NSNumber)?.intValue ?? 0,
+                modified: attributes[.modificationDate] as? Date ?? Date())
         }
         return files
     }
