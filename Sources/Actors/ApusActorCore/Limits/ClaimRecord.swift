@@ -78,10 +78,17 @@ package struct ClaimRecord: Hashable, Sendable {
         return remainingLimits.removeFirst().demand
     }
 
+    /// The encoding versions, by the feature that each adds.
+    private enum Version {
+        static let oneLimit: UInt8 = 1
+        static let severalLimits: UInt8 = 2
+        static let jobs: UInt8 = 3
+    }
+
     /// The oldest encoding that can represent the claim.
     private var version: UInt8 {
-        if jobBox != nil { return 3 }
-        return heldSlots.isEmpty && remainingLimits.isEmpty ? 1 : 2
+        if jobBox != nil { return Version.jobs }
+        return heldSlots.isEmpty && remainingLimits.isEmpty ? Version.oneLimit : Version.severalLimits
     }
 
     package func encoded() -> [UInt8] {
@@ -94,7 +101,7 @@ package struct ClaimRecord: Hashable, Sendable {
         writer.optional(limitKey) { $0.string($1) }
         writer.varint(number)
         job?.write(to: &writer)
-        guard version > 1 else { return writer.bytes }
+        guard version >= Version.severalLimits else { return writer.bytes }
         writer.varint(heldSlots.count)
         for slot in heldSlots {
             writer.string(slot.key)
@@ -110,9 +117,9 @@ package struct ClaimRecord: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClaimRecord {
         var reader = ByteReader(bytes)
-        let version = try reader.expect(version: 3, of: "step claim")
+        let version = try reader.expect(version: Version.jobs, of: "step claim")
         let raw = try reader.byte()
-        guard let stage = Stage(rawValue: raw), stage != .leased || version > 2 else {
+        guard let stage = Stage(rawValue: raw), stage != .leased || version >= Version.jobs else {
             throw .unknown(what: "claim stage", value: UInt64(raw))
         }
         var record = ClaimRecord(
@@ -120,8 +127,8 @@ package struct ClaimRecord: Hashable, Sendable {
             step: try reader.string(),
             limit: try reader.optional { reader throws(WireError) in try reader.string() },
             number: try reader.varint())
-        if version > 2 { record.job = try JobRecord(from: &reader) }
-        if version > 1 {
+        if version >= Version.jobs { record.job = try JobRecord(from: &reader) }
+        if version >= Version.severalLimits {
             for _ in 0..<(try reader.count("held limits", limit: LimitRequest.countMax)) {
                 record.heldSlots.append(Slot(key: try reader.string(), number: try reader.varint()))
             }

@@ -20,6 +20,13 @@ package struct JobRecord: Hashable, Sendable {
 
     package init(secret: String) { self.secret = secret }
 
+    package var hasTimeout: Bool { timeoutMillis != 0 }
+
+    /// Sets `timeoutMillis`. The minimum is one millisecond, because 0 encodes the absence of a timeout.
+    package mutating func setTimeout(_ timeout: Duration?) {
+        timeoutMillis = timeout.map { max(1, $0.wholeMilliseconds) } ?? 0
+    }
+
     package static let blobHolderPrefix: String = "job "
 
     /// The `BlobRecord.holder` of the blobs that the job writes.

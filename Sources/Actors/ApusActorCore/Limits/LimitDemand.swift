@@ -39,6 +39,12 @@ package struct LimitDemand: Hashable, Sendable {
     /// step's costs. They are recorded as rate usage when the step starts.
     package var isReserving: Bool = false
 
+    /// The cost of a step for a rate that it does not declare.
+    package static let defaultCost: UInt64 = 1
+
+    /// The cost for the first rate, which is the only one that formats before version 4 store.
+    package var firstCost: UInt64 { costs.first ?? Self.defaultCost }
+
     package init(concurrency: UInt64? = nil) { rule = LimitRule(concurrency: concurrency) }
 
     package mutating func add(_ rate: LimitRule.Rate, cost: UInt64) {

@@ -58,10 +58,10 @@ package struct LimitEntry: Hashable, Sendable {
     func costs(for rates: [LimitRule.Rate]) -> [UInt64] {
         guard let demand else {
             // Before format version 4, a step had a cost for only one rate.
-            return rates.indices.map { $0 == 0 ? cost : 1 }
+            return rates.indices.map { $0 == 0 ? cost : LimitDemand.defaultCost }
         }
         return demand.rule.indices(matching: rates).map { declaredIndex in
-            guard let declaredIndex else { return 1 }
+            guard let declaredIndex else { return LimitDemand.defaultCost }
             return demand.costs[declaredIndex]
         }
     }

@@ -54,15 +54,15 @@ package struct LimitHeader: Hashable, Sendable {
     }
 
     /// The next time to check whether this limit key can be deleted. This is when both its rate usage and its
-    /// pause have expired. Without either, it is the last receipt's expiry time, or 0 if there are no
+    /// pause have expired. Without either, it is the last receipt's expiry time, or nil if there are no
     /// receipts.
-    var expiryTime: UInt64 {
+    var expiryTime: UInt64? {
         let windowEnds = zip(windows, retentionMicros).map { window, micros in
             window.expiryTime(after: micros)
         }
         let end = windowEnds.reduce(pausedUntil, max)
         if end > 0 { return end }
-        return receipts.last?.expiresAt ?? 0
+        return receipts.last?.expiresAt
     }
 
     /// Replaces the declared and overridden bounds, preserving the usage of each rate. Changing a rate clears

@@ -31,8 +31,14 @@ package enum LimitMessage: Hashable, Sendable {
     /// Releases a remote step that its worker has finished, or whose attempt has expired.
     case endJob(number: UInt64, JobEnd)
 
-    /// The reply to `check` if the limit has no entry for the step. An empty reply means that the slot is
-    /// granted.
+    /// The byte that identifies each case in the encoding.
+    private enum Tag: UInt8 {
+        case acquire = 1, release, check, demand, redeclare, start, queueJob, startJob, endJob
+    }
+
+    /// The reply that grants a slot.
+    package static let grantReply: [UInt8] = []
+    /// The reply to `check` if the limit has no entry for the step.
     package static let unknownStepReply: [UInt8] = [1]
     package static let action = "apus:limit"
     /// The action name used instead of `action` for messages sent through `MessageFlow.limit`.
@@ -46,40 +52,40 @@ package enum LimitMessage: Hashable, Sendable {
         var writer = ByteWriter(version: Self.version, capacity: 48)
         switch self {
         case .acquire(let step, let rule, let cost):
-            writer.byte(1)
+            writer.byte(Tag.acquire.rawValue)
             writer.string(step)
             rule.write(to: &writer)
             writer.varint(cost)
         case .release(let number, let pauseMicros):
-            writer.byte(2)
+            writer.byte(Tag.release.rawValue)
             writer.varint(number)
             writer.varint(pauseMicros)
         case .demand(let step, let demand):
-            writer.byte(4)
+            writer.byte(Tag.demand.rawValue)
             writer.string(step)
             demand.write(to: &writer)
         case .redeclare(let number, let demand):
-            writer.byte(5)
+            writer.byte(Tag.redeclare.rawValue)
             writer.varint(number)
             demand.write(to: &writer)
         case .start(let number):
-            writer.byte(6)
+            writer.byte(Tag.start.rawValue)
             writer.varint(number)
         case .queueJob(let step, let demand, let secret):
-            writer.byte(7)
+            writer.byte(Tag.queueJob.rawValue)
             writer.string(step)
             demand.write(to: &writer)
             writer.string(secret)
         case .startJob(let number, let worker):
-            writer.byte(8)
+            writer.byte(Tag.startJob.rawValue)
             writer.varint(number)
             writer.string(worker)
         case .endJob(let number, let end):
-            writer.byte(9)
+            writer.byte(Tag.endJob.rawValue)
             writer.varint(number)
             writer.byte(end.rawValue)
         case .check(let number):
-            writer.byte(3)
+            writer.byte(Tag.check.rawValue)
             writer.varint(number)
         }
         return writer.bytes
@@ -89,22 +95,22 @@ package enum LimitMessage: Hashable, Sendable {
         var reader = ByteReader(bytes)
         try reader.expect(version: version, of: "limit message")
         let message: LimitMessage
-        switch try reader.byte() {
-        case 1:
+        let tag: Tag = try reader.tag("limit message")
+        switch tag {
+        case .acquire:
             message = .acquire(
                 step: try reader.string(), rule: try LimitRule(from: &reader),
                 cost: try LimitRule.readCount(&reader))
-        case 2: message = .release(number: try reader.varint(), pauseMicros: try reader.varint())
-        case 3: message = .check(number: try reader.varint())
-        case 4: message = .demand(step: try reader.string(), try LimitDemand(from: &reader))
-        case 5: message = .redeclare(number: try reader.varint(), try LimitDemand(from: &reader))
-        case 6: message = .start(number: try reader.varint())
-        case 7:
+        case .release: message = .release(number: try reader.varint(), pauseMicros: try reader.varint())
+        case .check: message = .check(number: try reader.varint())
+        case .demand: message = .demand(step: try reader.string(), try LimitDemand(from: &reader))
+        case .redeclare: message = .redeclare(number: try reader.varint(), try LimitDemand(from: &reader))
+        case .start: message = .start(number: try reader.varint())
+        case .queueJob:
             message = .queueJob(
                 step: try reader.string(), try LimitDemand(from: &reader), secret: try reader.string())
-        case 8: message = .startJob(number: try reader.varint(), worker: try reader.string())
-        case 9: message = .endJob(number: try reader.varint(), try reader.tag("job end"))
-        case let tag: throw .unknown(what: "limit message", value: UInt64(tag))
+        case .startJob: message = .startJob(number: try reader.varint(), worker: try reader.string())
+        case .endJob: message = .endJob(number: try reader.varint(), try reader.tag("job end"))
         }
         try reader.finish()
         return message

@@ -2,6 +2,8 @@ import ApusBase
 import ApusProtocol
 
 extension LimitQueue {
+    private static let listedWorkersMax: Int = 1_000
+
     /// Returns the JSON for `GET /limits/{key}`, listing at most `count` holders and `count` waiting steps.
     package func document(at now: UInt64, stepsMax count: Int) -> Payload {
         let rates = enforcedRates.map { enforced in
@@ -11,6 +13,8 @@ extension LimitQueue {
             return document
         }
         let oldestHolders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count)
+        // An unreadable backlog must not hide the rest of the limit from an operator. `advance` reports read
+        // errors.
         let nextWaiters = (try? waiting.upcoming(count)) ?? []
         let document = LimitDocument {
             $0.key = key
@@ -26,7 +30,7 @@ extension LimitQueue {
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
             $0.holders = oldestHolders.map(Self.step)
             $0.next = nextWaiters.map(Self.step)
-            $0.task = task(at: now, workersMax: 1_000)
+            $0.task = task(at: now, workersMax: Self.listedWorkersMax)
         }
         return Payload(encoding: document)
     }
@@ -36,7 +40,9 @@ extension LimitQueue {
         guard case .offers(let pool) = delivery else { return nil }
         // A holder counts as waiting until a worker starts it.
         let unstarted = holders.values.filter { $0.worker == nil }
-        let arrivalTimes = unstarted.map(\.enteredAt) + [waiting.oldestArrivalTime ?? now]
+        var arrivalTimes = unstarted.map(\.enteredAt)
+        if let queuedAt = waiting.oldestArrivalTime { arrivalTimes.append(queuedAt) }
+        // Starting from `now` gives a wait of zero if no step waits.
         let oldestArrivalTime = arrivalTimes.reduce(now, min)
         let workers: [TaskDocument.Worker] = pool.workers.compactMap { name, worker in
             guard let slots = worker.slots else { return nil }

@@ -100,7 +100,7 @@ package struct LimitQueue: Sendable {
         guard let entry = try holders[id] ?? waiting.step(id), entry.actor == actor else {
             return LimitMessage.unknownStepReply
         }
-        return entry.isHolder ? [] : nil
+        return entry.isHolder ? LimitMessage.grantReply : nil
     }
 
     // MARK: Events
@@ -138,7 +138,7 @@ package struct LimitQueue: Sendable {
         }
         declarationCounts.remove(entry)
         entry.demand = demand
-        entry.cost = demand.costs.first ?? 1
+        entry.cost = demand.firstCost
         declarationCounts.add(entry)
         if changesGroup {
             waiting.append(entry, isMemoryFull: false, hasPagedGroup: hasPagedGroup, dirtyIDs: &dirtyIDs)
@@ -255,12 +255,12 @@ package struct LimitQueue: Sendable {
         } catch {
             progress.readError = error
         }
-        progress.grants += audit(at: now).filter { canNotify($0.id.source) }
+        let auditedHolders = audit(at: now)
+        progress.grants += auditedHolders.filter { canNotify($0.id.source) }
         if !hasSteps {
             // No steps remain. Schedule another `advance` for when the header expires, so that the key can
             // then be deleted.
-            let end = header.expiryTime
-            progress.deadline = end > 0 ? end : nil
+            progress.deadline = header.expiryTime
         }
         if progress.readError != nil || hasUnappliedBacklog {
             // Return soon to retry the read, or to let the caller discard the backlog's applied changes.
@@ -284,8 +284,10 @@ package struct LimitQueue: Sendable {
             let costs = entry.costs(for: header.countedRates)
             progress.deadline = earliestGrantTime(for: costs, under: rates, at: now)
             let isDue = progress.deadline == now
+            // If only the batch size stops the step, the deadline is now, and another batch follows.
             guard isDue, holders.count < holdersMaxInBatch else { return }
             guard canNotify(entry.id.source) else {
+                // The step's partition is congested. Retry soon, so that no later step overtakes it.
                 progress.deadline = now + Self.congestionMicros
                 return
             }
@@ -326,9 +328,9 @@ package struct LimitQueue: Sendable {
         if dirtyIDs.last != holder.id { dirtyIDs.append(holder.id) }
     }
 
-    /// If an audit is due, returns steps that have held a slot for at least a minute, so that their grants
-    /// are resent. A partition releases any grant that it does not recognize. This frees slots that leaked
-    /// when the forced promotion of a replica lost data.
+    /// Schedules the next audit. If one is due, returns steps that have held a slot for at least a minute, so
+    /// that their grants are resent. A partition releases any grant that it does not recognize. This frees
+    /// slots that leaked when the forced promotion of a replica lost data.
     private mutating func audit(at now: UInt64) -> [LimitEntry] {
         guard !holders.isEmpty else {
             nextAuditTime = nil
@@ -395,6 +397,7 @@ package struct LimitQueue: Sendable {
             let key = try reader.string()
             guard let address = ActorAddress(limit: key) else { throw .invalid("a limit key is invalid") }
             var queue = queues.removeValue(forKey: address) ?? LimitQueue(key: key, items: backlog)
+            // The header's identifier is the key alone; see `itemID`.
             if reader.isAtEnd {
                 queue.header = try LimitHeader.decode(value)
                 queue.storedHeader = queue.header

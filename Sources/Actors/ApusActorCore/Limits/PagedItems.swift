@@ -8,6 +8,8 @@ package struct PagedItems: Sendable {
     /// Returns up to `limit` items of the state store in order, starting at the identifier `from`.
     package typealias Reader = @Sendable (_ from: [UInt8], _ limit: Int) throws -> [Item]
 
+    private static let pageSizes: ClosedRange<Int> = 2...256
+
     private let space: ItemSpace
     private let read: Reader
     /// The changes since and before `earlierEnd`. An empty body is a deletion.
@@ -58,7 +60,7 @@ package struct PagedItems: Sendable {
         var found = try unchangedItems(under: prefix, from: start, atLeast: limit)
         for id in changedIDs[index(of: start)...].prefix(limit) {
             guard id.starts(with: prefix) else { break }
-            found.append((id: id, body: change(of: id) ?? []))
+            if let body = change(of: id) { found.append((id: id, body: body)) }
         }
         found.sort { $0.id.lexicographicallyPrecedes($1.id) }
         return Array(found.prefix(limit))
@@ -71,14 +73,14 @@ package struct PagedItems: Sendable {
         var found: [Item] = []
         var pageStart = start
         // Most reads need one item, so begin with a small page. Larger pages then skip long runs of changes.
-        var pageSize = min(count, 2)
+        var pageSize = min(count, Self.pageSizes.lowerBound)
         while found.count < count {
             let page = try read(pageStart, pageSize).filter { $0.id.starts(with: prefix) }
             found += page.filter { change(of: $0.id) == nil }
             guard page.count == pageSize, let last = page.last else { break }
             // Appending a zero byte gives the next possible identifier.
             pageStart = last.id + [0]
-            pageSize = min(4 * pageSize, 256)
+            pageSize = min(4 * pageSize, Self.pageSizes.upperBound)
         }
         return found
     }

@@ -58,6 +58,7 @@ struct RateWindow: Hashable, Sendable {
         let reservedMax = rate.count - min(cost, rate.count)
         guard rate.count > 0, reserved <= reservedMax else { return nil }
         var usage = buckets.reduce(reserved) { $0 + $1.cost }
+        // If the cost already fits, any time will do.
         var time: UInt64 = 0
         // Wait for the oldest buckets to expire, until the cost fits.
         for bucket in buckets {
@@ -97,8 +98,8 @@ struct RateWindow: Hashable, Sendable {
             let age = now - min(now, last)
             return mergedSpan / Double(max(age, rate.periodMicros))
         }
-        let closest = (1..<Self.bucketsMax).min { loss($0) < loss($1) }
-        merge(closest ?? 1)
+        guard let closest = (1..<Self.bucketsMax).min(by: { loss($0) < loss($1) }) else { return }
+        merge(closest)
     }
 
     /// Merges a bucket into its predecessor.

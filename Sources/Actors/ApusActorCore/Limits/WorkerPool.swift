@@ -70,6 +70,7 @@ package struct WorkerPool: Sendable {
     /// Adds a holder that was loaded from storage or that a worker has started.
     mutating func add(_ holder: LimitEntry) {
         guard let worker = holder.worker else {
+            // No worker has started the holder, so `advance` must offer it.
             returned.append(holder.id)
             return
         }
@@ -87,7 +88,7 @@ package struct WorkerPool: Sendable {
         if end != .finished { events.append((worker, .cancel(holder, end))) }
     }
 
-    /// Offers a holder to the next worker with a free slot.
+    /// Offers a holder to the next worker with a free slot. Without one, keeps the holder for `advance`.
     mutating func offer(_ holder: LimitEntry, at now: UInt64) {
         guard let name = freeWorkers.popFirst() else {
             returned.append(holder.id)
@@ -105,6 +106,7 @@ package struct WorkerPool: Sendable {
     /// Disconnects the workers that let an offer expire, and offers the returned holders again.
     mutating func advance(_ holders: [LimitEntry.ID: LimitEntry], at now: UInt64) {
         while let (id, deadline) = offerOrder.first {
+            // Skip an entry whose offer was accepted, withdrawn or renewed.
             if let offer = offers[id], offer.deadline == deadline {
                 guard deadline <= now else { break }
                 drop(offer.worker)

@@ -15,13 +15,15 @@ import Synchronization
 package final class ExitLedger: @unchecked Sendable {
     typealias Marker = UnsafeMutablePointer<UInt64>
 
-    /// The index of each record's first word. A record has a time, then a mark, and then any text.
-    /// `trial` has a time, a count, and that many marks.
+    /// The index of each record's first word. A record has a time, which is zero while it is absent.
+    /// `exitCall` and `memoryGrowth` continue with an actor's mark and a text, and `trial` with a count and
+    /// that many marks.
     enum Record: Int {
         case foreignThread = 0, lowMemory = 2, exitCall = 8, memoryGrowth = 72, trial = 136
 
         fileprivate var timeIndex: Int { rawValue }
         fileprivate var markIndex: Int { rawValue + 1 }
+        fileprivate var countIndex: Int { rawValue + 1 }
         /// The index of the first word of the text, or of the marks of `trial`.
         fileprivate var bodyIndex: Int { rawValue + 2 }
     }
@@ -73,7 +75,7 @@ package final class ExitLedger: @unchecked Sendable {
         func trial(at time: UInt64) -> Set<ExitMark> {
             let trialEnd = word(Record.trial.timeIndex) &+ SuspectQueue.isolationMicros
             guard time < trialEnd else { return [] }
-            let count = min(Int(clamping: word(Record.trial.markIndex)), trialMarksMax)
+            let count = min(Int(clamping: word(Record.trial.countIndex)), trialMarksMax)
             return Set((0..<count).map { word(Record.trial.bodyIndex + $0) })
         }
     }
@@ -114,11 +116,13 @@ package final class ExitLedger: @unchecked Sendable {
     package init?(directory: String, ownsProcess: Bool, logger: Logger) {
         path = directory + "/running"
         var saved = Saved(bootID: ProcessMemory().readFile("/proc/sys/kernel/random/boot_id"))
-        let previousFile = (try? StoreFile.read(path)) ?? []
-        if let last = Self.decode(previousFile, bootID: saved.bootID) {
+        // The file is absent after a graceful stop, and an unreadable file is no evidence.
+        let previousFile = try? StoreFile.read(path)
+        if let previousFile, let last = Self.decode(previousFile, bootID: saved.bootID) {
             saved.suspects = last.history
             if let cause = last.cause { logger.critical("the previous process ended: \(cause)") }
         }
+        // Without the JSON, the next process ignores the file.
         let json = (try? JSONEncoder().encode(saved)) ?? Data()
         let contents = [UInt8](repeating: 0, count: Self.savedOffset) + json
         let isWritten = (try? StoreFile.replace(path, with: contents, syncName: false)) != nil
@@ -211,16 +215,18 @@ package final class ExitLedger: @unchecked Sendable {
         return nil
     }
 
-    /// Records a possible cause of the next exit.
-    func note(_ record: Record, _ mark: ExitMark = 0, reason: String? = nil) {
-        if let reason {
-            let text = Array(reason.prefix(bytes: Self.textBytesMax - 1).utf8) + [0]
-            let start = record.bodyIndex * Self.wordBytes
-            state.withLock { _ in file[start..<start + text.count].copyBytes(from: text) }
-        }
+    /// Records a possible cause of the next exit that blames no actor. For a record with further words, call
+    /// this last, because the time makes the record valid.
+    func note(_ record: Record) { words[record.timeIndex] = Self.now }
+
+    /// Records that an actor may cause the next exit. A long `reason` is truncated.
+    func note(_ record: Record, _ mark: ExitMark, reason: String) {
+        assert(record == .exitCall || record == .memoryGrowth, "only these records have room for a text")
+        let terminatedText = Array(reason.prefix(bytes: Self.textBytesMax - 1).utf8) + [0]
+        let start = record.bodyIndex * Self.wordBytes
+        state.withLock { _ in file[start..<start + terminatedText.count].copyBytes(from: terminatedText) }
         words[record.markIndex] = mark
-        // Write the time last, because it makes the record valid.
-        words[record.timeIndex] = Self.now
+        note(record)
     }
 
     /// Retracts a possible cause.
@@ -272,7 +278,8 @@ package final class ExitLedger: @unchecked Sendable {
     private func noteTrial(_ trial: Set<ExitMark>) {
         let marks = Array(trial.prefix(Self.trialMarksMax))
         (words + Record.trial.bodyIndex).update(from: marks, count: marks.count)
-        note(.trial, UInt64(marks.count))
+        words[Record.trial.countIndex] = UInt64(marks.count)
+        note(.trial)
     }
 
     /// Returns the actor's strikes that are not yet stored in its record.
@@ -291,6 +298,7 @@ package final class ExitLedger: @unchecked Sendable {
     func removeStrikes(of mark: ExitMark) {
         state.withLock { state in
             state.saved.suspects.strikes[mark] = nil
+            // Encoding these numbers and strings cannot fail.
             guard let text = try? JSONEncoder().encode(state.saved) else { return }
             // The text has become shorter, so pad it with spaces.
             let region = file[Self.savedOffset...]

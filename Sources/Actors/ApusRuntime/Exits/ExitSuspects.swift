@@ -6,13 +6,15 @@ typealias ExitMark = UInt64
 extension ExitMark {
     /// Creates the FNV-1a hash of a name and a key. It needs no allocation, and is the same in every process.
     init(name: String, key: some Sequence<String>) {
-        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
+        let offsetBasis: UInt64 = 0xcbf2_9ce4_8422_2325
+        let prime: UInt64 = 0x100_0000_01b3
+        var hash = offsetBasis
         func add(_ text: String) {
             for byte in text.utf8 {
-                hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3
+                hash = (hash ^ UInt64(byte)) &* prime
             }
             // End each part with a byte that UTF-8 never contains, so that ["ab"] and ["a", "b"] differ.
-            hash = (hash ^ 0xFF) &* 0x100_0000_01b3
+            hash = (hash ^ 0xFF) &* prime
         }
         add(name)
         for part in key {
@@ -228,6 +230,7 @@ struct SuspectQueue {
     /// `isOnThread` returns whether any of the given actors is running code now.
     mutating func admit(_ mark: ExitMark, now: UInt64, isOnThread: (Set<ExitMark>) -> Bool) -> Bool {
         guard waiting.contains(mark) else { return true }
+        // The isolation period begins when the first suspect asks to run.
         let start = start ?? now
         self.start = start
         let nextTrialTime = trialEnd ?? (start + Self.quietMicros)

@@ -26,6 +26,10 @@ final class Leases {
 
     /// The minimum time between two scans of the leases.
     private static let scanMicros: UInt64 = 100_000
+    /// About 550 years. Capping periods at this length prevents an overflow.
+    private static let periodMillisMax: UInt64 = 1 << 44
+    /// A busy worker can delay a beat, so a shorter silence proves nothing.
+    private static let silenceMillisMin: UInt64 = 2_000
 
     private unowned let partition: OwnedPartition
     private var leased: [UInt64: StepClaim] = [:]
@@ -49,6 +53,7 @@ final class Leases {
         guard !partition.isMessagingDamaged else { throw .internalError }
         let claims: [StepClaim]
         do {
+            // A lease that names no actor has no claim, and is rejected below.
             claims = try lease.actor.map(partition.claims.pager.load) ?? []
         } catch {
             throw .hostFailure(error)
@@ -118,17 +123,19 @@ final class Leases {
         return state
     }
 
-    /// Returns when an attempt ends unless its worker reports again, and for which reason.
+    /// Returns when an attempt ends unless its worker reports again, and for which reason. The time is `.max`
+    /// if the claim has no job that could expire.
     private func deadline(of claim: StepClaim) -> (time: UInt64, expiry: JobEnd) {
         guard let job = claim.record.job, let state = claim.jobState else { return (.max, .workerLost) }
-        // The cap of about 550 years prevents an overflow.
-        func time(_ millis: UInt64, after start: UInt64) -> UInt64 { start + min(millis, 1 << 44) * 1_000 }
+        func time(_ millis: UInt64, after start: UInt64) -> UInt64 {
+            start + min(millis, Self.periodMillisMax) * 1_000
+        }
         let lost: UInt64 = time(job.leaseMillis, after: state.renewedAt)
-        let timeout: UInt64 =
-            job.timeoutMillis == 0 ? .max : time(job.timeoutMillis, after: state.progressedAt)
+        let timeout: UInt64 = job.hasTimeout ? time(job.timeoutMillis, after: state.progressedAt) : .max
         // Workers beat three times in each lease period or timeout, so a timeout after a missed beat
-        // indicates a lost worker. A busy worker can delay a beat, so two seconds of silence prove nothing.
-        let silenceMillis: UInt64 = min(job.leaseMillis / 2, max(job.timeoutMillis / 2, 2_000))
+        // indicates a lost worker.
+        let silenceMillis: UInt64 = min(
+            job.leaseMillis / 2, max(job.timeoutMillis / 2, Self.silenceMillisMin))
         let isSilent: Bool = time(silenceMillis, after: state.renewedAt) < timeout
         return (min(lost, timeout), isSilent ? .workerLost : .timedOut)
     }

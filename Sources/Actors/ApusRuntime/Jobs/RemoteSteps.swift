@@ -15,6 +15,7 @@ struct RemoteSteps {
     private var host: any RunHost { run.host }
 
     /// Queues an unfinished step that the code has reached, or reconnects it to the job that a worker runs.
+    /// Fails the step without a retry if its input cannot be encoded.
     func open(_ step: StepExecution, _ job: RemoteJob) {
         do {
             step.jobInput = JobInput(try host.runUserCode(.value, job.encodeInput))
@@ -115,7 +116,7 @@ struct RemoteSteps {
         (job.idempotencyKey, job.attempt) = adoptOutput(of: step)
         job.worker = worker
         job.leaseMillis = host.settings.leasePeriod.wholeMilliseconds
-        job.timeoutMillis = step.request.timeout.map { max(1, $0.wholeMilliseconds) } ?? 0
+        job.setTimeout(step.request.timeout)
         claim.jobState?.span = run.traces.startSpan(of: step)
         host.claims?.lease(claim, job)
         host.report(.attemptStarted)
@@ -132,7 +133,7 @@ struct RemoteSteps {
             "step": job.attempt.step,
             "leaseMs": job.leaseMillis,
             "checkpoint": try usableCheckpoint(of: step)?.verbatim,
-            "timeoutMs": job.timeoutMillis == 0 ? nil : job.timeoutMillis,
+            "timeoutMs": job.hasTimeout ? job.timeoutMillis : nil,
             "traceparent": claim.jobState?.span?.trace?.traceparent,
         ])
     }
@@ -196,9 +197,9 @@ struct RemoteSteps {
         host.claims?.remove(claim, as: .endJob(.finished))
         switch outcome {
         case .output(let output): complete(step, with: output)
-        case .error(let type, let message, let isRetryable, let millis):
+        case .error(let type, let message, let isRetryable, let retryAfterMillis):
             let failure = FailureRecord(type: type, message: message.isEmpty ? type : message)
-            fail(step, failure, isFinal: !isRetryable, after: millis.map { .milliseconds($0) })
+            fail(step, failure, isFinal: !isRetryable, after: retryAfterMillis.map { .milliseconds($0) })
         case .released:
             lose(step, FailureRecord.interrupted, "the worker stopped during attempt \(step.attempt)")
         }
@@ -279,6 +280,7 @@ struct RemoteSteps {
             write.origin = .attempt(holder: holder)
             use = .write(write)
         case .abort(let id):
+            // Ignore a missing or foreign blob, so that an abort can be repeated and reveals nothing.
             if try host.blobs.record(of: id)?.holder != holder {
                 request.reply(.success(.done))
                 return

@@ -8,24 +8,33 @@ import DequeModule
 /// `@unchecked Sendable`: other threads only pass the reference back to the shard.
 final class WorkerStream: @unchecked Sendable {
     let request: ShardRequest
+    private let task: String
     /// The events that wait for credit. Their number is bounded, because an expired offer ends the stream.
     private var backlog: Deque<Payload> = []
 
-    init(_ request: ShardRequest) { self.request = request }
+    /// The values of `WorkEvent.type`.
+    private enum EventType: String { case offer, cancel }
+
+    init(_ request: ShardRequest, task: String) {
+        self.request = request
+        self.task = task
+    }
 
     func send(_ event: WorkerPool.Event, to worker: String) {
         switch event {
-        case .offer(let entry): enqueue("offer", entry, for: worker)
-        case .cancel(let entry, let end): enqueue("cancel", entry, for: worker, reason: "\(end)")
+        case .offer(let entry): send(.offer, about: entry, to: worker)
+        case .cancel(let entry, let end): send(.cancel, about: entry, to: worker, reason: "\(end)")
         case .disconnect: request.reply(.success(.output(.null)))
         }
     }
 
-    private func enqueue(_ type: String, _ entry: LimitEntry, for worker: String, reason: String? = nil) {
-        let task = request.request.target.taskName ?? ""
-        let lease = Lease(task: task, secret: entry.secret ?? "", worker: worker)
+    /// Sends an event about a job, or queues it until the stream has credit.
+    private func send(_ type: EventType, about entry: LimitEntry, to worker: String, reason: String? = nil) {
+        // Every `queueJob` message has a secret. An entry without one gets a lease that no claim accepts.
+        let unusableSecret = ""
+        let lease = Lease(task: task, secret: entry.secret ?? unusableSecret, worker: worker)
         let event = WorkEvent {
-            $0.type = type
+            $0.type = type.rawValue
             $0.lease = lease.description
             $0.reason = reason
             $0.kind = entry.address.kind.name

@@ -23,7 +23,7 @@ struct ClaimChanges {
         case start
         /// Asks the limit whether it still has the claim's request.
         case check
-        case startJob
+        case startJob(worker: String)
         case endJob(JobEnd)
         /// Deletes the claim, and releases its request and all its slots.
         case remove(pause: Pause?)
@@ -67,45 +67,49 @@ struct ClaimChanges {
         let number = claim.record.number
         let held = claim.record.heldSlots
         switch change {
-        case .acquire(let message): claim.record.number = send(message, to: key)
+        case .acquire(let message):
+            claim.record.number = send(message, to: key)
+            store(claim, exists: true, in: &body)
         case .acquireNext(let heldCount):
-            guard held.count == heldCount else { return }
-            guard let demand = claim.record.advanceToNextLimit() else { return }
+            let isDuplicateGrant = held.count != heldCount
+            if isDuplicateGrant { return }
+            let demand = claim.record.advanceToNextLimit()
+            guard let demand else { return }
             claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limitKey)
+            store(claim, exists: true, in: &body)
         case .redeclare(let requests):
-            send(.redeclare(number: number, requests[held.count].demand), to: key)
+            let awaitedIndex = held.count
+            send(.redeclare(number: number, requests[awaitedIndex].demand), to: key)
             // Only paged claims store their group, and only the remaining limits store their demands.
             guard claim.isPaged || !claim.record.remainingLimits.isEmpty else { return }
-            claim.record.remainingLimits = Array(requests.dropFirst(held.count + 1))
-        case .store: break
+            claim.record.remainingLimits = Array(requests.dropFirst(awaitedIndex + 1))
+            store(claim, exists: true, in: &body)
+        case .store: store(claim, exists: true, in: &body)
         case .start:
             for slot in held {
                 send(.start(number: slot.number), to: slot.key)
             }
-        case .startJob: send(.startJob(number: number, worker: claim.record.job?.worker ?? ""), to: key)
+            store(claim, exists: true, in: &body)
+        case .startJob(let worker):
+            send(.startJob(number: number, worker: worker), to: key)
+            store(claim, exists: true, in: &body)
         case .endJob(let end):
             send(.endJob(number: number, end), to: key)
             store(claim, exists: false, in: &body)
-            return
-        case .check:
-            send(.check(number: number), to: key)
-            return
+        case .check: send(.check(number: number), to: key)
         case .remove(let pause):
-            func release(_ key: String?, _ number: UInt64) {
-                var pauseMicros: UInt64 = 0
-                if let pause, pause.key == key {
-                    pauseMicros = UInt64(clamping: pause.duration.wholeMicroseconds)
-                }
-                send(.release(number: number, pauseMicros: pauseMicros), to: key)
-            }
-            release(key, number)
+            send(release(number, of: key, pause: pause), to: key)
             for slot in held {
-                release(slot.key, slot.number)
+                send(release(slot.number, of: slot.key, pause: pause), to: slot.key)
             }
             store(claim, exists: false, in: &body)
-            return
         }
-        store(claim, exists: true, in: &body)
+    }
+
+    /// Returns the message that releases a request. It pauses the limit only if `pause` names its key.
+    private static func release(_ number: UInt64, of key: String?, pause: Pause?) -> LimitMessage {
+        guard let pause, pause.key == key else { return .release(number: number, pauseMicros: 0) }
+        return .release(number: number, pauseMicros: UInt64(clamping: pause.duration.wholeMicroseconds))
     }
 
     /// Stores a claim in the backlog or as an ordinary item, or deletes it unless it `exists`.
@@ -125,10 +129,11 @@ struct ClaimChanges {
     ) -> UInt64 {
         guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return 0 }
         // Use the same message flow as the claim's original request, so that its messages stay in order.
+        let wasRequestedInLimitFlow = claim.record.number > LimitMessage.flowOffset
         let usesLimitFlow =
             switch message {
             case .demand: true
-            default: claim.record.number > LimitMessage.flowOffset || limit.taskName != nil
+            default: wasRequestedInLimitFlow || limit.taskName != nil
             }
         let action = usesLimitFlow ? LimitMessage.flowAction : LimitMessage.action
         let posted = outbox.post(

@@ -132,7 +132,8 @@ final class ClaimPager {
     }
 
     /// Returns the claim of a waiter that has reached the front of its queue, and queues a waiter for the
-    /// next claim. Returns nil if the next claim arrived later than `waiter.sequence`.
+    /// next claim. Returns nil if no claim remains, if the next claim arrived later than `waiter.sequence`,
+    /// or after a read error, in which case the timer queues the waiter again.
     func take(_ waiter: StepCapacity.Waiter, kind: String) -> StepClaim? {
         guard !partition.hasEnded else { return nil }
         do {

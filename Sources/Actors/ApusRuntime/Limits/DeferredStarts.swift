@@ -47,10 +47,12 @@ final class DeferredStarts {
 
     /// Executes the deferred calls to a child in order, each in a separate job because user code may trap.
     func release(_ child: ActorAddress, on shard: Shard) {
+        // Reserve room until the job runs, so that the next round does not release too many children.
         startingCount += 1
         shard.post { [self] in
             startingCount -= 1
-            guard let (message, place) = calls[child]?.removeFirst() else { return }
+            let call = calls[child]?.removeFirst()
+            guard let (message, place) = call else { return }
             if calls[child]?.isEmpty == true {
                 calls[child] = nil
             } else {

@@ -9,6 +9,11 @@ import Logging
 final class Limiter {
     /// The maximum number of queues that one timer event advances, so that other work can run in between.
     private static let queuesPerTimerMax: Int = 64
+    /// A deadline that has always passed.
+    private static let immediately: UInt64 = 0
+    /// The number of holders, and of waiting steps, in the response for one limit and in a list of limits.
+    private static let detailedStepsMax: Int = 100
+    private static let listedStepsMax: Int = 3
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
@@ -33,7 +38,7 @@ final class Limiter {
             items.lazy.map { ($0.id, $0.body) }, backlog: partition.pagedItems(in: .limitBacklog))
         residentCount = queues.values.reduce(0) { $0 + $1.residentCount }
         for address in queues.keys.sorted() {
-            timers.schedule(address, at: 0)
+            timers.schedule(address, at: Self.immediately)
         }
     }
 
@@ -47,11 +52,12 @@ final class Limiter {
     /// the backlog cannot be read, the position does not advance, and the sender repeats the message.
     func receive(_ message: ActorMessage, at place: InboxPosition) {
         guard case .call(_, let input) = message.content, let content = try? LimitMessage.decode(input) else {
+            // Skip the message, because a retry would fail too, and would block all later messages.
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
             partition.record([partition.inbox.markApplied(place)])
             return
         }
-        update(message.target) { queue, now in
+        updateAndRecord(message.target) { queue, now in
             let response = try apply(content, of: message, from: place, to: &queue, at: now)
             var operations = [partition.inbox.markApplied(place)]
             if let response { operations.append(partition.outbox.post(response).operation) }
@@ -82,9 +88,9 @@ final class Limiter {
         switch content {
         case .acquire(let step, let rule, let cost): try acquire(step, rule, cost: cost, demand: nil)
         case .demand(let step, let demand):
-            try acquire(step, demand.rule, cost: demand.costs.first ?? 1, demand: demand)
+            try acquire(step, demand.rule, cost: demand.firstCost, demand: demand)
         case .queueJob(let step, let demand, let secret):
-            try acquire(step, demand.rule, cost: 1, demand: demand, secret: secret)
+            try acquire(step, demand.rule, cost: LimitDemand.defaultCost, demand: demand, secret: secret)
         case .startJob(let number, let worker): queue.startJob(id(number), on: worker, at: now)
         case .endJob(let number, let end): try queue.endJob(id(number), as: end, at: now)
         case .redeclare(let number, let demand): try queue.redeclare(id(number), demand, at: now)
@@ -99,8 +105,7 @@ final class Limiter {
         return nil
     }
 
-    /// Handles a `/limits` request and replies with the limit's state. If the request is an action, its input
-    /// first overrides the limit's rule; a null input removes the override.
+    /// Handles a request to the address of a limit or a task: a worker's `work` request, or an operator's.
     func perform(_ request: ShardRequest) throws(ActorError) {
         let address = request.request.target
         if address.taskName != nil, request.definition != .describe, shard.store.formatVersion < .v5 {
@@ -108,8 +113,15 @@ final class Limiter {
         }
         if case .job(let job) = request.request.operation {
             try connectWorker(job, request)
-            return
+        } else {
+            try performOperatorRequest(request)
         }
+    }
+
+    /// Handles a `/limits` request and replies with the limit's state. If the request is an action, its input
+    /// first overrides the limit's rule; a null input removes the override.
+    private func performOperatorRequest(_ request: ShardRequest) throws(ActorError) {
+        let address = request.request.target
         // Reject actor requests that target a limit's address. They have a request context, whereas `/limits`
         // requests do not.
         guard request.request.context == nil, ActorAddress(limit: address.limitKey) == address else {
@@ -120,7 +132,8 @@ final class Limiter {
             try setOverride(input, for: request.request)
         }
         let queue = queues[address] ?? LimitQueue(key: address.limitKey)
-        shard.replyToRead(request, with: .success(.document(queue.document(at: now, stepsMax: 100))))
+        let document = queue.document(at: now, stepsMax: Self.detailedStepsMax)
+        shard.replyToRead(request, with: .success(.document(document)))
     }
 
     /// Overrides a limit's rule, or resets the limit if `input` is null. A repeated request changes nothing.
@@ -134,14 +147,13 @@ final class Limiter {
             isRepeated = try queue.hasApplied(key: keyHash, body: bodyHash)
         }
         update(request.target) { queue, now in
-            guard !isRepeated else { return [] }
+            guard !isRepeated else { return }
             if let rule {
                 queue.override(with: rule, at: now)
             } else {
                 queue.reset(at: now)
             }
             if let keyHash { queue.addReceipt(key: keyHash, body: bodyHash, at: now) }
-            return []
         }
     }
 
@@ -151,20 +163,22 @@ final class Limiter {
         return XXH64.hash(Array(text.utf8))
     }
 
-    func document(of address: ActorAddress) -> Payload? { queues[address]?.document(at: now, stepsMax: 3) }
+    func document(of address: ActorAddress) -> Payload? {
+        queues[address]?.document(at: now, stepsMax: Self.listedStepsMax)
+    }
 
     var tasks: [TaskDocument] { queues.values.compactMap { $0.task(at: now) } }
 
     /// Opens a worker's stream, which replaces any earlier stream of that worker.
     private func connectWorker(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
         let address: ActorAddress = request.request.target
-        let isValidTask = address.taskName.flatMap(ActorAddress.init(task:)) == address
-        guard case .work(let worker, let slots) = job, isValidTask else { throw .wrongJobTarget }
+        guard case .work(let worker, let slots) = job else { throw .wrongJobTarget }
+        guard let task = address.taskName, ActorAddress(task: task) == address else { throw .wrongJobTarget }
         guard let output = request.request.stream else { throw .streamRequired }
         guard !partition.isMessagingDamaged else { throw .internalError }
         let workerCount = workerStreams[address]?.count ?? 0
         guard workerCount < shard.settings.waitersMax else { throw .overloaded }
-        let stream = WorkerStream(request)
+        let stream = WorkerStream(request, task: task)
         let partition = partition
         let replaced = workerStreams[address, default: [:]].updateValue(stream, forKey: worker)
         replaced?.send(.disconnect, to: worker)
@@ -205,26 +219,35 @@ final class Limiter {
         guard partition.isServing else {
             // Write no records during a handover. The timer applies the change if the handover is cancelled.
             queues[address]?.connectWorker(worker, slots: slots, offerMicros: offerMicros)
-            timers.schedule(address, at: 0)
+            timers.schedule(address, at: Self.immediately)
             return
         }
         update(address) { queue, _ in
             queue.connectWorker(worker, slots: slots, offerMicros: offerMicros)
-            return []
         }
     }
 
+    /// Advances the queues that are due. Even without a change, `update` grants the slots that are now free.
     func timerFired() {
         timerDeadline = nil
         for _ in 0..<Self.queuesPerTimerMax {
             guard let address = timers.popDue(now) else { break }
-            update(address) { _, _ in [] }
+            update(address) { _, _ in }
         }
         armTimer()
     }
 
-    /// Changes a queue, and records the result together with the operations that `change` returns.
-    private func update(
+    /// Changes a queue, grants the slots that are now free, and records the result.
+    private func update(_ address: ActorAddress, _ change: (inout LimitQueue, _ now: UInt64) -> Void) {
+        updateAndRecord(address) { queue, now in
+            change(&queue, now)
+            return []
+        }
+    }
+
+    /// Like `update`, but also records the operations that `change` returns. If `change` cannot read the
+    /// backlog, the error is logged, and the queue still advances.
+    private func updateAndRecord(
         _ address: ActorAddress, _ change: (inout LimitQueue, _ now: UInt64) throws -> [TurnOperation]
     ) {
         // Remove the queue from the dictionary while mutating it, to avoid copy-on-write.
@@ -245,7 +268,13 @@ final class Limiter {
         if let error = readError ?? progress.readError { partition.logReadFailure(error) }
         residentCount += queue.residentCount - oldCount
         if !queue.isIdle { queues[address] = queue }
+        carryOut(progress, of: address, after: operations)
+    }
 
+    /// Writes a queue's changes and grants in one record, notifies its workers, and sets its timer.
+    private func carryOut(
+        _ progress: LimitQueue.Progress, of address: ActorAddress, after operations: consuming [TurnOperation]
+    ) {
         operations += progress.operations
         for holder in progress.grants {
             operations.append(postGrant(to: holder, from: address))
@@ -266,7 +295,7 @@ final class Limiter {
     private func postGrant(to holder: LimitEntry, from limit: ActorAddress) -> TurnOperation {
         let grant = ActorMessage(
             sender: limit, target: holder.address, actorID: holder.actor,
-            content: .answer(to: holder.id.number, reply: []))
+            content: .answer(to: holder.id.number, reply: LimitMessage.grantReply))
         return partition.outbox.post(grant).operation
     }
 

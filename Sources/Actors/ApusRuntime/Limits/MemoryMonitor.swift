@@ -35,7 +35,7 @@ enum MemoryMonitor {
         }
     }
 
-    /// Starts the monitoring task; returns nil if there is no memory limit.
+    /// Starts the monitoring task, which ends if memory use cannot be read. Returns nil if there is no limit.
     static func start(_ shards: [Shard], _ settings: HostSettings, _ logger: Logger) -> Task<Void, any Error>?
     {
         guard let initialLimit = settings.memoryBytesMax else { return nil }
@@ -54,9 +54,7 @@ enum MemoryMonitor {
                 let thresholdPercent = wasShort ? 85 : 90
                 let isShort = resident > limit / 100 * thresholdPercent
                 if isShort != wasShort {
-                    let usage = "the node uses \(resident >> 20) of \(limit >> 20) MiB of memory"
-                    let effect = isShort ? "rejects new actors" : "accepts new actors again"
-                    logger.warning("\(usage), and \(effect)")
+                    logChange(isShort: isShort, residentBytes: resident, limitBytes: limit, to: logger)
                 }
                 if isShort || wasShort {
                     for shard in shards {
@@ -70,6 +68,13 @@ enum MemoryMonitor {
         }
     }
 
+    private static func logChange(isShort: Bool, residentBytes: Int, limitBytes: Int, to logger: Logger) {
+        let usage = "the node uses \(residentBytes >> 20) of \(limitBytes >> 20) MiB of memory"
+        let effect = isShort ? "rejects new actors" : "accepts new actors again"
+        logger.warning("\(usage), and \(effect)")
+    }
+
+    /// Updates a shard's memory pressure flag, and hibernates idle actors while memory is short.
     private static func applyMemoryPressure(_ shard: Shard, isShort: Bool) {
         shard.liveActors.capacity.setMemoryPressure(isShort: isShort)
         guard isShort else { return }

@@ -42,12 +42,14 @@ package struct ProcessMemory: Sendable {
         let fields = membership.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
         guard fields.count == 3 else { return [] }
         let controllers = fields[1].split(separator: ",")
+        let path = fields[2]
+        // Version 2 lists no controllers. Version 1 has a line for each, and only `memory` sets a limit.
         let hierarchy: Hierarchy = controllers.isEmpty ? .unified : .legacy
         guard hierarchy == .unified || controllers.contains("memory") else { return [] }
 
         var cgroup = ""
         var files: [String] = []
-        for name in fields[2].split(separator: "/") {
+        for name in path.split(separator: "/") {
             cgroup += "/\(name)"
             files += hierarchy.limitFiles(of: cgroup)
         }

@@ -38,6 +38,7 @@ final class StepCapacity {
     /// The lower maximum after a round that left work in the executor's queue. Each offer leads to many work
     /// items, so the full rate would make that queue, and the latency of requests, grow.
     private static let offersPerBusyRoundMax: Int = 8
+    private static let shortQueueMax: Int = 2_000
 
     /// This shard's share of `HostSettings.runningStepsMax`.
     private let runningMax: Int
@@ -91,7 +92,7 @@ final class StepCapacity {
     var isUncontended: Bool { offeredCount == 0 && hasRoom }
 
     /// Whether so many steps wait that a new one will not start soon.
-    var hasLongQueue: Bool { waiterCount > 2_000 }
+    var hasLongQueue: Bool { waiterCount > Self.shortQueueMax }
 
     var isBacklogFull: Bool { waiterCount >= waitingMax }
 
@@ -141,7 +142,7 @@ final class StepCapacity {
     }
 
     /// Offers capacity to a claim immediately, or queues the claim if there is none.
-    /// - Parameter sequence: The claim's position in the queue; by default, the end.
+    /// - Parameter sequence: The position of a loaded claim in the queue. A new claim joins the end.
     func enqueue(_ claim: StepClaim, sequence: UInt64? = nil) {
         if hasRoom {
             claim.partition.claims.offer(claim)
@@ -191,6 +192,7 @@ final class StepCapacity {
                 continue
             }
             entryCount -= 1
+            // A waiter without a claim represents a partition's paged claims, so load the next of those.
             let claim: StepClaim? = waiter.claim ?? waiter.partition.claims.pager.take(waiter, kind: name)
             guard let claim, claim.phase == .waitingForNode else {
                 // A stale entry does not use up its queue's turn.

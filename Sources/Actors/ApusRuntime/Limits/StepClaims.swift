@@ -17,6 +17,8 @@ final class StepClaims {
     /// How long an offer remains valid while the run replays up to the claimed step.
     private static let offerTimeoutMicros: UInt64 = 10_000_000
     private static let redeliveryMicros: UInt64 = 1_000_000
+    /// The outbox space that one message to a limit is assumed to need.
+    private static let limitMessageBytes: Int = 1_024
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
@@ -106,8 +108,8 @@ final class StepClaims {
             addChange(.store, of: claim)
         }
         // The new claim is already counted.
-        let count: Int = capacity.limitWaiterCount + capacity.nodeWaiterCount - 1
-        if shard.pagesWaiters(beyond: count), !partition.isMessagingDamaged {
+        let otherWaiterCount: Int = capacity.limitWaiterCount + capacity.nodeWaiterCount - 1
+        if shard.pagesWaiters(beyond: otherWaiterCount), !partition.isMessagingDamaged {
             pager.add(claim)
         } else if limit == nil {
             capacity.enqueue(claim)
@@ -118,7 +120,7 @@ final class StepClaims {
 
     /// Whether the outbox can accept a small message to each of the limits.
     private func hasOutboxRoom(for limits: [ActorAddress]) -> Bool {
-        (try? partition.outbox.checkRoom(for: limits.map { ($0, 1_024) })) != nil
+        (try? partition.outbox.checkRoom(for: limits.map { ($0, Self.limitMessageBytes) })) != nil
     }
 
     /// Returns the message that queues a claim at its first limit, in a format that every node can read.
@@ -126,7 +128,7 @@ final class StepClaims {
         let step = claim.record.step
         if let job = claim.record.job { return .queueJob(step: step, demand, secret: job.secret) }
         if shard.store.formatVersion >= .v4 { return .demand(step: step, demand) }
-        return .acquire(step: step, rule: demand.rule, cost: demand.costs.first ?? 1)
+        return .acquire(step: step, rule: demand.rule, cost: demand.firstCost)
     }
 
     /// Adds a claim to memory without storing it. Pass `sequence` for a claim that was loaded.
@@ -148,6 +150,7 @@ final class StepClaims {
             addChange(.redeclare(limit.requests), of: claim)
             return
         }
+        // Older nodes cannot read the message, so send it after the upgrade if the claim still waits.
         shard.upgradeWaitlist.add(until: .v4) {
             if claim.phase == .waitingForLimit {
                 claim.partition.claims.addChange(.redeclare(limit.requests), of: claim)
@@ -181,7 +184,7 @@ final class StepClaims {
     /// next record.
     func lease(_ claim: StepClaim, _ job: JobRecord) {
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
-        addChange(claim.isLeased ? .store : .startJob, of: claim)
+        addChange(claim.isLeased ? .store : .startJob(worker: job.worker), of: claim)
         claim.record.stage = .leased
         claim.record.job = job
         claim.isPaged = false
@@ -240,7 +243,6 @@ final class StepClaims {
         do {
             try pager.load(grant.actorID)
         } catch {
-
             partition.logReadFailure(error)
             return
         }
@@ -265,12 +267,19 @@ final class StepClaims {
         let isHeld = claims.contains { claim in
             claim.record.heldSlots.contains { $0.number == number && $0.key == key }
         }
+        // Ignore the response if it grants nothing, or if an audit has repeated the grant of a held slot.
         if isLost || isHeld { return }
-        // The claim was released while the grant was in flight, or was lost. Removing a placeholder claim
-        // returns the slot.
-        let placeholder = ClaimRecord(
-            .ready, actor: grant.actorID, address: grant.target, step: "", limit: key, number: number)
-        remove(insert(placeholder))
+        // The claim was released while the grant was in flight, or was lost.
+        returnSlot(of: grant, number: number)
+    }
+
+    /// Releases a slot that no step wants. Only a claim can send `release`, so this removes a temporary one.
+    private func returnSlot(of grant: ActorMessage, number: UInt64) {
+        let record = ClaimRecord(
+            .ready, actor: grant.actorID, address: grant.target, step: "", limit: grant.sender.limitKey,
+            number: number)
+        let claim = insert(record)
+        remove(claim)
     }
 
     /// Moves a waiting claim on to its next limit, or to the queue for node capacity.
@@ -335,7 +344,7 @@ final class StepClaims {
     }
 
     /// Wakes a claim's actor, and passes the offer or the worker's request to the step. If the replay has not
-    /// reached the step yet, a later delivery tries again.
+    /// reached the step yet, a later delivery tries again, until the run stops or the offer times out.
     private func deliver(_ claim: StepClaim) {
         guard isDeliverable(claim) else { return }
         wake(for: claim)
@@ -359,7 +368,9 @@ final class StepClaims {
             }
             return
         }
-        guard actor.run.isStopped || isExpired(claim) else {
+        let mayStillReachStep = !actor.run.isStopped && !hasOfferTimedOut(claim)
+        if mayStillReachStep {
+            // This removes the claim early if the replay has finished without its step.
             actor.run.permits.removeUnreached()
             return
         }
@@ -368,7 +379,7 @@ final class StepClaims {
         if actor.isParked { actor.recordWake() }
     }
 
-    private func isExpired(_ claim: StepClaim) -> Bool {
+    private func hasOfferTimedOut(_ claim: StepClaim) -> Bool {
         shard.reading.wall.rawValue >= claim.offeredAt + Self.offerTimeoutMicros
     }
 
@@ -379,15 +390,18 @@ final class StepClaims {
             try pager.load(claim.record.actor)
             stored = try shard.store.actor(claim.record.actor, in: partition.id)
         } catch {
-            // Keep the claim after a temporary error, because nothing else would wake the run.
-            if isExpired(claim), (error as? StoreError)?.isTransient != true { remove(claim) }
+            // Keep the claim after a temporary error, because nothing else would wake the run. After any
+            // other error, retry only until the offer times out, so that a damaged actor cannot keep a slot
+            // forever.
+            let isTemporary = (error as? StoreError)?.isTransient == true
+            if !isTemporary, hasOfferTimedOut(claim) { remove(claim) }
             return
         }
         remove(claim)
         guard let stored, !stored.isTombstone, !WakeTime(stored: stored.wakeAt).isNow else { return }
         // Store a wake time, so that the run requests its slot again once a deployment can load the actor.
-        _ = shard.append(
-            ActorCommit.record(of: stored.id, nil, [.wake(at: WakeTime.atOnce.storedValue)]), to: partition)
+        let wakeAtOnce = TurnOperation.wake(at: WakeTime.atOnce.storedValue)
+        _ = shard.append(ActorCommit.record(of: stored.id, nil, [wakeAtOnce]), to: partition)
     }
 
     // MARK: Lost requests
@@ -402,6 +416,7 @@ final class StepClaims {
     func auditTimerFired() {
         isAuditScheduled = false
         for claim in audit.nextBatch(of: claimsByActor.values.joined(), pager) {
+            // If the outbox is full, leave the claim to a later audit.
             guard let limit = claim.record.limitKey.flatMap(ActorAddress.init(limit:)),
                 hasOutboxRoom(for: [limit])
             else { continue }

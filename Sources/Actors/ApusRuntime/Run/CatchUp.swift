@@ -76,6 +76,7 @@ struct CatchUp {
             return
         }
         run.state.core.history.recordEnd(of: branch)
+        // Also wait behind branches that are already deferred, so that branches end in order.
         guard hasUnrecordedSteps || !catchUp.branchEnds.isEmpty else {
             end()
             return
@@ -118,11 +119,13 @@ struct CatchUp {
         if isOver { return time }
         guard run.state.core.isQuiescent else { return nil }
         let due = min(run.waits.nextEventTime ?? .max, run.messages.firstArrival ?? .max)
-        guard due <= time.rawValue, due <= catchUp.startedAt else {
+        let hasOverdueEvent = due <= min(time.rawValue, catchUp.startedAt)
+        guard hasOverdueEvent else {
             run.state.catchUp = nil
             return time
         }
         run.state.catchUp?.deadline = time.rawValue + Self.timeoutMicros
+        // An earlier schedule fires before the run's own event.
         let first = min(due, run.host.nextScheduleTime?.rawValue ?? .max)
         return Timestamp(rawValue: min(time.rawValue, first + Self.windowMicros))
     }

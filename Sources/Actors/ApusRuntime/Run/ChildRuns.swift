@@ -17,12 +17,7 @@ struct ChildRuns {
         _ name: String, in scope: WorkflowCore.Node, _ start: OutgoingCall, endsWithParent: Bool
     ) async throws {
         let child = start.target.description
-        var prepared: Start?
-        while prepared == nil {
-            prepared = try await performIfOpen(scope) { prepare(start, name, in: scope, endsWithParent) }
-            if prepared == nil { try await pruneEndedChildren(in: scope) }
-        }
-        guard let (call, progress) = prepared else { return }
+        let (call, progress) = try await prepareWhenRoomExists(start, name, in: scope, endsWithParent)
         let isOwn: Bool
         do {
             // The child responds whether this run has started it.
@@ -51,7 +46,19 @@ struct ChildRuns {
         }
     }
 
-    /// Builds the call that starts a child. Returns nil if the run has reached its limit on children.
+    /// Builds the call that starts a child, and removes ended children until the run has room for it.
+    @concurrent private func prepareWhenRoomExists(
+        _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
+    ) async throws -> Start {
+        while true {
+            let prepared = try await performIfOpen(scope) { prepare(start, name, in: scope, endsWithParent) }
+            if let prepared { return prepared }
+            try await pruneEndedChildren(in: scope)
+        }
+    }
+
+    /// Builds the call that starts a child, and registers a new child that ends with its parent. Returns nil
+    /// if the run has reached its limit on children.
     private func prepare(
         _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
     ) -> Start? {
@@ -61,6 +68,7 @@ struct ChildRuns {
             }
             return (start, .answered)
         }
+        // The replay stops at this call, so it must not register a child.
         if run.state.core.history.isReplayOnly(scope) { return (start, .sent) }
         guard !endsWithParent || run.state.core.hasRoom(for: start.target.description) else { return nil }
         // Older formats cannot link a child to its parent, and use a plain call.
@@ -86,7 +94,8 @@ struct ChildRuns {
             }
         }
         post(.call(action: steering.action, input: steering.document.bytes), to: children.unlinked)
-        // A linked child checks that the cancellation comes from its own parent.
+        // A linked child checks only that the cancellation comes from its own parent, so the link needs no
+        // operation name.
         let cancellation = ChildCall(.cancel, from: link("", in: .root))
         post(.call(action: ChildCall.action, input: cancellation.encoded()), to: children.linked)
         return operations
@@ -117,6 +126,7 @@ struct ChildRuns {
 
     /// How many children are asked for their status at once.
     private static let probesMax = 32
+    private static let probeTimeoutMillis: UInt64 = 30_000
     private static let tooManyChildren = "the run has more than \(RunCore.childrenMax) child runs"
 
     /// Makes room under the child limit by removing children whose runs have ended. Stalls the run if all
@@ -146,11 +156,13 @@ struct ChildRuns {
         }
         for child in children {
             guard let target = ActorAddress(path: child) else {
+                // No actor can have an invalid address, so free its place.
                 probe.record(child, hasEnded: true)
                 continue
             }
             let wasCreated = run.state.core.record.children.contains(child)
-            let request = ActorRequest(target: target, operation: .describe, timeLeftMillis: 30_000)
+            let request = ActorRequest(
+                target: target, operation: .describe, timeLeftMillis: Self.probeTimeoutMillis)
             run.host.sendRequest(request) { probe.record(child, $0, wasCreated: wasCreated) }
         }
     }

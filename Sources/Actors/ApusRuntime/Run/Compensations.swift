@@ -28,7 +28,8 @@ struct Compensations {
 
     // MARK: Tracking
 
-    /// Adds a pending compensation for a step, and returns the operations to include in the step's record.
+    /// Adds a pending compensation if the step declares one, and returns the operations for the step's
+    /// record.
     func add(_ step: StepExecution, _ result: OperationResult?) -> [TurnOperation] {
         guard step.request.rollback != nil else { return [] }
         // Replace any earlier entry: compensations run in reverse entry order, so entries must be ordered by
@@ -36,8 +37,7 @@ struct Compensations {
         let operations = run.state.core.history.rollback(of: step.node).map(remove) ?? []
         let node = run.state.core.history.addRollback(to: step.node)
         register(step.request, at: step.node, result)
-        let due = HistoryOperation.rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0)
-        return operations + [run.addEntry(due, at: node)]
+        return operations + [run.addEntry(.unstartedRollback, at: node)]
     }
 
     /// Adds the compensation of a `rollbackOnFailure` step before an attempt starts, so that it survives any
@@ -55,6 +55,7 @@ struct Compensations {
             return
         }
         let handler: Handler
+        // If the compensation needs a result that could not be stored, it first repeats the step.
         if result == nil, !request.rollsBackFailure, let attempt = attemptToFetchResult(of: step) {
             handler = Handler(step: request.name, limit: request.limit) {
                 let value = try await request.fetchUnstoredResult(as: attempt)
@@ -192,6 +193,13 @@ struct Compensations {
     }
 }
 
+extension HistoryOperation {
+    /// A compensation without attempts, which is due as soon as a rollback reaches it.
+    fileprivate static var unstartedRollback: HistoryOperation {
+        .rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0)
+    }
+}
+
 extension StepRequest {
     /// Repeats a step whose result could not be stored, because its compensation needs that result. The step
     /// keeps its idempotency key.
@@ -206,6 +214,7 @@ extension StepRequest {
         do {
             return try await StepAttempt.$current.withValue(attempt) { try await effect() }.value
         } catch let unstored as UnstorableResult {
+            // The result is still unstorable, but the compensation needs it only in memory.
             return unstored.value
         }
     }

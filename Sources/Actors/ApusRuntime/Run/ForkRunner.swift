@@ -45,6 +45,8 @@ struct ForkRunner {
     @TaskLocal static var currentBranch = Node.root
     /// The approximate limit on the UTF-8 size of all failure messages of one fork.
     private static let failureBytesMax = 2 << 20
+    /// The size below which a branch's failure message is never truncated.
+    private static let failureBytesPerBranchMin: Int = 64
 
     let run: RunContext
 
@@ -77,34 +79,19 @@ struct ForkRunner {
         let (node, recorded) = try run.visit(
             request.name, request.rule.isRace ? .race : .join, in: request.scope)
         let asked = request.branches.map(\.name)
-        func diverge(from found: [String]) -> RunClosed {
-            let path = run.state.core.history.path(of: node)
-            return run.stall(Divergence(path: path, reason: .branches(recorded: found, asked: asked)))
-        }
         var request = request
         var results: [BranchResult]?
         switch recorded {
         case .join(let branches), .race(let branches):
-            guard branches.map(\.name) == asked else { throw diverge(from: branches.map(\.name)) }
+            let found = branches.map(\.name)
+            guard found == asked else { throw stall(at: node, recorded: found, asked: asked) }
             // The fork has already finished, so replay only the branches that must register compensations.
             let names = run.state.core.history.branchesToCompensate(of: node)
             request.branches.removeAll { !names.contains($0.name) }
             request.rule = .all(failFast: false)
             request.limit = nil
             results = branches.map(BranchResult.init)
-        default:
-            guard asked.count <= BranchRecord.countMax else {
-                let path = run.state.core.history.path(of: node)
-                throw run.stall(
-                    "\"\(path)\" has more than \(BranchRecord.countMax) branches; use a paged forEach")
-            }
-            let found = run.state.core.history.recordedBranches(of: node)
-            guard Set(asked).isSuperset(of: found) else { throw diverge(from: found) }
-            if let items = request.items, run.host.formatVersion >= .v4 {
-                // Record the item order before any step runs, so that items keep their idempotency keys.
-                let entry = run.state.core.history.record(items, of: node)
-                if let entry { run.host.record([TurnOperation(entry)]) }
-            }
+        default: try prepareUnfinished(request, branchNames: asked, at: node)
         }
         let execution = Execution(
             request, at: node, ticket: run.state.core.newTicket(), recorded: results, call)
@@ -112,6 +99,29 @@ struct ForkRunner {
         if request.isStoppable, results == nil { run.stopGate.block(node) }
         let fork = Fork(branches: request.branches.count, rule: request.rule, limit: request.limit)
         perform(run.state.core.begin(fork, at: node), of: execution)
+    }
+
+    /// Checks the branches of a fork that has no outcome yet, and records the items of a `forEach`.
+    private func prepareUnfinished(_ request: ForkRequest, branchNames: [String], at node: Node) throws {
+        guard branchNames.count <= BranchRecord.countMax else {
+            let path = run.state.core.history.path(of: node)
+            throw run.stall(
+                "\"\(path)\" has more than \(BranchRecord.countMax) branches; use a paged forEach")
+        }
+        let found = run.state.core.history.recordedBranches(of: node)
+        guard Set(branchNames).isSuperset(of: found) else {
+            throw stall(at: node, recorded: found, asked: branchNames)
+        }
+        if let items = request.items, run.host.formatVersion >= .v4 {
+            // Record the item order before any step runs, so that items keep their idempotency keys.
+            let entry = run.state.core.history.record(items, of: node)
+            if let entry { run.host.record([TurnOperation(entry)]) }
+        }
+    }
+
+    private func stall(at node: Node, recorded: [String], asked: [String]) -> RunClosed {
+        let path = run.state.core.history.path(of: node)
+        return run.stall(Divergence(path: path, reason: .branches(recorded: recorded, asked: asked)))
     }
 
     private func perform(_ effects: [Fork.Effect], of fork: Execution) {
@@ -167,6 +177,7 @@ struct ForkRunner {
         do {
             try run.leave(scope)
         } catch {
+            // The branch has diverged. `leave` has stalled the run, which also ends the fork.
             return
         }
         // A branch that only replayed has no new outcome.
@@ -198,31 +209,38 @@ struct ForkRunner {
         let outcomes = run.state.core.forks[fork.node]?.outcomes ?? []
         run.state.forks.activeForks[node] = nil
         guard fork.recordedResults == nil, !run.state.core.history.isReplayOnly(node) else {
-            closeBranches(of: node)
-            run.leaveRecordedScope(node)
-            if let results = fork.recordedResults {
-                resume(fork, with: results)
-            } else {
-                // The replay stops here, because the fork has no recorded outcome.
-                fork.call.failAtEpochEnd()
-            }
+            endReplay(of: fork)
             return
         }
         var operations = interruptUnfinishedBranches(of: fork)
         let ended = scopes(of: fork, ended: true)
         run.state.core.history.addToDigest(branches: ended, at: node)
-        let messageBytes = max(64, Self.failureBytesMax / max(1, outcomes.count))
+        let messageBytes = max(Self.failureBytesPerBranchMin, Self.failureBytesMax / max(1, outcomes.count))
         let records = zip(fork.request.branches, outcomes).map { branch, outcome in
             BranchRecord(name: branch.name, outcome: (outcome ?? .cancelled).truncated(to: messageBytes))
         }
         run.compensations.markIfIncomplete(fork: node)
         closeBranches(of: node)
         operations.append(run.addEntry(fork.request.rule.isRace ? .race(records) : .join(records), at: node))
+        // Pass on the values that are still in memory, which saves decoding them.
         let results = records.enumerated().map { index, record in
             fork.results[index].map { .completed(.fresh($0.value)) } ?? BranchResult(record)
         }
         run.host.record(operations) { resume(fork, with: results) }
+        // Other waits may take the messages that the cancelled branches have returned.
         run.messages.offer()
+    }
+
+    /// Ends a fork whose branches were only replayed, without recording anything.
+    private func endReplay(of fork: Execution) {
+        closeBranches(of: fork.node)
+        run.leaveRecordedScope(fork.node)
+        if let results = fork.recordedResults {
+            resume(fork, with: results)
+        } else {
+            // The replay stops here, because the fork has no recorded outcome.
+            fork.call.failAtEpochEnd()
+        }
     }
 
     /// Returns the messages of running branches to their queues, and records their steps as interrupted.

@@ -52,21 +52,22 @@ struct LeftoverMessages {
     }
 
     /// Runs `onUnreadMessages`, and removes the messages that it takes. The caller must record the turn.
+    /// Returns nil, and keeps all messages, if the actor has no such hook or the hook fails.
     func offer(_ messages: [QueuedMessage]) -> RecordableTurn? {
         let host = run.host
         let queues = run.host.queues
         guard let hooks = host.instance as? any UnreadMessageHook else { return nil }
         var taken: Set<UInt64> = []
-        var turn = host.turns.performHook("onUnreadMessages", in: run.traces.trace(at: .root)) {
+        let turn = host.turns.performHook("onUnreadMessages", in: run.traces.trace(at: .root)) {
             let result = try hooks.handleUnread(messages, status: run.state.core.record.status, now: run.now)
             taken = result.taken
             return result.effects
         }
-        guard turn != nil else { return nil }
+        guard var turn else { return nil }
         if !taken.isEmpty { queues.remove(numbers: taken) }
         for message in messages where taken.contains(message.number) {
             let reply = queues.storeReply(message.requester, .failure(.runEnded), host)
-            turn?.operations += [.deleteMessage(message.number)] + reply
+            turn.operations += [.deleteMessage(message.number)] + reply
         }
         return turn
     }

@@ -40,7 +40,7 @@ final class MessageSelector {
         // Prune the numbers of messages that are no longer queued.
         if rejectedNumbers.count > 2 * ready.count { rejectedNumbers.formIntersection(ready.map(\.number)) }
         for message in ready where !rejectedNumbers.contains(message.number) {
-            let isStale = message.number <= (filter.staleMessageNumberMax ?? 0)
+            let isStale = filter.staleMessageNumberMax.map { message.number <= $0 } ?? false
             switch evaluate(message, host) {
             case .undecodable where !isStale:
                 run.stall("message \(message.number) of queue \"\(queue)\" cannot be decoded for a condition")

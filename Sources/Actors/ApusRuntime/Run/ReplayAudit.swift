@@ -16,8 +16,16 @@ struct ReplayAudit {
         fileprivate var hasFinding: Bool = false
     }
 
-    /// The error thrown to roll back a probed turn.
+    /// Thrown inside a probed turn that has succeeded, to roll it back.
     private struct ProbeRollback: Error {}
+    /// Thrown by the probe of a turn that fails, and therefore has no values to compare.
+    private struct FailedTurn: Error {}
+
+    /// How often a probe must repeat its value before that value counts as stable.
+    private static let stabilityChecks: Int = 16
+    /// The size of a reported excerpt, and how much of it precedes the first difference.
+    private static let excerptBytes: Int = 120
+    private static let contextBytes: Int = 40
 
     let run: RunContext
 
@@ -30,6 +38,8 @@ struct ReplayAudit {
         try await run.performImmediately { try compareOrReplay(name, in: scope, probe) }
     }
 
+    /// On the first visit of a new operation, remembers it and replays. On the second, reports any
+    /// difference. While another branch is busy, the operation is not checked.
     private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe) throws
     {
         try run.requireOpen(scope)
@@ -44,11 +54,12 @@ struct ReplayAudit {
         if let first = state.expectedOperations[parent] {
             state.expectedOperations[parent] = nil
             state.checkedPaths.insert(path)
-            let found = first.name == name ? difference(first.probe, probe) : "was \"\(first.name)\""
-            guard let found else { return }
+            let finding = first.name == name ? difference(first.probe, probe) : "was \"\(first.name)\""
+            guard let finding else { return }
             state.hasFinding = true
             run.host.settings.replayAudit?(
-                "\(run.host.address): \"\(path)\" \(found) before a replay; \(Divergence.determinismAdvice)")
+                "\(run.host.address): \"\(path)\" \(finding) before a replay; \(Divergence.determinismAdvice)"
+            )
         } else if run.state.core.hasOneBusyBranch {
             // The other branches are waiting, so a replay interrupts no step.
             state.expectedOperations[parent] = (name, probe)
@@ -64,36 +75,49 @@ struct ReplayAudit {
         func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
             one == other || FanOutItems([one]).order(of: [other]) != nil
         }
-        guard let before = try? first(), let after = try? second(),
-            let index = before.indices.first(where: { !same(before[$0], after[$0]) })
-        else { return nil }
+        // A probe that throws has no values. The operation itself passes the error to the workflow.
+        guard let before = try? first(), let after = try? second() else { return nil }
+        guard let index = before.indices.first(where: { !same(before[$0], after[$0]) }) else { return nil }
         // Repeat the first probe, to find out whether the value varies even without a replay.
-        for _ in 0..<16 {
+        for _ in 0..<Self.stabilityChecks {
             guard let again = try? first(), same(again[index], before[index]) else { return nil }
         }
-        let commonLength = zip(before[index], after[index]).prefix { $0 == $1 }.count
+        return Self.describeChange(from: before[index], to: after[index])
+    }
+
+    /// Quotes two JSON values around their first difference.
+    private static func describeChange(from before: [UInt8], to after: [UInt8]) -> String {
+        let commonLength = zip(before, after).prefix { $0 == $1 }.count
+        let start = max(0, commonLength - contextBytes)
         func excerpt(_ json: [UInt8]) -> String {
-            String(decoding: json.dropFirst(max(0, commonLength - 40)).prefix(120), as: UTF8.self)
+            String(decoding: json.dropFirst(start).prefix(excerptBytes), as: UTF8.self)
         }
-        return "has the value \(excerpt(after[index])), but had \(excerpt(before[index]))"
+        return "has the value \(excerpt(after)), but had \(excerpt(before))"
     }
 
     /// Returns a probe that runs a turn, captures its result, state and messages, and then rolls it back.
     func probe(_ request: TurnRequest) -> Probe {
         {
-            var values: [[UInt8]]?
+            var valuesToCompare: [[UInt8]]?
+            // The turn always throws: `ProbeRollback`, or its own error, which the real turn throws again.
             _ = try? run.host.turns.perform(.turn(request.name)) { () throws -> (Void, TurnEffects?) in
-                let (value, effects) = try request.body(run.now)
-                let bodies: [[UInt8]] = effects.messages.map(\.body) + effects.posts.map(\.body)
-                let list: [UInt8] = Array(
-                    (bodies + effects.broadcasts.map(\.payload)).joined(separator: ",".utf8))
-                values = [
-                    value.bytes, run.host.instance.encodedState, Array("[".utf8) + list + Array("]".utf8),
+                let (result, effects) = try request.body(run.now)
+                valuesToCompare = [
+                    result.bytes, run.host.instance.encodedState, Self.sentBodies(of: effects),
                 ]
                 throw ProbeRollback()
             }
-            guard let values else { throw ProbeRollback() }
-            return values
+            guard let valuesToCompare else { throw FailedTurn() }
+            return valuesToCompare
         }
+    }
+
+    /// Returns a turn's messages and events as one JSON array, so that every probe has equally many values.
+    private static func sentBodies(of effects: TurnEffects) -> [UInt8] {
+        var bodies: [[UInt8]] = effects.messages.map(\.body)
+        bodies += effects.posts.map(\.body)
+        bodies += effects.broadcasts.map(\.payload)
+        let elements: [UInt8] = Array(bodies.joined(separator: ",".utf8))
+        return Array("[".utf8) + elements + Array("]".utf8)
     }
 }

@@ -52,12 +52,13 @@ struct RunCalls {
         case .call(_, _, .timedOut):
             guard within != nil else { throw run.waits.stallForMissingTimeout(at: node) }
             call.resume(.success(nil))
-        case .call(let sent, let deadline, .waiting):
+        case .call(let sent, let recordedDeadline, .waiting):
             // Use the recorded deadline or lack of one, unless a deploy has removed the timeout (W107).
-            if within == nil, deadline != nil {
-                run.host.record([run.addEntry(.call(sent, deadline: nil, .waiting), at: node)])
+            let deadline = within == nil ? nil : recordedDeadline
+            if deadline != recordedDeadline {
+                run.host.record([run.addEntry(.call(sent, deadline: deadline, .waiting), at: node)])
             }
-            awaitResponse(to: sent, needsRun: needsRun, within == nil ? nil : deadline, at: node, call)
+            awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
         default:
             let message = try makeMessage(for: outgoing, at: node, in: scope)
             post(message, at: node, call) { sent, operation in
@@ -81,6 +82,7 @@ struct RunCalls {
         var message = run.host.message(content, to: outgoing.target, in: run.traces.trace(at: node))
         let callsAction = !outgoing.needsRun && outgoing.action != ChildCall.action
         if callsAction, run.host.formatVersion >= .v3 {
+            // The hash lets the receiver recognize the work if a restored run repeats the call.
             message.workHash = StableNames.seed(
                 run: run.executionName(in: scope), path: run.state.core.history.path(of: node),
                 count: XXH64.hash(outgoing.input))
@@ -93,7 +95,9 @@ struct RunCalls {
         _ message: ActorMessage, at node: Node, _ call: OpenCall,
         _ then: @escaping (SentMessage, TurnOperation) -> Void
     ) {
-        if (try? run.host.checkRoom(for: [message])) != nil {
+        // Every rejection by the outbox makes the run wait, because an error would fail the run.
+        let hasRoom = (try? run.host.checkRoom(for: [message])) != nil
+        if hasRoom {
             let (sent, operation) = run.host.post(message)
             then(sent, operation)
             return
@@ -122,10 +126,10 @@ struct RunCalls {
     }
 
     /// Records the response to a call, even if the replay has not reached the call yet or the run has ended.
-    /// - Parameter note: Returns an additional operation to commit together with the response.
+    /// - Parameter extraOperation: Returns an additional operation to commit together with the response.
     /// - Returns: false if no call in the history awaits this response. In that case, nothing is recorded.
     func receiveResponse(
-        to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ note: () -> TurnOperation
+        to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ extraOperation: () -> TurnOperation
     ) throws -> Bool {
         if run.state.core.record.status.hasEnded { try run.execution.loadHistory() }
         guard let call = run.state.core.history.waitingCall(partition: source.rawValue, number: number),
@@ -138,7 +142,7 @@ struct RunCalls {
         let wait = ticket.flatMap(run.waits.end)
         run.host.touch()
         let entry = run.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
-        run.host.record([entry, note()]) { wait?.onResponse?(reply) }
+        run.host.record([entry, extraOperation()]) { wait?.onResponse?(reply) }
         run.host.armTimer()
         return true
     }

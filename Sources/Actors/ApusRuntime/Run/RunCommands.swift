@@ -24,6 +24,10 @@ struct RunCommands {
         var recordCommand: (_ detail: String) -> RunChange
     }
 
+    /// The number of retried operations, and of operations that a rewind repeats, that a response lists.
+    private static let listedRetriesMax: Int = 5
+    private static let listedRepeatsMax: Int = 10
+
     let run: RunContext
     let request: Request
     private var reset: RunReset { RunReset(run: run) }
@@ -82,6 +86,7 @@ struct RunCommands {
             request.isFromRun ? .cancelByRun(rollback: rollback) : .cancel(rollback: rollback)
         if let reason = try admit(command) { return reason }
         let compensates = run.state.core.decision(for: command) == .compensateFirst
+        // Another run never repeats its command, so accept that even if the code cannot run yet.
         try claimActor(needsCode: compensates && !request.isFromRun)
         run.steps.interrupt(isFinal: true)
         let interrupted = summary(for: InterruptedSteps(in: run.state.core.history.entries))
@@ -107,10 +112,10 @@ struct RunCommands {
         guard run.state.core.hasDelayedRetries(at: run.now) else { return "no step is waiting for a retry" }
         try claimActor(needsCode: false)
         let entries = run.state.core.skipRetryDelays(at: run.now)
-        let steps = entries.prefix(5).map { "\"\($0.path)\"" }.joined(separator: ", ")
-        let detail = "the run will retry \(steps)\(entries.count > 5 ? ", …" : "") now"
+        let detail = "the run will retry \(Self.list(entries.map(\.path), upTo: Self.listedRetriesMax)) now"
         let operations = entries.map(TurnOperation.init)
         guard request.hasCode else {
+            // The next activation, which loads the code, performs the retries.
             replay(detail, with: operations)
             return nil
         }
@@ -142,8 +147,9 @@ struct RunCommands {
     /// Reopens a run that has failed or stalled. The caller records the operations.
     /// - Returns: nil if the run needs no recovery.
     func recover() throws -> (operations: [TurnOperation], detail: String)? {
-        guard var recovery = try recovery() else { return nil }
-        let places = recovery.reopenedPaths.prefix(5).map { "\"\($0)\"" }.joined(separator: ", ")
+        guard var recovery = try planRecovery() else { return nil }
+        let listedPaths = recovery.reopenedPaths.prefix(Self.listedRetriesMax)
+        let places = listedPaths.map { "\"\($0)\"" }.joined(separator: ", ")
         let detail =
             if recovery.isRollback {
                 "the rollback of \(places) will be retried"
@@ -156,11 +162,12 @@ struct RunCommands {
             if !recovery.isRollback { recovery = reset.recallingDeadLetters(for: recovery) }
             try reset.resumeStreams(for: recovery)
         }
-        return (reset.apply(recovery), detail)
+        let operations = reset.apply(recovery)
+        return (operations, detail)
     }
 
     /// Plans the history changes that retry a failed run, or that reset the crash counts of a stalled run.
-    private func recovery() throws -> RunRecovery? {
+    private func planRecovery() throws -> RunRecovery? {
         let status = run.state.core.record.status
         let time = run.now.rawValue
         guard status == .failed || status == .stalled else { return nil }
@@ -175,6 +182,7 @@ struct RunCommands {
             return try run.state.core.history.recovery(
                 at: time,
                 isFailure: { reply in
+                    // An undecodable reply is not known to be a failure, so its call is not repeated.
                     guard case .failure? = try? ReplyRecord.decode(reply) else { return false }
                     return true
                 },
@@ -203,7 +211,7 @@ struct RunCommands {
         let command = PendingCommand(.rewind(to: "\(plan.target)"), after: try rollbacks(of: interrupted))
         try claimActor(needsCode: true)
         run.steps.interrupt(isFinal: true)
-        try perform(command, [], "rewound to \(outcome)")
+        try perform(command, outcome: "rewound to \(outcome)")
         return nil
     }
 
@@ -230,7 +238,7 @@ struct RunCommands {
         if !hasEnded { run.steps.interrupt(isFinal: true) }
         // Requeue uncompleted messages, so that the restarted run receives them.
         let returned = hasEnded ? [] : run.messages.requeue(from: run.forks.activeScopes)
-        try perform(command, returned, "restarted" + outcome)
+        try perform(command, with: returned, outcome: "restarted" + outcome)
         return nil
     }
 
@@ -246,7 +254,9 @@ struct RunCommands {
     }
 
     /// Performs a rewind or a restart, or postpones it until the interrupted steps are compensated.
-    private func perform(_ command: PendingCommand, _ operations: [TurnOperation], _ outcome: String) throws {
+    private func perform(
+        _ command: PendingCommand, with operations: [TurnOperation] = [], outcome: String
+    ) throws {
         guard !command.rollbacks.isEmpty else {
             let changes = try reset.apply(command.action)
             replay("the run was \(outcome)", with: operations + changes)
@@ -299,11 +309,14 @@ struct RunCommands {
             : "; any child run that exists already keeps its input and its result"
     }
 
+    /// Quotes the first `count` paths, followed by an ellipsis if there are more.
+    private static func list(_ paths: [HistoryPath], upTo count: Int = listedRepeatsMax) -> String {
+        let quoted = paths.prefix(count).map { "\"\($0)\"" }.joined(separator: ", ")
+        return paths.count > count ? quoted + ", …" : quoted
+    }
+
     /// Lists the work that a rewind repeats.
     private static func describe(_ rewind: RunRewind) -> String {
-        func list(_ paths: [HistoryPath]) -> String {
-            paths.prefix(10).map { "\"\($0)\"" }.joined(separator: ", ") + (paths.count > 10 ? ", …" : "")
-        }
         var parts: [String] = []
         if !rewind.repeatedEffects.isEmpty {
             parts.append("these external effects will be repeated: \(list(rewind.repeatedEffects))")

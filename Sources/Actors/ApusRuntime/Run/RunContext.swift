@@ -75,7 +75,8 @@ struct RunContext: Sendable {
     ) async throws -> Value {
         try await withUnsafeThrowingContinuation { continuation in
             host.executor.perform {
-                if execution.shouldAbandonCall() { return }
+                let isAbandoned = execution.abandonCallIfLooping()
+                if isAbandoned { return }
                 let call = OpenOperation(continuation, of: host)
                 host.whenOutsideTurn {
                     do {
@@ -167,23 +168,28 @@ struct RunContext: Sendable {
         do {
             place = try state.core.visit(name, kind, in: scope)
         } catch {
-            // Code that catches `RunClosed` in a replay-only scope and retries repeats its names. A deploy
-            // check must still report a duplicate name that precedes the end of the replay.
-            let isRepeat =
-                error.reason == .nameReused && state.core.history.isReplayOnly(scope)
-                && (review == nil || state.core.history.endOfReplay != nil)
-            if isRepeat {
-                let isWithinLimit = execution.countCallAfterEnd()
-                if isWithinLimit { throw RunClosed() }
-            }
-            throw stall(state.core.cause(of: error, in: scope))
+            throw stop(after: error, in: scope)
         }
         guard let place else {
+            // The execution may only replay, and has reached the end of the recorded operations.
             review?.stop(at: name, in: scope)
             throw RunClosed()
         }
         publishPosition(at: place.node)
         return place
+    }
+
+    /// Stalls the run after a divergence, unless the code has only retried an operation after its replay.
+    private func stop(after divergence: Divergence, in scope: Node) -> RunClosed {
+        // Code that catches `RunClosed` in a replay-only scope and retries repeats its names.
+        let mayBeRetry = divergence.reason == .nameReused && state.core.history.isReplayOnly(scope)
+        // A deploy check must still report a duplicate name that precedes the end of the replay.
+        let isUnderReview = review != nil && state.core.history.endOfReplay == nil
+        if mayBeRetry, !isUnderReview {
+            let isWithinLimit = execution.countCallAfterEnd()
+            if isWithinLimit { return RunClosed() }
+        }
+        return stall(state.core.cause(of: divergence, in: scope))
     }
 
     /// Ends a scope. Stalls the run if the history has operations in it that the code did not reach.

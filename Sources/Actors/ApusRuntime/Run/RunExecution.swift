@@ -17,7 +17,7 @@ struct RunExecution {
         fileprivate var isReplayPending = false
         /// The number of operations that the workflow has called since its execution was closed.
         fileprivate var callsAfterEnd = 0
-        /// Whether `shouldAbandonCall` has left the workflow suspended, so that its task will never finish.
+        /// Whether `abandonCallIfLooping` has left the workflow suspended, so that its task never finishes.
         fileprivate var isAbandoned = false
     }
 
@@ -133,6 +133,7 @@ struct RunExecution {
     func replay() {
         close()
         guard !run.state.execution.isAbandoned else {
+            // Abandoned code never returns, so only a new activation can replay the run.
             host.report(.needsReactivation)
             return
         }
@@ -173,6 +174,7 @@ struct RunExecution {
         }
         switch result {
         case .success(let output): complete(with: output)
+        // `RunClosed` ends only this execution, and is not a failure of the run.
         case .failure(is RunClosed): break
         case .failure(let error): fail(with: error)
         }
@@ -264,7 +266,8 @@ struct RunExecution {
         let ended = run.state.core.record
         // Skip the cleanup for a kind without a workflow. Its run completes immediately, but its queues and
         // streams remain in use.
-        if ended.status != .completed || run.state.core.history.entryCount > 0 {
+        let hasWorkflow = ended.status != .completed || run.state.core.history.entryCount > 0
+        if hasWorkflow {
             let turn = run.leftovers.handle(runsHook: hook?.destroysActor != true)
             if let turn {
                 hook = (hook ?? RecordableTurn()).followed(by: turn)
@@ -301,6 +304,8 @@ struct RunExecution {
         return performHook("onCancel") { try host.instance.handleCancellation(cancellation, now: run.now) }
     }
 
+    /// Runs a hook as a turn. A hook that fails returns an empty turn, so that the caller's record is written
+    /// without its effects.
     private func performHook(_ name: String, _ hook: () throws -> TurnEffects) -> RecordableTurn {
         // If the hook needs a newer format version, discard this activation so that the hook runs again after
         // the upgrade.
@@ -366,9 +371,10 @@ struct RunExecution {
         return true
     }
 
-    /// Returns whether to leave the current call suspended forever. This stops a closed workflow that catches
-    /// every error from retrying endlessly.
-    func shouldAbandonCall() -> Bool {
+    /// Counts a call of a closed workflow, and abandons the workflow after too many. This stops code that
+    /// catches every error from retrying endlessly.
+    /// - Returns: Whether the caller must leave the call suspended forever.
+    func abandonCallIfLooping() -> Bool {
         guard run.state.core.isClosed else { return false }
         run.state.execution.callsAfterEnd += 1
         // Allow one extra call per branch, because each branch must make a call to learn that it is closed.

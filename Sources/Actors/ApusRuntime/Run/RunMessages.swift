@@ -26,7 +26,9 @@ struct RunMessages {
         var deadline = request.timeout.map { (run.now + $0).rawValue }
         switch recorded {
         case .next(_, var taken?):
-            if taken.isEmpty, request.timeout == nil { throw run.waits.stallForMissingTimeout(at: node) }
+            let hasTimedOut = taken.isEmpty
+            if hasTimedOut, request.timeout == nil { throw run.waits.stallForMissingTimeout(at: node) }
+            // A deploy may have renamed the queue since the messages were recorded.
             for index in taken.indices {
                 taken[index].queue = run.host.kind.storedNames.queue(taken[index].queue)
             }
@@ -48,22 +50,20 @@ struct RunMessages {
         _ request: MessageWaitRequest, at node: Node, recorded: HistoryOperation?, until deadline: UInt64?,
         _ call: NextCall
     ) throws {
+        // A wait with a filter or a batch window has exactly one queue.
         let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
         let batch = request.batchWindow.map {
             BatchWindow($0, size: request.limit, in: request.queues[0], of: run.host)
         }
         // The fork that this wait stops, if it belongs to `Workflow.run(_:until:)`.
         let stoppable = selector?.awaitsStopMessage == true ? run.forks.fork(stoppedBy: request.scope) : nil
-        // Dequeue the messages and add them to the history in the same record (W31).
         let didTake = { (messages: [TakenMessage]) in
             if let stoppable { run.stopGate.block(stoppable) }
             run.traces.didTake(messages, in: request.scope)
-            let removed = run.host.settings.rules.contains(.atomicDequeue) ? messages : []
-            if run.host.formatVersion >= .v3 { run.state.core.history.addToDigest(messages, at: node) }
-            let entry = run.addEntry(.next(deadline: deadline, taken: messages), at: node)
-            run.host.record([entry] + removed.map { .deleteMessage($0.number) })
+            record(taken: messages, at: node, deadline: deadline)
             run.waits.afterRecord { call.resume(.success((node, messages))) }
         }
+        // The history and the caller both represent a timeout as an empty batch.
         let timeOut = {
             let entry = run.addEntry(.next(deadline: deadline, taken: []), at: node)
             run.host.record([entry]) { call.resume(.success((node, []))) }
@@ -74,7 +74,9 @@ struct RunMessages {
         let expiredDuringDowntime = run.state.catchUp != nil && recorded != nil && isOverdue
         let isInOrder = run.catchUp.isAheadOfOtherEvents && !expiredDuringDowntime
         // A stop message takes effect before all overdue events.
-        if isInOrder || stoppable != nil, !isCollecting(batch, at: run.now) {
+        let mayTakeNow = isInOrder || stoppable != nil
+        let isReady = mayTakeNow && collect(batch, at: run.now) == .ready
+        if isReady {
             let messages = take(from: request.queues, upTo: request.limit, selector, at: run.now, for: node)
             try run.requireOpen(node)
             if !messages.isEmpty {
@@ -98,12 +100,24 @@ struct RunMessages {
         run.host.report(.waitBegan)
     }
 
-    /// Whether a batch is neither full nor due, counting the delayed messages that are ready at `time`.
-    private func isCollecting(_ batch: BatchWindow?, at time: Timestamp) -> Bool {
-        guard let batch else { return false }
+    /// Dequeues messages and adds them to the history in the same record (W31).
+    private func record(taken messages: [TakenMessage], at node: Node, deadline: UInt64?) {
+        // Only tests switch this rule off.
+        let removed = run.host.settings.rules.contains(.atomicDequeue) ? messages : []
+        if run.host.formatVersion >= .v3 { run.state.core.history.addToDigest(messages, at: node) }
+        let entry = run.addEntry(.next(deadline: deadline, taken: messages), at: node)
+        run.host.record([entry] + removed.map { .deleteMessage($0.number) })
+    }
+
+    private enum BatchStatus { case collecting, ready }
+
+    /// Adds the delayed messages that are due at `time` to a batch. A wait is ready if its batch is full or
+    /// due, or if it has none.
+    private func collect(_ batch: BatchWindow?, at time: Timestamp) -> BatchStatus {
+        guard let batch else { return .ready }
         queues.promoteDue(in: batch.queue, at: time.rawValue)
-        guard let due = batch.dueTime(in: queues.mailbox) else { return true }
-        return due > time.rawValue
+        guard let due = batch.dueTime(in: queues.mailbox), due <= time.rawValue else { return .collecting }
+        return .ready
     }
 
     /// Dequeues up to `limit` messages, or the first message that matches `selector`. During a catch-up, the
@@ -184,7 +198,8 @@ struct RunMessages {
                 guard let first, first <= horizon.rawValue else { continue }
             }
             let time = horizon ?? run.now
-            if isCollecting(run.state.waits.batches[wait.ticket], at: time) { continue }
+            let status = collect(run.state.waits.batches[wait.ticket], at: time)
+            guard status == .ready else { continue }
             let messages = take(
                 from: wait.queues, upTo: wait.limit, wait.selector, at: time, horizon: horizon, for: wait.node
             )
@@ -222,7 +237,8 @@ struct RunMessages {
         return next
     }
 
-    /// The arrival time of the oldest ready message that any wait can take.
+    /// The arrival time of the oldest ready message that any wait can take. Batches are excluded, because
+    /// `nextVisibility` reports when they are due.
     var firstArrival: UInt64? {
         let mailbox = queues.mailbox
         return run.state.core.waits.flatMap { ticket, wait -> [UInt64] in
@@ -238,13 +254,15 @@ struct RunMessages {
 
     // MARK: Completing
 
+    /// Completes a message with `reply`. The call returns after the commit, or at once during a replay.
     func complete(
         _ taken: TakenEntry, with reply: [UInt8], in branch: Node, _ call: OpenOperation<Void>
     ) throws {
         try run.requireOpen(taken.node)
         try requireTaken(taken.message, at: taken.node, by: branch)
         let change = try markCompleted(of: taken, reply)
-        if change.operations.isEmpty {
+        let isAlreadyRecorded = change.operations.isEmpty
+        if isAlreadyRecorded {
             call.succeed()
             return
         }
@@ -261,7 +279,8 @@ struct RunMessages {
     /// Marks a message as completed with `reply`. Returns an empty change if the completion is already
     /// recorded.
     func markCompleted(of taken: TakenEntry, _ reply: [UInt8]) throws -> RunChange {
-        guard let place = visitCompletion(taken.node, taken.index) else {
+        let place = visitCompletion(taken.node, taken.index)
+        guard let place else {
             throw MessageAlreadyCompleted(number: taken.message.number)
         }
         if place.recorded != nil { return RunChange() }

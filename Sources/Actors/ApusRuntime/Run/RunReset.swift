@@ -32,34 +32,47 @@ struct RunReset {
     /// Closes the current execution, and rewinds or restarts the run.
     func apply(_ action: PendingCommand.Action) throws -> [TurnOperation] {
         switch action {
-        case .rewind(let step):
-            let rewind = try plan(rewindTo: step, in: run.state.core.history.entries)
-            let recovery = recallingDeadLetters(for: rewind.recovery)
-            try resumeStreams(for: recovery)
-            run.execution.close()
-            run.state.core.recordRewind()
-            return apply(recovery) + rewind.messagesToRequeue.map { run.messages.reinsert($0) }
-        case .restart(let input):
-            run.execution.close()
-            // The previous run ends here, and the new run may give its children other keys.
-            var operations: [TurnOperation] = ChildRuns(run: run).cancelAll()
-            // Delete the history of older runs, because only the most recent previous run is kept.
-            let first = run.state.core.record.lineage.firstSequence
-            if first > 1 {
-                let from = TurnOperation.itemID(0)
-                let through = TurnOperation.itemID(first - 1)
-                operations.append(.deleteRange(.history, from: from, through: through))
-            }
-            run.state.previousEntries = run.state.core.restart(at: run.now)
-            if let input {
-                run.state.input = input
-                operations.append(.set(.input, input))
-            }
-            run.execution.digestInput()
-            run.host.streams.runReplaced(run.host)
-            run.host.report(.restarted)
-            return operations
+        case .rewind(let step): try rewind(to: step)
+        case .restart(let input): restart(input: input)
         }
+    }
+
+    /// Discards the history from `step` onward, and requeues the messages that it had received.
+    private func rewind(to step: String) throws -> [TurnOperation] {
+        let rewind = try plan(rewindTo: step, in: run.state.core.history.entries)
+        let recovery = recallingDeadLetters(for: rewind.recovery)
+        try resumeStreams(for: recovery)
+        run.execution.close()
+        run.state.core.recordRewind()
+        var operations = apply(recovery)
+        for message in rewind.messagesToRequeue {
+            operations.append(run.messages.reinsert(message))
+        }
+        return operations
+    }
+
+    /// Begins a new run with an empty history. It keeps the current input if `input` is nil.
+    private func restart(input: [UInt8]?) -> [TurnOperation] {
+        run.execution.close()
+        // The previous run ends here, and the new run may give its children other keys.
+        var operations: [TurnOperation] = ChildRuns(run: run).cancelAll()
+        // Delete the history of older runs, because only the most recent previous run is kept.
+        let first = run.state.core.record.lineage.firstSequence
+        let hasOlderRuns = first > RunLineage().firstSequence
+        if hasOlderRuns {
+            let from = TurnOperation.itemID(0)
+            let through = TurnOperation.itemID(first - 1)
+            operations.append(.deleteRange(.history, from: from, through: through))
+        }
+        run.state.previousEntries = run.state.core.restart(at: run.now)
+        if let input {
+            run.state.input = input
+            operations.append(.set(.input, input))
+        }
+        run.execution.digestInput()
+        run.host.streams.runReplaced(run.host)
+        run.host.report(.restarted)
+        return operations
     }
 
     /// Extends `recovery` to delete the dead letters and completion entries of the messages that will be

@@ -51,6 +51,7 @@ struct RunTraces {
 
     private static func firstTrace(of messages: [TakenMessage]) -> TraceContext? {
         for message in messages {
+            // Tracing must never fail a run, so an undecodable origin counts as untraced.
             guard let sender = message.sender, let origin = try? RequestOrigin.decode(sender) else {
                 continue
             }
@@ -59,7 +60,8 @@ struct RunTraces {
         return nil
     }
 
-    /// Starts the span of a step's or a compensation's attempt.
+    /// Starts the span of a step's or a compensation's attempt, or returns nil if nothing is traced. A span
+    /// in a message's trace also links to the trace that created the actor.
     func startSpan(of step: StepExecution) -> TraceSpan? {
         let host = run.host
         let parent = trace(at: step.node)

@@ -36,23 +36,31 @@ struct RunTurns {
                 try request.body(run.now)
             }
         } catch {
-            if let reason = Self.stallReason(for: error, failsIfOversized: request.failsIfOversized) {
-                throw run.stall(reason, cause: error)
-            }
-            let failure = run.host.turns.failureRecord(of: error)
-            let thrown = run.steps.error(at: node, failure)
-            run.host.record([run.addEntry(.turn(.failed(failure)), at: node)]) {
-                call.resume(.failure(thrown))
-            }
+            try fail(request, at: node, with: error, call)
             return
         }
         let entry = run.addEntry(.turn(.completed(value: value.bytes)), at: node)
-        let reply =
-            try request.messageToComplete.map { try run.messages.markCompleted(of: $0, value.bytes) }
-            ?? RunChange()
+        var reply = RunChange()
+        if let message = request.messageToComplete {
+            reply = try run.messages.markCompleted(of: message, value.bytes)
+        }
         run.host.record(turn, also: [entry] + reply.operations, reply.onCommit)
         if !turn.posts.isEmpty { run.outbox.refresh() }
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }
+    }
+
+    /// Records a turn's error and passes it to the workflow, or stalls the run if a deploy can fix the error.
+    private func fail(
+        _ request: TurnRequest, at node: WorkflowCore.Node, with error: any Error,
+        _ call: OpenOperation<OperationResult>
+    ) throws(RunClosed) {
+        if let reason = Self.stallReason(for: error, failsIfOversized: request.failsIfOversized) {
+            throw run.stall(reason, cause: error)
+        }
+        let failure = run.host.turns.failureRecord(of: error)
+        let thrown = run.steps.error(at: node, failure)
+        let entry = run.addEntry(.turn(.failed(failure)), at: node)
+        run.host.record([entry]) { call.resume(.failure(thrown)) }
     }
 
     /// Throws if the turn completes a message that belongs to another branch, or is already completed.

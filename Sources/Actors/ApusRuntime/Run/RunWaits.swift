@@ -81,13 +81,17 @@ struct RunWaits {
     ) throws {
         let (node, recorded) = try run.visit(name, .sleep, in: scope)
         let until: UInt64
-        switch (recorded, goal) {
-        case (.sleep(_, done: true)?, _):
-            call.succeed()
-            return
-        case (.sleep(let time, _)?, _): until = time
-        case (_, .after(let duration)): until = (run.now + duration).rawValue
-        case (_, .at(let time)): until = time.rawValue
+        if case .sleep(let recordedTime, let isDone) = recorded {
+            if isDone {
+                call.succeed()
+                return
+            }
+            until = recordedTime
+        } else {
+            switch goal {
+            case .after(let duration): until = (run.now + duration).rawValue
+            case .at(let time): until = time.rawValue
+            }
         }
         let wake = {
             run.host.record([run.addEntry(.sleep(until: until, done: true), at: node)], then: call.succeed)
@@ -126,7 +130,8 @@ struct RunWaits {
     /// Ends the waits that are due. Returns the time up to which it did so, or nil if a catch-up must first
     /// wait for the workflow.
     func endDue(at time: Timestamp) -> Timestamp? {
-        guard let horizon = run.catchUp.advanceHorizon(at: time) else { return nil }
+        let horizon = run.catchUp.advanceHorizon(at: time)
+        guard let horizon else { return nil }
         run.messages.offer(availableAt: run.state.catchUp == nil ? nil : horizon)
         for ticket in run.state.core.dueWaits(at: horizon) {
             let wasPending = run.state.core.endWait(ticket)

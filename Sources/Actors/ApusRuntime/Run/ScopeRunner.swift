@@ -18,11 +18,11 @@ struct ScopeRunner {
             let first = run.state.core.history.enter(iteration: 0, of: loop)
             return LoopEntryPoint(loop: loop, scope: first, iteration: 0, state: state, result: nil)
         }
-        if let first = run.state.core.history.firstIterationToCompensate(of: loop),
-            first < iteration || result != nil
-        {
+        let hasFinished = result != nil
+        let firstToCompensate = run.state.core.history.firstIterationToCompensate(of: loop)
+        if let firstToCompensate, firstToCompensate < iteration || hasFinished {
             // Replay from the earliest iteration that has a pending compensation, to register its closure.
-            iteration = first
+            iteration = firstToCompensate
         } else if let result {
             run.state.core.history.skipIterations(of: loop, before: .max)
             run.leaveRecordedScope(loop)
@@ -80,6 +80,7 @@ struct ScopeRunner {
             call.succeed()
             return
         }
+        // A finished loop stores no state, because a replay needs only its result.
         let entry = run.addEntry(.loop(iteration: iteration, state: [], result: result), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
         run.host.record([entry], then: call.succeed)
@@ -147,6 +148,7 @@ struct ScopeRunner {
             switch run.state.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
             case nil: stage(.loop(iteration: 0, state: [], result: nil), at: loop)
+            // This is the replay of such a failure.
             case .loop(iteration: 0, _, nil): run.leaveRecordedScope(loop)
             default: break
             }
@@ -169,8 +171,8 @@ struct ScopeRunner {
     /// Returns the code version that the run follows at a marker. A new marker records `latest`.
     func version(_ name: String, in scope: Node, latest: UInt64) throws -> UInt64 {
         try run.requireOpen(scope)
-        // A run that passed this point before the marker existed uses version 1, which needs no entry.
         run.review?.requireKnownWaits(at: name, in: scope)
+        // A run that passed this point before the marker existed uses version 1, which needs no entry.
         if run.state.core.hasPassed(name, in: scope) { return 1 }
         let (node, recorded) = try run.visit(name, .version, in: scope)
         guard case .version(let version) = recorded else {

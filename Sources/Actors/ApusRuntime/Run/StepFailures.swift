@@ -38,7 +38,8 @@ struct StepFailures {
         if let move { run.steps.perform(move, of: step) }
     }
 
-    /// Fails the attempts whose timeout has passed.
+    /// Handles the timers of running attempts: records the slow ones, and fails those whose timeout has
+    /// passed.
     func timeOut(at time: Timestamp) {
         if run.attempts.deadline <= time.rawValue { run.attempts.record() }
         // Extend the deadlines by the pauses of the process first. Fewer steps may then be overdue.
@@ -48,9 +49,9 @@ struct StepFailures {
         for ticket in run.state.core.overdueSteps(at: time) {
             guard let step = run.steps[ticket], step.isRunning else { continue }
             run.steps.abandonAttempt(of: step, "timeout")
-            let message =
-                "the attempt timed out after \(step.request.timeout.map { "\($0)" } ?? "")"
-                + (step.lastHeartbeat == nil ? "" : " without progress")
+            var message = "the attempt timed out"
+            if let timeout = step.request.timeout { message += " after \(timeout)" }
+            if step.lastHeartbeat != nil { message += " without progress" }
             attemptFailed(
                 step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
             run.host.report(.attemptAbandoned(step))
@@ -66,6 +67,7 @@ struct StepFailures {
             step.endAttempt(error: "trapped")
             attemptFailed(step, FailureRecord(type: "Trapped", message: loss.description))
         } else if step.trappedAttempt == nil {
+            // The attempt has already ended, and did not trap, so it does not count toward quarantine.
             return
         }
         run.host.report(.threadLost(reason: reason))

@@ -53,6 +53,7 @@ struct StepPermits {
     // MARK: Waiting
 
     /// Starts the step's attempt if a limit slot and node capacity are available. Otherwise queues the step.
+    /// An invalid limit fails the step without a retry.
     func request(for step: StepExecution) {
         let limit = step.request.job?.queue ?? step.request.limit
         let path = Self.truncatedPath(run.state.core.history.path(of: step.node))
@@ -61,14 +62,20 @@ struct StepPermits {
                 .fail(FailureRecord(type: "InvalidLimit", message: fault), timedOut: false), of: step)
             return
         }
-        switch try? access(for: path, limit, ticket: step.ticket) {
-        case nil: break  // The run has stalled, which ends the step.
+        let access: Access
+        do {
+            access = try requestAccess(for: path, limit, ticket: step.ticket)
+        } catch {
+            // The run has stalled, which ends the step.
+            return
+        }
+        switch access {
         case .granted(let claim):
             if let claim { run.host.claims?.start(claim) }
             step.claim = claim
             let move = run.state.core.admit(step.ticket, at: run.now)
             if let move { run.steps.perform(move, of: step) }
-        case let access?:
+        case .queued, .outboxFull, .deferred:
             let goal: RunCore.Wait.Goal =
                 limit?.task.map { .worker(step: path, task: $0) }
                 ?? .permit(step: path, limits: limit?.keys ?? [])
@@ -86,13 +93,14 @@ struct StepPermits {
         _ call: OpenOperation<Void>
     ) throws {
         try run.requireOpen(scope)
+        // Leave an invalid limit to the step, which fails because of it.
         guard limit?.validationError == nil, run.isNewOperation(earlier, in: scope) else {
             call.succeed()
             return
         }
         let path = Self.truncatedPath(
             HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
-        let access = try access(for: path, limit, ticket: nil)
+        let access = try requestAccess(for: path, limit, ticket: nil)
         if case .granted = access {
             call.succeed()
             return
@@ -118,16 +126,12 @@ struct StepPermits {
     }
 
     /// Decides whether a step may start now. If it must wait and has no claim yet, adds one.
-    private func access(
+    private func requestAccess(
         for step: String, _ limit: StepLimit?, ticket: RunCore.Ticket?
     ) throws(RunClosed) -> Access {
         guard let claims = run.host.claims else { return .granted(nil) }
         let keys = limit?.keys ?? []
-        let known = ownClaims.first { claim in
-            if let owner = claim.ticket { return owner == ticket }
-            guard !claim.isLeased, claim.record.step == step else { return false }
-            return claim.record.keys == keys || claim.record.keys.isEmpty
-        }
+        let known = existingClaim(of: step, keys: keys, ticket: ticket)
         if let known, known.record.keys == keys {
             if let limit { claims.redeclare(known, limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
@@ -141,12 +145,25 @@ struct StepPermits {
             // Older formats cannot store claims, so node capacity is not enforced.
             return .granted(nil)
         }
-        let key = keys.joined(separator: "\n").exact
+        let key = Self.deferralKey(for: keys)
         let isDeferred = deferBehindOwnClaim(for: key)
         if isDeferred { return .deferred(key: key) }
         let claim = claims.add(step: step, limit, of: run.host.id, at: run.host.address)
         return claim.map(Access.queued) ?? .outboxFull
     }
+
+    /// Finds a step's claim by its ticket or, after a replay, by its path. A claim without a limit also
+    /// matches, so that the caller can replace it.
+    private func existingClaim(of step: String, keys: [String], ticket: RunCore.Ticket?) -> StepClaim? {
+        ownClaims.first { claim in
+            if let owner = claim.ticket { return owner == ticket }
+            guard !claim.isLeased, claim.record.step == step else { return false }
+            return claim.record.keys == keys || claim.record.keys.isEmpty
+        }
+    }
+
+    /// Combines a step's limit keys into its key in `deferredSteps`.
+    private static func deferralKey(for keys: [String]) -> ExactString { keys.joined(separator: "\n").exact }
 
     /// Stalls the run until the format version supports every feature of the limit.
     private func requireFormat(of limit: StepLimit) throws(RunClosed) {
@@ -161,11 +178,9 @@ struct StepPermits {
     /// claim triggers `resumeDeferred` when it leaves the backlog. It must have the same key, so that a
     /// blocked limit cannot delay unrelated branches.
     private func deferBehindOwnClaim(for key: ExactString) -> Bool {
-        guard run.host.claims?.capacity.isBacklogFull == true,
-            let claim = ownClaims.first(where: {
-                $0.phase != .running && $0.record.keys.joined(separator: "\n").exact == key
-            })
-        else { return false }
+        guard run.host.claims?.capacity.isBacklogFull == true else { return false }
+        let claim = ownClaims.first { $0.phase != .running && Self.deferralKey(for: $0.record.keys) == key }
+        guard let claim else { return false }
         claim.hasFollowers = true
         return true
     }
@@ -179,7 +194,7 @@ struct StepPermits {
                 guard let ticket = run.state.permits.deferredSteps[key]?.popFirst() else { break }
                 switch run.state.core.waits[ticket]?.goal {
                 case .permit, .worker: resume(ticket)
-                default: break
+                default: break  // The step was cancelled or has started meanwhile.
                 }
             }
             if run.state.permits.deferredSteps[key]?.isEmpty == true {
@@ -237,11 +252,11 @@ struct StepPermits {
         guard step.occupiesNode else { return }
         step.occupiesNode = false
         run.host.claims?.capacity.attemptEnded()
-        if let claim = step.claim.take() {
-            let key = step.request.limit?.key ?? ""
-            let delay = step.requestedLimitPause.take() ?? pause
-            run.host.claims?.remove(claim, as: .remove(pause: delay.map { (key, $0) }))
-        }
+        guard let claim = step.claim.take() else { return }
+        let delay = step.requestedLimitPause.take() ?? pause
+        var limitPause: ClaimChanges.Pause?
+        if let delay, let key = step.request.limit?.key { limitPause = (key: key, duration: delay) }
+        run.host.claims?.remove(claim, as: .remove(pause: limitPause))
     }
 
     // MARK: Leaving the queue

@@ -37,7 +37,8 @@ struct StepRunner {
 
     /// Handles a call of `Workflow.step`. The continuation receives the step's final outcome.
     func visit(_ request: StepRequest, _ continuation: StepContinuation) {
-        if run.execution.shouldAbandonCall() { return }
+        let isAbandoned = run.execution.abandonCallIfLooping()
+        if isAbandoned { return }
         do {
             if let former = request.formerName { try ScopeRunner(run: run).reserve(former, for: request) }
             let (node, recorded) = try run.visit(name(of: request), .step, in: request.scope)
@@ -61,9 +62,12 @@ struct StepRunner {
         _ request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation?,
         _ continuation: StepContinuation
     ) {
-        if let recorded, let outcome = outcome(of: request, at: node, recorded) {
-            continuation.resume(with: outcome)
-            return
+        if let recorded {
+            let outcome = replay(request, at: node, recorded)
+            if let outcome {
+                continuation.resume(with: outcome)
+                return
+            }
         }
         if case .step(.uncommitted(let value, _), _, _, _) = recorded {
             // The step's body already succeeded before the run stalled, so repeat only its commit turn.
@@ -105,13 +109,14 @@ struct StepRunner {
 
     /// Returns the recorded outcome of a step and registers its compensation, or returns nil if the step has
     /// not ended.
-    private func outcome(
-        of request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation
+    private func replay(
+        _ request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation
     ) -> Result<OperationResult, any Error>? {
         switch recorded {
         case .step(let state, let attempts, let log, _),
             .rollback(let state, let attempts, let log, _):
             switch state {
+            // Only tests switch this rule off, which makes a completed step run again.
             case .completed(let value) where run.host.settings.rules.contains(.recordedSteps):
                 run.compensations.register(request, at: node, .recorded(value))
                 return .success(.recorded(value))

@@ -31,6 +31,8 @@ package struct ActiveOperation: Hashable, Sendable {
     static let countMax = 64
     /// The approximate maximum size of a run's list of active operations, which is stored in its run record.
     static let listBytesMax = 4 << 10
+    /// The approximate size of an encoded operation without its path.
+    fileprivate static let overheadBytes: Int = 16
 
     package var path: HistoryPath
     package var kind: Kind
@@ -123,6 +125,7 @@ extension RunCore {
     /// If the list is too large, all steps and waits are dropped first, and then branches.
     var openOperations: [ActiveOperation] {
         guard !forks.isEmpty else { return listedWaits }
+        // A run with this many forks stores no position, and relies on its history alone.
         guard forks.count <= ActiveOperation.countMax else { return [] }
         // Exclude finished forks, which a replay reenters only to register compensations.
         let open = forks.filter { history.recordedOperation(at: $0.key) == nil }.sorted {
@@ -139,8 +142,8 @@ extension RunCore {
                 ActiveOperation(.branch, at: history.path(of: branch), ActiveOperation.Status(outcome))
             }
         }
-        let leaves = steps.count + waits.count <= ActiveOperation.countMax ? runningSteps + listedWaits : []
-        let all = operations + leaves
+        let listsLeaves = steps.count + waits.count <= ActiveOperation.countMax
+        let all = listsLeaves ? operations + runningSteps + listedWaits : operations
         let fitting = Self.fittingCount(of: all)
         return fitting == all.count ? all : Array(operations.prefix(fitting))
     }
@@ -149,7 +152,7 @@ extension RunCore {
     private static func fittingCount(of operations: [ActiveOperation]) -> Int {
         var bytes = 0
         for (index, operation) in operations.enumerated() {
-            bytes += operation.path.description.utf8.count + 16
+            bytes += operation.path.description.utf8.count + ActiveOperation.overheadBytes
             if bytes > ActiveOperation.listBytesMax { return index }
         }
         return operations.count
@@ -165,22 +168,25 @@ extension RunCore {
 
     /// The waits that a replay or a deploy check needs to know, oldest first.
     private var listedWaits: [ActiveOperation] {
-        waits.sorted { $0.key < $1.key }.compactMap { ticket, wait in
-            let node: Node = steps[ticket]?.node ?? wait.node
-            var kind = ActiveOperation.Kind.wait
-            var detail: ActiveOperation.Detail?
-            switch wait.goal {
-            case .message(let queues, _):
-                if history.recordedOperation(at: node) == nil { kind = .next }
-                detail = .terms(ActiveOperation.Terms(queues: queues))
-            case .room: break
-            case .sleep, .retry, .answer, .permit, .worker, .job:
-                // Outside a fork, the history alone shows a sleep or a call.
-                let isRecordedInFork = !forks.isEmpty && history.recordedOperation(at: node) != nil
-                guard steps[ticket] != nil || isRecordedInFork else { return nil }
-                detail = .terms(ActiveOperation.Terms(retries: steps[ticket]?.retry.retries))
-            }
-            return ActiveOperation(kind, at: history.path(of: node), .waiting, detail: detail)
+        waits.sorted { $0.key < $1.key }.compactMap { ticket, wait in describe(wait, of: steps[ticket]) }
+    }
+
+    /// Describes a wait, or returns nil if it need not be stored. `step` is nil unless a step is waiting.
+    private func describe(_ wait: Wait, of step: StepProgress?) -> ActiveOperation? {
+        let node: Node = step?.node ?? wait.node
+        switch wait.goal {
+        case .message(let queues, _):
+            // `.next` marks a receive that has no history entry.
+            let kind: ActiveOperation.Kind = history.recordedOperation(at: node) == nil ? .next : .wait
+            let terms = ActiveOperation.Terms(queues: queues)
+            return ActiveOperation(kind, at: history.path(of: node), .waiting, detail: .terms(terms))
+        case .room: return ActiveOperation(.wait, at: history.path(of: node), .waiting)
+        case .sleep, .retry, .answer, .permit, .worker, .job:
+            // Outside a fork, the history alone shows a sleep or a call.
+            let isRecordedInFork = !forks.isEmpty && history.recordedOperation(at: node) != nil
+            guard step != nil || isRecordedInFork else { return nil }
+            let terms = ActiveOperation.Terms(retries: step?.retry.retries)
+            return ActiveOperation(.wait, at: history.path(of: node), .waiting, detail: .terms(terms))
         }
     }
 }

@@ -49,6 +49,7 @@ struct RunActivity {
             detail = Self.text(of: main, history)
             // The current step of `run(until:)` is in its work, not in the wait for the stop message.
             let work = activeBranches.count == 1 ? main : activeBranches.first { !$0.awaitsStop(history) }
+            // A failing step explains the run best, so it takes precedence.
             let focus = activeBranches.first { $0.failure != nil } ?? work ?? main
             diagnosis.step = history.path(of: focus.node).name
             diagnosis.error = focus.failure?.abridged
@@ -92,9 +93,10 @@ struct RunActivity {
 
     /// Describes a running attempt, or the event that a branch waits for.
     private static func text(of activeBranch: ActiveBranch, _ history: WorkflowCore) -> String {
-        guard case .wait(let wait, _) = activeBranch else {
-            let attempts = activeBranch.step?.attempts ?? 0
-            return "step \"\(history.path(of: activeBranch.node))\", attempt \(attempts)"
+        let wait: RunCore.Wait
+        switch activeBranch {
+        case .attempt(let step): return "step \"\(history.path(of: step.node))\", attempt \(step.attempts)"
+        case .wait(let pending, _): wait = pending
         }
         switch wait.goal {
         case .sleep: return "a timer"
@@ -105,6 +107,7 @@ struct RunActivity {
         case .room(let target): return "room for a message to \(target)"
         case .worker(let step, let task): return "a worker of task \"\(task)\" for step \"\(step)\""
         case .job:
+            // Only a leased step waits for a job (see `assertInvariants`), so the defaults never apply.
             let worker = history.lease(at: activeBranch.node)?.worker ?? ""
             let attempt = activeBranch.step?.attempts ?? 0
             let path = history.path(of: activeBranch.node)
@@ -124,6 +127,7 @@ struct RunActivity {
         diagnosis.omittedWaitCount = UInt64(activeBranches.count - diagnosis.waits.count)
     }
 
+    /// Lists the failed branches of unfinished forks. The first one supplies the error if no step has one.
     private mutating func listFailedBranches(of forks: [WorkflowCore.Node: Fork], _ history: WorkflowCore) {
         // Exclude finished forks, which a replay reenters only to register compensations.
         let open = forks.filter { $0.value.hasFailedBranch && history.recordedOperation(at: $0.key) == nil }

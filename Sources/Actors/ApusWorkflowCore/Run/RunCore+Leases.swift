@@ -57,7 +57,8 @@ extension RunCore {
         waits[ticket] = nil
     }
 
-    /// Ends a leased attempt whose outcome is unknown. It does not count against the retry limit.
+    /// Ends a leased attempt whose outcome is unknown, and queues the step again without using up a retry.
+    /// Fails the step instead if it allows only one attempt, or has lost `lostWorkersMax` workers in a row.
     package mutating func loseLease(
         _ ticket: Ticket, _ failure: FailureRecord, at time: Timestamp
     ) -> StepDecision? {
@@ -72,7 +73,8 @@ extension RunCore {
         guard !step.isSingleAttempt, losses < Self.lostWorkersMax else {
             return .fail(failure, timedOut: false)
         }
-        return .queue(recordRetry(step, as: ticket, at: time))
+        let entry = recordRetry(step, as: ticket, at: time)
+        return .queue(entry)
     }
 }
 

@@ -27,12 +27,12 @@ extension WorkflowCore {
     /// Reschedules retries to `time`. Unlike `record`, it preserves input digests and thus idempotency keys.
     fileprivate mutating func advanceRetries(to time: UInt64, onlyRollbacks: Bool) -> [HistoryEntry] {
         var changed: [HistoryEntry] = []
-        var open: [Int32] = [0]
-        while let index = open.popLast() {
+        var unvisited: [Int32] = [Node.root.index]
+        while let index = unvisited.popLast() {
             let item = items[Int(index)]
             // Skip cancelled branches, whose steps are never retried.
             let cancelled = item.entry?.operation.cancelledBranches.map(PathComponent.name) ?? []
-            open += item.children.filter { !cancelled.contains($0.key) }.values
+            unvisited += item.children.filter { !cancelled.contains($0.key) }.values
             guard let old = item.entry, !onlyRollbacks || old.operation.kind == .rollback,
                 let operation = old.operation.retrying(at: time)
             else { continue }

@@ -20,6 +20,7 @@ extension RunCore {
         case impossible(String)
     }
 
+    /// Decides how a command applies to the run in its current state.
     package func decision(for command: Command) -> CommandDecision {
         let status = record.status
         switch command {
@@ -35,6 +36,7 @@ extension RunCore {
         case .cancel(let rollback): return cancelDecision(rollback: rollback)
         case .cancelByRun(let rollback):
             let verdict = cancelDecision(rollback: rollback)
+            // The sender never retries, so a stalled run accepts the command and rolls back later.
             if case .impossible = verdict { return .compensateFirst }
             return verdict
         }

@@ -49,7 +49,8 @@ extension RunCore {
         steps[ticket] = step
         // Fast path for the common case: a new step that can start immediately.
         if !isHeld, !needsPermit, isReady, history.crashCount(at: scope) == 0 { return (ticket, .attempt) }
-        return (ticket, proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time))
+        let move = proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time)
+        return (ticket, move)
     }
 
     /// Reopens a step whose body has succeeded, so that only its commit turn is retried.
@@ -93,15 +94,17 @@ extension RunCore {
     /// Decides whether a due attempt is held, is queued, starts after a commit, or starts immediately.
     private mutating func decideStart(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
-        guard !isHeld else {
+        if isHeld {
             heldStepCount += 1
             step.attemptState = .held
             steps[ticket] = step
-            return .hold(step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil)
+            let crashEntry = step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil
+            return .hold(crashEntry)
         }
         // Queue before recording the start, so that a crash while queued does not count as an attempt.
-        guard !step.needsPermit else {
-            return .queue(step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil)
+        if step.needsPermit {
+            let crashEntry = step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil
+            return .queue(crashEntry)
         }
         if step.recordsStart {
             // Record the start first, so that a crash cannot hide an attempt that must not be repeated, must
@@ -110,13 +113,15 @@ extension RunCore {
             step.attemptState = .committing
             steps[ticket] = step
             let operation = step.operation(.started, attempts: step.attempts + 1)
-            return .attemptAfter(recordOperation(operation, at: step.node, time))
+            let startEntry = recordOperation(operation, at: step.node, time)
+            return .attemptAfter(startEntry)
         }
         guard step.hasUnrecordedCrash else { return .attempt }
         // Commit the previous crash to the history before retrying. After another crash, a missing record
         // shows that the retry never started, so it is not counted.
         step.attemptState = .committing
-        return .attemptAfter(recordRetry(step, as: ticket, at: time))
+        let crashEntry = recordRetry(step, as: ticket, at: time)
+        return .attemptAfter(crashEntry)
     }
 
     /// Records that the process exited while the step may have been running. This counts as an attempt, but
@@ -133,18 +138,21 @@ extension RunCore {
         steps[ticket] = step
     }
 
-    /// Returns `.quarantine` after too many consecutive crashes, or nil if the step may be retried.
+    /// After too many consecutive crashes, records them and returns `.quarantine`. Returns nil if the step
+    /// may be retried.
     private mutating func quarantineIfCrashing(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         guard let step = steps[ticket] else { return nil }
         let crashes = step.log.consecutiveFailures(ofType: Self.crashFailureType)
         guard crashes.count >= Self.stepCrashesMax else { return nil }
-        let hasProgressed = history.hasProgressed(since: crashes[Self.stepCrashesMax - 1].endedAt)
-        if hasProgressed, crashes.count < Self.branchCrashesMax { return nil }
-        return .quarantine(
-            """
-            quarantined: the process crashed \(crashes.count) times in a row during step \
-            "\(history.path(of: step.node))"
-            """, recordRetry(step, as: ticket, at: time))
+        // The crashes are listed newest first. If the run has progressed during the latest series, another
+        // branch may be their cause, so the higher limit applies.
+        let seriesStart = crashes[Self.stepCrashesMax - 1].endedAt
+        if history.hasProgressed(since: seriesStart), crashes.count < Self.branchCrashesMax { return nil }
+        let path = history.path(of: step.node)
+        let reason =
+            "quarantined: the process crashed \(crashes.count) times in a row during step \"\(path)\""
+        let entry = recordRetry(step, as: ticket, at: time)
+        return .quarantine(reason, entry)
     }
 
     /// Fails a single-attempt step whose history already contains an attempt.
@@ -310,11 +318,13 @@ extension RunCore {
     package mutating func interruptSteps(
         under scope: Node, at time: Timestamp, isFinal: Bool
     ) -> [HistoryEntry] {
-        tickets(under: scope).compactMap { ticket in
+        var entries: [HistoryEntry] = []
+        for ticket in tickets(under: scope) {
             guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal: isFinal)
-            else { return nil }
-            return recordOperation(operation, at: step.node, time)
+            else { continue }
+            entries.append(recordOperation(operation, at: step.node, time))
         }
+        return entries
     }
 
     /// The history as it would be after a final interruption of all steps.
@@ -330,13 +340,15 @@ extension RunCore {
     /// Removes the compensations of interrupted steps whose body never started.
     /// - Returns: The sequence numbers of the entries to delete.
     package mutating func removeUnusedRollbacks(under scope: Node) -> [UInt64] {
-        tickets(under: scope).flatMap { ticket -> [UInt64] in
+        var removed: [UInt64] = []
+        for ticket in tickets(under: scope) {
             guard let node = steps[ticket]?.node,
                 case .step(.retrying, attempts: 0, _, _)? = history.recordedOperation(at: node),
                 let rollback = history.rollback(of: node)
-            else { return [] }
-            return history.removeRollback(rollback)
+            else { continue }
+            removed += history.removeRollback(rollback)
         }
+        return removed
     }
 
     private func tickets(under scope: Node) -> [Ticket] {

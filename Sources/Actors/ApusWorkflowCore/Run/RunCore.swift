@@ -80,8 +80,10 @@ package struct RunCore: ~Copyable, Sendable {
     /// Creates a run from its stored record and wake time. The history is loaded separately.
     package init(_ record: RunRecord, wake: WakeTime) {
         self.record = record
-        if wake == .interrupted, !record.status.hasEnded { self.record.crashWakeCount += 1 }
+        let hasCrashed = wake == .interrupted && !record.status.hasEnded
+        if hasCrashed { self.record.crashWakeCount += 1 }
         needsReplay = wake != .interrupted
+        // An ordinary stall stores `.nextStart`; see `wakeTime`.
         isQuarantined = record.status == .stalled && wake == .never
         history = record.emptyHistory
         history.setCrashCount(self.record.crashWakeCount)
@@ -124,6 +126,7 @@ package struct RunCore: ~Copyable, Sendable {
     ) throws(Divergence) -> (node: Node, recorded: HistoryOperation?)? {
         let place = try history.visit(.name(name), kind: kind, in: scope)
         var mayVisit: Bool = history.mayVisit(place.node, place.recorded)
+        // Only a replay has stored waits, which it must mark as reached.
         guard !storedPosition.unreachedWaits.isEmpty else { return mayVisit ? place : nil }
         let isPendingReceive = kind == .next && place.recorded?.isOpen == true
         if place.recorded == nil || isPendingReceive {
@@ -219,11 +222,10 @@ package struct RunCore: ~Copyable, Sendable {
     package func nextEventTime(visible: ([String]) -> UInt64?) -> UInt64? {
         var next: UInt64?
         for wait in waits.values {
-            var time = wait.deadline
-            if case .message(let queues, _) = wait.goal, let visible = visible(queues) {
-                time = min(visible, time ?? .max)
+            if let deadline = wait.deadline { next = min(deadline, next ?? deadline) }
+            if case .message(let queues, _) = wait.goal, let arrival = visible(queues) {
+                next = min(arrival, next ?? arrival)
             }
-            if let time { next = min(time, next ?? .max) }
         }
         return next
     }

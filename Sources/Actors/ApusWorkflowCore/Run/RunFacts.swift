@@ -43,7 +43,8 @@ package struct RunFacts: Hashable, Sendable {
             error = Self.error(of: run)
         }
         parent = run.links.parent
-        step = run.diagnosis.isEmpty ? Self.stepOfOlderRecord(run) : run.diagnosis.step
+        step = run.diagnosis.step
+        if run.diagnosis.isEmpty, let parsed = Self.stepOfOlderRecord(run) { step = parsed }
     }
 
     private static func error(of run: RunRecord) -> FailureRecord? {
@@ -57,17 +58,18 @@ package struct RunFacts: Hashable, Sendable {
     }
 
     /// Parses the step name from the detail or error message, for records older than format version 3.
-    private static func stepOfOlderRecord(_ run: RunRecord) -> String {
-        let text =
+    private static func stepOfOlderRecord(_ run: RunRecord) -> String? {
+        let text: String? =
             switch run.status {
             case .retrying: run.detail
-            case .failed where run.failure?.type == "StepFailure": run.failure?.message ?? ""
-            default: ""
+            case .failed where run.failure?.type == "StepFailure": run.failure?.message
+            default: nil
             }
+        guard let text else { return nil }
         // The first quoted text is the step's path, whose last component is its name.
         let pieces = text.utf8.split(separator: UInt8(ascii: "\""), maxSplits: 2)
         guard pieces.count > 1, let name = pieces[1].split(separator: UInt8(ascii: "/")).last else {
-            return ""
+            return nil
         }
         return String(decoding: name, as: UTF8.self).prefix(bytes: HistoryPath.nameBytesMax)
     }

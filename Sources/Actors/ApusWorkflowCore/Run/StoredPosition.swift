@@ -86,9 +86,10 @@ extension ActiveOperation {
 extension WorkflowCore {
     /// Returns whether an operation has no entry, and none of its scopes has ended.
     fileprivate func isUnrecorded(_ path: HistoryPath) -> Bool {
-        var item: Item? = items[0]
+        var item: Item? = items[Int(Node.root.index)]
         for component in path.components {
             if item?.entry?.operation.isOpen == false { return false }
+            // All iterations but the current one have ended.
             if case .loop(let current, _, _)? = item?.entry?.operation, component != .iteration(current) {
                 return false
             }
