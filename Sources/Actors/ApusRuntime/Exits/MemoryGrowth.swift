@@ -13,7 +13,7 @@ struct MemoryGrowth {
 
     /// Takes a sample; the first one is the baseline. Returns true if the process has grown since the last
     /// sample and by `thresholdBytes` in total, and the thread caused most of the page faults.
-    mutating func sample(_ thread: UnsafePointer<apus_actor_thread>, _ process: apus_memory_use) -> Bool {
+    mutating func isCaused(by thread: UnsafePointer<apus_actor_thread>, _ process: apus_memory_use) -> Bool {
         guard process.resident_bytes > peakBytes else { return false }
         peakBytes = process.resident_bytes
         let faults = apus_memory_use_of(thread).page_faults

@@ -143,9 +143,8 @@ extension ShardExecutor {
         return detachedThreads.withLock { threads in
             guard !threads.isEmpty else { return false }
             let process = apus_memory_use_of(nil)
-            for (number, detached) in threads {
-                let isFillingMemory = threads[number]?.memoryGrowth.sample(detached.thread, process)
-                guard isFillingMemory == true else { continue }
+            for (number, detached) in threads
+            where threads[number]?.memoryGrowth.isCaused(by: detached.thread, process) == true {
                 let reason = "\(detached.userCode.describe(isTurn: detached.isTurn)) was filling the memory"
                 exits.note(.memoryGrowth, detached.userCode.exitMark, reason: reason)
                 watchdogState.growthExpiry = now + MemoryGrowth.validityMicros
