@@ -21,15 +21,15 @@ struct TypeSizeTests {
     func extensionsCountTowardTheirType() {
         let main = declaration("public final class Big<Value>: Base", lines: 700)
         let other = declaration("extension Big.Nested", lines: 900)
-        #expect(sizes(main, declaration("extension Big: Sendable", lines: 700) + other).violations.isEmpty)
-        #expect(sizes(main, declaration("extension Big", lines: 701)).violations.count == 1)
+        #expect(sizes(main, declaration("extension Big: Sendable", lines: 1_000) + other).violations.isEmpty)
+        #expect(sizes(main, declaration("extension Big", lines: 1_001)).violations.count == 1)
     }
 
     @Test("Coordinators have lower limits")
     func coordinatorsHaveLowerLimits() {
-        #expect(sizes(declaration("class Shard", lines: 900)).violations.isEmpty)
-        #expect(sizes(declaration("class Shard", lines: 901)).violations.count == 1)
-        #expect(sizes(declaration("class Shard", lines: 901), module: "Other").violations.isEmpty)
+        #expect(sizes(declaration("class Shard", lines: 1_050)).violations.isEmpty)
+        #expect(sizes(declaration("class Shard", lines: 1_051)).violations.count == 1)
+        #expect(sizes(declaration("class Shard", lines: 1_051), module: "Other").violations.isEmpty)
         #expect(sizes(declaration("class Shard", lines: 22, of: "var a = 1")).violations.isEmpty)
         #expect(sizes(declaration("class Shard", lines: 23, of: "var a = 1")).violations.count == 1)
     }
