@@ -27,7 +27,8 @@ struct Show {
     mutating func run() async throws -> Bool {
         try await startPrograms()
         screen.printLine("sending \(requestCount) requests to \(Plan.runs.count) runs")
-        let (first, second): (Int, Int) = (asks.count * 40 / 100, asks.count * 55 / 100)
+        let first = asks.count * 40 / 100
+        let second = asks.count * 55 / 100
         send(asks[..<first])
         try await waitForRequests(first)
         try await waitForCalls("answered", Self.answeredCallsMin + Self.failingJobs) { $0.count }

@@ -95,7 +95,8 @@ struct Ticket: DurableActor {
             // Further mail can shorten the deadline, but never extends it.
             let sla: Duration = arrival.isUrgent ? .seconds(10) : .hours(4)
             if turn.now + sla < turn.state.dueAt ?? .distantFuture {
-                (turn.state.status, turn.state.dueAt) = (.open, turn.now + sla)
+                turn.state.status = .open
+                turn.state.dueAt = turn.now + sla
                 turn.schedule(after: sla, named: "sla") { $0.escalate() }
             }
             turn.send(try Self.append(arrival.mail, isReply: false, in: &turn).id, to: \.draftRequests)

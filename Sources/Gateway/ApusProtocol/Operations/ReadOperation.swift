@@ -106,7 +106,8 @@ package struct ListMessages: ReadOperation {
         example: #"{"queue":"orders","after":0,"limit":100}"#
     ) {
         let queue = try $0.name("queue", of: "one of the actor's queues")
-        let (after, limit) = try ($0.integer("after") ?? 0, $0.integer("limit", in: 1...1_000) ?? 100)
+        let after = try $0.integer("after") ?? 0
+        let limit = try $0.integer("limit", in: 1...1_000) ?? 100
         return .read(Self(queue: queue, after: after, limit: Int(limit)))
     }
 
