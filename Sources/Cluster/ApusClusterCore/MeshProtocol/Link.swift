@@ -32,6 +32,8 @@ struct Link: Sendable {
     var queue: OutgoingQueue
     /// The mesh handshake, which is created when TLS completes.
     var handshake: Handshake?
+    /// A rejection that was sent to the peer, and is reported when the link closes.
+    var pendingRejection: HandshakeRejection?
     var openedAt: Duration?
     /// The state of the check that the peer is still alive. It is nil unless another process has connected
     /// with the peer's node ID.

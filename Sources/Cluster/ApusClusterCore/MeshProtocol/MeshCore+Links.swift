@@ -29,6 +29,7 @@ extension MeshCore {
             } else {
                 effects.append(.report(.frame(frame, from: peer)))
             }
+        case .greeting where links[id]?.pendingRejection != nil: handleFrameAfterRejection(frame, on: id)
         case .greeting: handleHandshake(frame, on: id, now)
         case .closing, .dialling, nil: break
         }
@@ -73,11 +74,26 @@ extension MeshCore {
         case .established(let frames, let peer):
             for frame in frames { push(frame, on: id, now) }
             establish(id, peer, now)
+        case .refuse(let refusal) where refusal.code == .oldIncarnation:
+            links[id]?.pendingRejection = refusal
+            push(refusal.frame, on: id, now)
         case .refuse(let refusal):
             if refusal.code == .duplicate, let peer = handshake.peer { probe(peer, now) }
             closeLink(id, .refused(refusal), sending: refusal, now)
         case .refused(let refusal): abortLink(id, .refusedByPeer(refusal))
         }
+    }
+
+    /// Waits for the close frame of a peer that was rejected for its old incarnation, and drops other frames.
+    ///
+    /// A healthy process can register while its handshake is in transit. It then closes the link as
+    /// superseded, and the rejection is not reported. A replaced process sends no such frame.
+    private mutating func handleFrameAfterRejection(_ frame: Frame, on id: LinkID) {
+        guard frame.kind == .close, let refusal = try? HandshakeRejection(decoding: frame.payload) else {
+            return
+        }
+        if refusal.code == .superseded { links[id]?.pendingRejection = nil }
+        abortLink(id, .refusedByPeer(refusal))
     }
 
     /// Returns whether an established connection takes precedence over the connection `id`.
@@ -134,7 +150,7 @@ extension MeshCore {
     /// Aborts a redundant outgoing connection attempt. No close frame is needed, because the peer does not
     /// consider the connection established yet.
     private mutating func cancelDial(_ id: LinkID) {
-        guard let link = links[id], link.peer == nil else { return }
+        guard let link = links[id], link.peer == nil, link.pendingRejection == nil else { return }
         remove(id, link)
         effects.append(.abort(id))
     }
@@ -203,7 +219,8 @@ extension MeshCore {
     private mutating func retire(_ id: LinkID, _ link: Link, _ reason: LinkCloseReason) {
         guard link.phase != .closing else { return }
         release(id, link)
-        failures.append(Failure(link: link, reason: reason))
+        let rejection: LinkCloseReason? = link.pendingRejection.map { .refused($0) }
+        failures.append(Failure(link: link, reason: rejection ?? reason))
     }
 
     private mutating func remove(_ id: LinkID, _ link: Link) {
