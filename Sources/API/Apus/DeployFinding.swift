@@ -103,11 +103,11 @@ package struct DeployFinding: Hashable, Sendable {
     private static func unreadProperties<Value: Codable>(
         in json: [UInt8], decodedAs value: Value, _ trace: DecodingTrace, subject: String, state: StateCoding?
     ) throws -> [DeployFinding] {
-        var unread = try UnreadValues(in: json, trace, removed: state?.removals ?? [])
+        var unread = try UnreadValues(in: json, trace: trace, removed: state?.removals ?? [])
         // Ignore the members that the type encodes without decoding them.
         var setAsidePaths: [String] = []
         if let plain = try? PayloadCoding.encode(trace.value as? Value ?? value) {
-            setAsidePaths = (try? unread.reattach(to: plain, of: Value.self, isTurn: false)) ?? []
+            setAsidePaths = (try? unread.reattach(to: plain, of: Value.self, after: .conversion)) ?? []
         }
         let unidentifiedPaths = unread.tree?.unidentifiedPaths.map(\.dotted) ?? []
         let pathsAtRisk = Set(setAsidePaths + unidentifiedPaths)

@@ -69,7 +69,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         var encoded = state
         if coding.isOutdated(state), let nativeJSON = loaded.nativeJSON {
             encoded =
-                try loaded.unreadValues?.storedForm(of: nativeJSON, coding, limit: Self.stateBytesMax)
+                try loaded.unreadValues?.storedForm(of: nativeJSON, coding: coding, limit: Self.stateBytesMax)
                 ?? coding.storedForm(nativeJSON)
             try Self.checkSize(of: encoded)
         }
@@ -197,7 +197,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             unread = before.unreadValues
             try unread?.reattach(to: plain, of: Definition.State.self)
             let stored =
-                try unread?.storedForm(of: plain, kind.stateCoding, limit: Self.stateBytesMax)
+                try unread?.storedForm(of: plain, coding: kind.stateCoding, limit: Self.stateBytesMax)
                 ?? kind.stateCoding.storedForm(plain)
             if unread?.isEmpty == true { unread = nil }
             if stored != before.encoded { encoded = stored }

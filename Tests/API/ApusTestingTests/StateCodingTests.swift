@@ -33,7 +33,8 @@ struct StateCodingTests {
         let plain = try PayloadCoding.encode(loaded.state)
         try loaded.unreadValues?.reattach(to: plain, of: State.self)
         let bytes =
-            try loaded.unreadValues?.storedForm(of: plain, coding, limit: 1 << 20) ?? coding.storedForm(plain)
+            try loaded.unreadValues?.storedForm(of: plain, coding: coding, limit: 1 << 20)
+            ?? coding.storedForm(plain)
         return String(decoding: bytes, as: UTF8.self).replacing("\"", with: "'")
     }
 

@@ -26,7 +26,8 @@ struct EvolvingValue<Value: Codable> {
     mutating func encode(_ value: Value, limit: Int = RecordedValue.bytesMax) throws -> [UInt8] {
         let plain = try PayloadCoding.encode(value)
         try unreadValues?.reattach(to: plain, of: Value.self)
-        return try unreadValues?.storedForm(of: plain, coding, limit: limit) ?? coding.storedForm(plain)
+        return try unreadValues?.storedForm(of: plain, coding: coding, limit: limit)
+            ?? coding.storedForm(plain)
     }
 }
 

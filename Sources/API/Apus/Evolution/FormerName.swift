@@ -9,18 +9,20 @@
 /// Data stays stored under the former name, so that old and new code can share it during a rolling deploy and
 /// after a rollback. Keep the declaration for as long as that data exists.
 public struct FormerName: Sendable {
-    let isKind: Bool
+    enum Subject { case kind, schedule }
+
+    let subject: Subject
     let current: String
     let former: String
 
     /// Declares that the registry property `name` was renamed from `formerly`.
     public static func kind(_ name: String, formerly: String) -> FormerName {
-        FormerName(isKind: true, current: name, former: formerly)
+        FormerName(subject: .kind, current: name, former: formerly)
     }
 
     /// Declares that the schedule `name` was renamed from `formerly`.
     public static func schedule(_ name: String, formerly: String) -> FormerName {
-        FormerName(isKind: false, current: name, former: formerly)
+        FormerName(subject: .schedule, current: name, former: formerly)
     }
 }
 
@@ -31,6 +33,6 @@ extension DurableActor {
     /// Returns the name under which this kind is stored: its former name if it was renamed, or else the
     /// registry property name `label`.
     func storedKindName(for label: String) -> String {
-        formerNames.first { $0.isKind && $0.current == label }?.former ?? label
+        formerNames.first { $0.subject == .kind && $0.current == label }?.former ?? label
     }
 }

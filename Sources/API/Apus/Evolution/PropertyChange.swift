@@ -14,6 +14,9 @@
 /// A path consists of current property names, separated by periods. `*` matches every element of an array or
 /// a set, and every value of a dictionary.
 public struct PropertyChange: Sendable {
+    /// The path component that matches every element of a collection.
+    static let wildcard: String = "*"
+
     package let path: [String]
     /// The property's name before the rename, or nil if this change is a removal.
     package let formerName: String?
@@ -36,12 +39,12 @@ public struct PropertyChange: Sendable {
 
     /// Whether this change applies to the property at the path `other`.
     package func matches(_ other: [String]) -> Bool {
-        path.elementsEqual(other) { $0 == "*" || $0 == $1 }
+        path.elementsEqual(other) { $0 == Self.wildcard || $0 == $1 }
     }
 
     /// Whether the path ends at a named property, and the former name is not a path.
     var isWellFormed: Bool {
-        let namesProperty = !path.contains("") && path.last != "*"
+        let namesProperty = !path.contains("") && path.last != Self.wildcard
         let isFormerNameAPath = formerName?.contains(".") == true
         return namesProperty && !isFormerNameAPath
     }

@@ -21,7 +21,8 @@ package struct SetAsideValues: Sendable {
         return stored.firstRange(of: #""\#(name)":{"dropped":"#.utf8) != nil
     }
 
-    /// Reads the stored members, and erases the objects whose unread members are all `removed`.
+    /// Merges the `$apusSetAside` members of a value, without the objects whose unread members are all
+    /// `removed`. Apus writes only one such member, so the count of dropped objects comes from the first.
     /// Malformed members and counts are skipped, so that they cannot prevent the state from loading.
     init(_ members: [[UInt8]] = [], removed: [PropertyChange] = []) {
         let members = members.compactMap(JSONContainer.init)
@@ -54,12 +55,12 @@ package struct SetAsideValues: Sendable {
         objects.append(object.json)
     }
 
-    /// Permanently drops the newest objects that exceed `bytesMax` or `freeBytes`, so that they never fail a
-    /// turn, and encodes the rest.
-    /// - Returns: The member to store, or nil if there is none or no room for it.
-    mutating func trimAndEncode(within freeBytes: Int) -> [UInt8]? {
+    /// Permanently drops objects, so that they never fail a turn. Starting with the oldest, keeps each object
+    /// that still fits into both `bytesMax` and `freeBytes`, and counts the others.
+    /// - Returns: False, without any change, if `freeBytes` is too small even for `json` without objects.
+    mutating func trim(toFit freeBytes: Int) -> Bool {
         var room = min(Self.bytesMax, freeBytes - Self.overheadBytes)
-        guard !isEmpty, room >= 0 else { return nil }
+        guard room >= 0 else { return false }
         var fitting: [[UInt8]] = []
         for object in objects {
             let sizeWithComma = object.count + 1
@@ -70,7 +71,11 @@ package struct SetAsideValues: Sendable {
         // The count was read from storage, so clamp it to prevent an overflow.
         droppedCount = min(droppedCount, .max / 2) + objects.count - fitting.count
         objects = fitting
+        return true
+    }
 
+    /// The value of the stored member. `exist(in:)` relies on the count being first.
+    var json: [UInt8] {
         var json = Array(#"{"dropped":\#(droppedCount),"objects":["#.utf8)
         json += objects.joined(separator: ",".utf8)
         json += "]}".utf8

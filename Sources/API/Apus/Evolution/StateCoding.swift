@@ -46,6 +46,7 @@ package final class StateCoding: Sendable {
         try validateRenamesAreIndependent(kind: kind)
     }
 
+    /// Throws unless each migration returns the next migration's source, and the last returns the state type.
     private func validateMigrationChain(kind: String) throws {
         let expected: [any DurableState.Type] = migrations.dropFirst().map { $0.source } + [type]
         for (migration, next) in zip(migrations, expected) where migration.target != next {
@@ -57,6 +58,7 @@ package final class StateCoding: Sendable {
         }
     }
 
+    /// Throws if a rename or a removal has a malformed path or former name.
     private func validatePaths(kind: String) throws {
         for change in renames + removals where !change.isWellFormed {
             throw EvolutionError(
@@ -112,7 +114,7 @@ package final class StateCoding: Sendable {
     }
 
     /// Decodes and migrates a stored state, and collects the members that `State` does not decode so that
-    /// they can be preserved.
+    /// they can be preserved. Throws if a newer release has applied a migration that this code lacks.
     func load<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
         let version = Self.version(of: stored)
         if version == migrations.count { return try read(State.self, from: stored) }
@@ -140,11 +142,20 @@ package final class StateCoding: Sendable {
             throw EvolutionError("the last state migration must return \(State.self)")
         }
         let plain = try PayloadCoding.encode(state)
-        guard var unread = original.unreadValues else { return LoadedState(state: state, nativeJSON: plain) }
+        let unread = try original.unreadValues.map {
+            try Self.carry($0, from: source, to: State.self, encodedAs: plain)
+        }
+        return LoadedState(state: state, nativeJSON: plain, unreadValues: unread)
+    }
 
-        let pathsBefore = Set(unread.paths)
-        let setAsidePaths = try unread.reattach(to: plain, of: State.self, isTurn: false)
-        let lostPaths = pathsBefore.subtracting(setAsidePaths + unread.paths)
+    /// Moves unread members to a migrated state. Throws if a member is neither kept nor set aside.
+    private static func carry<State: DurableState>(
+        _ original: UnreadValues, from source: any DurableState.Type, to target: State.Type,
+        encodedAs json: [UInt8]
+    ) throws -> UnreadValues {
+        var unread = original
+        let setAsidePaths = try unread.reattach(to: json, of: target, after: .conversion)
+        let lostPaths = Set(original.paths).subtracting(setAsidePaths + unread.paths)
         if let lost = lostPaths.min() {
             throw EvolutionError(
                 """
@@ -152,7 +163,7 @@ package final class StateCoding: Sendable {
                 removed
                 """)
         }
-        return LoadedState(state: state, nativeJSON: plain, unreadValues: unread)
+        return unread
     }
 
     /// Decodes a stored value without migrating it, and collects the members that `State` does not decode.
@@ -163,6 +174,7 @@ package final class StateCoding: Sendable {
         let plain: [UInt8]
         do {
             let changedJSON = try PayloadCoding.encode(state, previous: json, &collections)
+            // The encoder returns nil if the encoding equals `previous`.
             plain = changedJSON ?? json
         } catch {
             // A state that cannot be encoded can still be read. Storing it reports the error.
@@ -176,13 +188,14 @@ package final class StateCoding: Sendable {
         return try addingUnreadValues(in: json, to: loaded)
     }
 
-    /// Decodes `json` again with a trace, to find the members that `State` ignores.
+    /// Decodes `json` again with a trace, to find the members that `State` ignores. If there are any, the
+    /// result has the traced state, to whose objects they belong. Otherwise returns `decoded`.
     private func addingUnreadValues<State: Codable>(
         in json: [UInt8], to decoded: LoadedState<State>
     ) throws -> LoadedState<State> {
         var loaded = decoded
         let trace = try PayloadCoding.trace(State.self, in: json)
-        var unread = try UnreadValues(in: json, trace, removed: removals)
+        var unread = try UnreadValues(in: json, trace: trace, removed: removals)
         guard !unread.isEmpty else { return loaded }
         // Continue with the traced value, because each decoding can generate other defaults, such as an `id`.
         // If it cannot be encoded, keep the first decoding, because reading must still succeed.
@@ -191,7 +204,7 @@ package final class StateCoding: Sendable {
         }
         // The type may encode members that it does not decode. Those need no preserving.
         if let plain = loaded.nativeJSON {
-            try unread.reattach(to: plain, of: State.self, isTurn: false)
+            try unread.reattach(to: plain, of: State.self, after: .conversion)
         }
         if !unread.isEmpty { loaded.unreadValues = unread }
         return loaded

@@ -12,7 +12,9 @@ package struct StoredNames: Sendable {
         self.label = label
         actions = DeclarationTable<Definition.Actions>.shared.formerNames
         queues = DeclarationTable<Definition.Queues>.shared.formerNames
-        let declared = definition.formerNames.filter { !$0.isKind }.map { ($0.current, $0.former) }
+        let declared = definition.formerNames.filter { $0.subject == .schedule }.map {
+            ($0.current, $0.former)
+        }
         schedules = Dictionary(declared) { first, _ in first }
     }
 
@@ -41,7 +43,11 @@ package struct StoredNames: Sendable {
         return request
     }
 
-    /// Throws if a rename makes a name ambiguous.
+    /// Throws if another declaration uses the current or former name of a renamed one.
+    /// - Parameters:
+    ///   - renames: The former names, by current name.
+    ///   - stored: The names under which the declarations are stored.
+    ///   - place: The location of the declarations, for the error message.
     static func checkUnambiguous(_ renames: [String: String], among stored: [String], in place: String) throws
     {
         for (current, former) in renames.sorted(by: <) {
@@ -69,7 +75,7 @@ extension KindDefinition {
         try StoredNames.checkUnambiguous(storedNames.actions, among: actions, in: "\(name).Actions")
         let queues = DeclarationTable<Definition.Queues>.shared.members.map(\.name)
         try StoredNames.checkUnambiguous(storedNames.queues, among: queues, in: "\(name).Queues")
-        let schedules = definition.formerNames.filter { !$0.isKind }.map(\.former)
+        let schedules = definition.formerNames.filter { $0.subject == .schedule }.map(\.former)
         try StoredNames.checkUnambiguous(storedNames.schedules, among: schedules, in: "\(name).formerNames")
         try stateCoding.validate(kind: name)
         try StateCoding.shared(for: Definition.PerConnectionState.self).validate(kind: name)

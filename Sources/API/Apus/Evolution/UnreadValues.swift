@@ -3,13 +3,21 @@
 ///
 /// A member stays with its object, is deleted with it, or is set aside. It never moves to another (W82).
 struct UnreadValues: Sendable {
+    /// The reason why a value's JSON has changed.
+    enum Change {
+        /// User code has changed the value, and may have deleted objects on purpose.
+        case turn
+        /// The value was decoded or migrated, and encoded again. A missing object is never taken as deleted.
+        case conversion
+    }
+
     /// The current value, or nil if it is a scalar.
     private(set) var tree: ValueTree?
     private var setAside: SetAsideValues
 
     /// Collects the members of stored JSON that `trace` did not access, except the `removed` properties.
-    init(in json: [UInt8], _ trace: DecodingTrace, removed: [PropertyChange]) throws {
-        tree = try ValueTree(json, trace, origin: .stored(removed: removed))
+    init(in json: [UInt8], trace: DecodingTrace, removed: [PropertyChange]) throws {
+        tree = try ValueTree(json, trace: trace, origin: .stored(removed: removed))
         setAside = SetAsideValues(tree?.all.compactMap(\.setAsideMember) ?? [], removed: removed)
     }
 
@@ -17,14 +25,14 @@ struct UnreadValues: Sendable {
     var paths: [String] { Set(tree?.unreadPaths ?? []).map(\.dotted).sorted() }
 
     /// Transfers the unread members to the same objects in `new`, the JSON of the changed value.
-    /// - Parameter isTurn: Whether a turn made the change. Decoding and migrating never delete a member.
+    /// Members without a certain match are set aside, or dropped if a turn has deleted their object.
     /// - Returns: The paths of the members that were set aside.
     @discardableResult
     mutating func reattach<Value: Decodable>(
-        to new: [UInt8], of type: Value.Type, isTurn: Bool = true
+        to new: [UInt8], of type: Value.Type, after change: Change = .turn
     ) throws -> [String] {
         // Tracing is slow, and only nested members need it.
-        if isTurn, concernsOnlyRoot {
+        if change == .turn, concernsOnlyRoot {
             let isReplaced = tree?.replace(by: new) ?? false
             if isReplaced { return [] }
         }
@@ -32,7 +40,7 @@ struct UnreadValues: Sendable {
         // A scalar has no tree. An old scalar has no members to transfer, and a new one can adopt none.
         guard let old else { return [] }
         let unmatched = tree?.adopt(old) ?? ValueTree.Unmatched(lost: [old])
-        let uncertain = Self.valuesToSetAside(among: unmatched, isTurn: isTurn)
+        let uncertain = Self.valuesToSetAside(among: unmatched, after: change)
         for value in uncertain {
             setAside.add(value)
         }
@@ -47,12 +55,15 @@ struct UnreadValues: Sendable {
 
     /// Returns the lost values in which an object with unread members may have been edited or moved. An
     /// object was certainly deleted only if a turn added no object that it could have become.
-    private static func valuesToSetAside(among unmatched: ValueTree.Unmatched, isTurn: Bool) -> [ValueTree] {
+    private static func valuesToSetAside(
+        among unmatched: ValueTree.Unmatched, after change: Change
+    ) -> [ValueTree] {
         let addedByType = Dictionary(grouping: unmatched.added.flatMap(\.all), by: \.type)
         let addedIDsByType = addedByType.mapValues { Set($0.map(\.id)) }
         func maySurvive(_ object: ValueTree) -> Bool {
-            guard isTurn else { return true }
+            guard change == .turn else { return true }
             guard let addedIDs = addedIDsByType[object.type] else { return false }
+            // Without an `id`, any added object of the same type could be this one.
             return object.id == nil || addedIDs.contains(object.id)
         }
         return unmatched.lost.filter { value in
@@ -61,13 +72,13 @@ struct UnreadValues: Sendable {
     }
 
     /// Returns `plain`, the value's JSON, in its stored form with the unread and set-aside members.
-    /// Permanently drops the set-aside values that do not fit in `limit` bytes.
-    mutating func storedForm(of plain: [UInt8], _ coding: StateCoding, limit: Int) throws -> [UInt8] {
+    /// Permanently drops the set-aside values that do not fit in `limit` bytes, or that no object can hold.
+    mutating func storedForm(of plain: [UInt8], coding: StateCoding, limit: Int) throws -> [UInt8] {
         let stored = try coding.storedForm(tree?.mergedJSON ?? plain)
-        let setAsideMember = setAside.trimAndEncode(within: limit - stored.count)
-        if var tree, let setAsideMember {
-            let isAttached = tree.attach(setAsideMember)
-            if isAttached { return try coding.storedForm(tree.mergedJSON) }
+        let hasRoom = setAside.trim(toFit: limit - stored.count)
+        if hasRoom, !setAside.isEmpty, var withSetAside = tree {
+            let isAttached = withSetAside.attach(setAside.json)
+            if isAttached { return try coding.storedForm(withSetAside.mergedJSON) }
         }
         // There is no room for the set-aside values, or no object to store them in. If a collection has no
         // object left, the owners of its set-aside values were deleted too.

@@ -28,6 +28,9 @@ struct ValueTree: Sendable {
         case content(name: [UInt8]?, json: [UInt8])
     }
 
+    /// A dictionary can be encoded as an array of alternating keys and values.
+    private static let elementsPerEntry: Int = 2
+
     /// The value without its unread members.
     private var container: JSONContainer
     /// The value's path, in the notation of `PropertyChange`.
@@ -82,42 +85,55 @@ struct ValueTree: Sendable {
 
     /// Describes the JSON that a type has encoded. Returns nil for a scalar.
     init?<Value: Decodable>(encoded json: [UInt8], by type: Value.Type) throws {
-        try self.init(json, PayloadCoding.trace(type, in: json), origin: .encoded)
+        try self.init(json, trace: PayloadCoding.trace(type, in: json), origin: .encoded)
     }
 
     /// Builds the tree of a JSON object or array. Returns nil for a scalar.
     /// - Parameters:
     ///   - json: The value.
-    ///   - trace: The record of how a type decoded `json`.
+    ///   - trace: The record of how a type decoded `json`, or nil if the decoder did not descend into it.
     ///   - origin: The source of `json`.
     ///   - path: The value's path from the root.
-    ///   - outer: The type of the enclosing value.
+    ///   - outerType: The type of the enclosing value.
     init?(
-        _ json: [UInt8], _ trace: DecodingTrace?, origin: Origin, path: [String] = [],
-        outer: ObjectIdentifier? = nil
+        _ json: [UInt8], trace: DecodingTrace?, origin: Origin, path: [String] = [],
+        outerType: ObjectIdentifier? = nil
     ) throws {
         guard let parsed = JSONContainer(json) else { return nil }
         container = parsed
         self.path = path
         form = trace?.form ?? .plain
-        type = trace?.type ?? outer
+        type = trace?.type ?? outerType
         ignoresUnknownMembers = !parsed.isArray && trace?.listsKeys == false
-        // A dictionary can be encoded as an array of alternating keys and values. If decoding it gave fewer
-        // entries, storing it again would lose the others.
-        if parsed.isArray, let entryCount = trace?.entryCount, entryCount < parsed.values.count / 2 {
-            throw EvolutionError("this code decodes several keys of \"\(path.dotted)\" as the same key")
-        }
+        if let entryCount = trace?.entryCount { try requireDistinctKeys(decodedCount: entryCount) }
         if case .stored(let removed) = origin, let trace { extractUnreadMembers(trace, removed: removed) }
-
-        var canonical = try addChildren(trace, origin: origin)
-        let isInHashOrder = form != .plain && container.isArray
-        let valuesPerEntry = form == .set ? 1 : 2
-        if isInHashOrder { canonical.sort(groupsOf: valuesPerEntry) }
-        content = canonical.json
+        let canonical = try addChildren(trace, origin: origin)
+        content = sortingHashOrder(of: canonical).json
         if !isCollection, canonical["id"] != Payload.null.bytes { id = canonical["id"] }
     }
 
+    /// Throws if a dictionary that is encoded as an array has more entries than were decoded, because storing
+    /// it again would lose the others.
+    private func requireDistinctKeys(decodedCount: Int) throws {
+        let storedCount = container.values.count / Self.elementsPerEntry
+        guard container.isArray, decodedCount < storedCount else { return }
+        throw EvolutionError("this code decodes several keys of \"\(path.dotted)\" as the same key")
+    }
+
+    /// Sorts the elements if they encode a set or a dictionary as an array, whose order is arbitrary.
+    private func sortingHashOrder(of elements: JSONContainer) -> JSONContainer {
+        guard elements.isArray else { return elements }
+        var sorted = elements
+        switch form {
+        case .plain: break
+        case .set: sorted.sort(groupsOf: 1)
+        case .dictionary: sorted.sort(groupsOf: Self.elementsPerEntry)
+        }
+        return sorted
+    }
+
     /// Moves the members that the decoder never accessed to `unread`. Drops nulls and `removed` properties.
+    /// The member with the set-aside values moves to `setAsideMember` instead.
     private mutating func extractUnreadMembers(_ trace: DecodingTrace, removed: [PropertyChange]) {
         for (name, value) in zip(container.names ?? [], container.values) where trace.children[name] == nil {
             container[name] = nil
@@ -134,33 +150,40 @@ struct ValueTree: Sendable {
         _ trace: DecodingTrace?, origin: Origin
     ) throws -> JSONContainer {
         var canonical = container
-        for (index, value) in container.values.enumerated() {
-            let name = container.names?[index]
-            // A trace lists array elements by index. A path uses `*` for every element of a collection.
-            let childTrace = trace?.children[name ?? "\(index)"]
-            let propertyName = form == .plain ? name : nil
-            let childPath = path + [propertyName ?? "*"]
-            guard var child = try Self(value, childTrace, origin: origin, path: childPath, outer: type)
-            else { continue }
-            if case .stored = origin, let decoded = childTrace?.value as? any Codable {
-                child.identify(by: decoded)
-            }
+        for index in container.values.indices {
+            guard var child = try makeChild(at: index, trace: trace, origin: origin) else { continue }
             container.values[index] = child.container.json
             canonical.values[index] = child.content
             if form == .dictionary {
                 try child.identifyAsEntry(at: index, of: canonical)
             } else {
-                child.identifyAsMember(named: name)
+                child.identifyAsMember(named: container.names?[index])
             }
             children[index] = child
         }
         return canonical
     }
 
+    /// Builds the tree of the member or element at `index`. Returns nil for a scalar.
+    private func makeChild(at index: Int, trace: DecodingTrace?, origin: Origin) throws -> ValueTree? {
+        let name = container.names?[index]
+        // A trace lists array elements by index.
+        let childTrace = trace?.children[name ?? "\(index)"]
+        // The elements of an array, a set or a dictionary all have the same path.
+        let propertyName = form == .plain ? name : nil
+        let childPath = path + [propertyName ?? PropertyChange.wildcard]
+        var child = try ValueTree(
+            container.values[index], trace: childTrace, origin: origin, path: childPath, outerType: type)
+        if case .stored = origin, let decoded = childTrace?.value as? any Codable {
+            child?.identify(by: decoded)
+        }
+        return child
+    }
+
     /// Identifies this value by its key. `dictionary` is an object, or an array of alternating keys and
     /// values.
     private mutating func identifyAsEntry(at index: Int, of dictionary: JSONContainer) throws {
-        let isKey = dictionary.isArray && index.isMultiple(of: 2)
+        let isKey = dictionary.isArray && index.isMultiple(of: Self.elementsPerEntry)
         let entryKey: [UInt8]
         if let name = dictionary.names?[index] {
             entryKey = try PayloadCoding.encode(name)
@@ -190,13 +213,13 @@ struct ValueTree: Sendable {
     }
 
     /// Adds the set-aside values to the first object that ignores them. Returns false if there is none.
-    mutating func attach(_ member: [UInt8]) -> Bool {
+    mutating func attach(_ setAsideJSON: [UInt8]) -> Bool {
         if ignoresUnknownMembers {
-            unread[SetAsideValues.name] = member
+            unread[SetAsideValues.name] = setAsideJSON
             return true
         }
         for index in children.keys.sorted() {
-            let isAttached = children[index]?.attach(member) ?? false
+            let isAttached = children[index]?.attach(setAsideJSON) ?? false
             if isAttached { return true }
         }
         return false
@@ -213,6 +236,7 @@ struct ValueTree: Sendable {
     }
 
     /// Takes over the unread members of `old`, which is certainly the same value, at every depth.
+    /// Takes over nothing if the form has changed, such as from an object to an array.
     /// - Returns: The unmatched values of both versions.
     mutating func adopt(_ old: ValueTree) -> Unmatched {
         guard form == old.form, isCollection == old.isCollection else {
@@ -240,6 +264,7 @@ struct ValueTree: Sendable {
 
     /// Maps each child to the position in `old` that certainly holds the same value (W82): the only one with
     /// its identity, or else the only one with its content. An unchanged array keeps its positions.
+    /// Children without a certain match are omitted.
     private func matches(in old: ValueTree) -> [Int: Int] {
         let isOrderedArray = form == .plain && container.isArray
         if isOrderedArray, children.mapValues(\.content) == old.children.mapValues(\.content) {
@@ -256,7 +281,7 @@ struct ValueTree: Sendable {
         return matches
     }
 
-    /// Lists each child's position under its identity and under its content.
+    /// Lists each child's position under its identity, if any, and except in a dictionary under its content.
     private func positionsByLabel() -> [Label: [Int]] {
         var positions: [Label: [Int]] = [:]
         for (index, child) in children {
