@@ -60,6 +60,14 @@ package final class ExitLedger: @unchecked Sendable {
             return String(decoding: field.prefix { $0 != 0 }, as: UTF8.self)
         }
 
+        /// Returns the cause that an `exitCall` or `memoryGrowth` record describes.
+        func actorCause(in record: Record) -> ExitEvidence.Cause {
+            let text = text(of: record)
+            // `_exit()` must be safe in a signal handler, so it writes no text.
+            let reason = text.isEmpty ? "user code called _exit()" : text
+            return .actor(word(record.markIndex), reason: reason)
+        }
+
         /// The strongest activity of each actor that has a marker.
         var activities: [ExitMark: ExitEvidence.Activity] {
             let markers = (Array(threadMarkers) + suspensionMarkers).map(word)
@@ -115,32 +123,50 @@ package final class ExitLedger: @unchecked Sendable {
     ///   thread is no evidence against any actor.
     package init?(directory: String, ownsProcess: Bool, logger: Logger) {
         path = directory + "/running"
-        var saved = Saved(bootID: ProcessMemory().readFile("/proc/sys/kernel/random/boot_id"))
-        // The file is absent after a graceful stop, and an unreadable file is no evidence.
-        let previousFile = try? StoreFile.read(path)
-        if let previousFile, let last = Self.decode(previousFile, bootID: saved.bootID) {
-            saved.suspects = last.history
-            if let cause = last.cause { logger.critical("the previous process ended: \(cause)") }
-        }
-        // Without the JSON, the next process ignores the file.
-        let json = (try? JSONEncoder().encode(saved)) ?? Data()
-        let contents = [UInt8](repeating: 0, count: Self.savedOffset) + json
-        let isWritten = (try? StoreFile.replace(path, with: contents, syncName: false)) != nil
-        guard isWritten, let address = apus_ledger_map(path, contents.count) else {
+        let bootID = ProcessMemory().readFile("/proc/sys/kernel/random/boot_id")
+        history = Self.loadHistory(at: path, bootID: bootID, logger: logger)
+        let saved = Saved(bootID: bootID, suspects: history)
+        let mapping = Self.createMappedFile(at: path, containing: saved)
+        guard let mapping, let address = mapping.baseAddress else {
             logger.warning("cannot create \(path); the node cannot identify an actor that ends its process")
             return nil
         }
-        file = UnsafeMutableRawBufferPointer(start: address, count: contents.count)
+        file = mapping
         words = address.assumingMemoryBound(to: UInt64.self)
-        history = saved.suspects
-        state = Mutex((saved, SuspectQueue(saved.suspects)))
+        state = Mutex((saved, SuspectQueue(history)))
+        // The first access to this static property installs the handler, once for the whole process.
         _ = Self.installExitHandler
         guard ownsProcess else { return }
-        apus_ledger_watch_process(words + Record.foreignThread.rawValue, words + Record.exitCall.rawValue)
+        apus_ledger_watch_process(words + Record.foreignThread.timeIndex, words + Record.exitCall.timeIndex)
         Self.processOwner.withLock { $0 = self }
     }
 
     deinit { munmap(file.baseAddress, file.count) }
+
+    /// Returns the conclusions from the previous process's file, and logs the cause of its exit if known.
+    private static func loadHistory(at path: String, bootID: String?, logger: Logger) -> ExitSuspects {
+        // The file is absent after a graceful stop, and an unreadable file is no evidence.
+        let bytes = try? StoreFile.read(path)
+        guard let bytes, let previous = decode(bytes, bootID: bootID) else { return ExitSuspects() }
+        if let cause = previous.cause { logger.critical("the previous process ended: \(cause)") }
+        return previous.history
+    }
+
+    /// Writes a file without records or markers, and maps it. Returns nil after any failure, because a node
+    /// can run without a ledger.
+    private static func createMappedFile(
+        at path: String, containing saved: Saved
+    ) -> UnsafeMutableRawBufferPointer? {
+        do {
+            let json = try JSONEncoder().encode(saved)
+            let contents = [UInt8](repeating: 0, count: savedOffset) + json
+            try StoreFile.replace(path, with: contents, syncName: false)
+            let address = apus_ledger_map(path, contents.count)
+            return address.map { UnsafeMutableRawBufferPointer(start: $0, count: contents.count) }
+        } catch {
+            return nil
+        }
+    }
 
     /// Deletes the file after a graceful stop, which clears all suspicion.
     func close() { try? StoreFile.remove(path) }
@@ -164,24 +190,22 @@ package final class ExitLedger: @unchecked Sendable {
     private static func evidence(in file: PreviousFile) -> ExitEvidence {
         let actors = file.activities
 
-        func attribute(to record: Record, _ cause: ExitEvidence.Cause) -> ExitEvidence {
+        func evidence(from record: Record, cause: ExitEvidence.Cause) -> ExitEvidence {
             let time = file.word(record.timeIndex)
             return ExitEvidence(cause: cause, time: time, actors: actors, trial: file.trial(at: time))
         }
 
-        func attribute(toActorIn record: Record) -> ExitEvidence {
-            let text = file.text(of: record)
-            // `_exit()` must be safe in a signal handler, so it writes no text.
-            let reason = text.isEmpty ? "user code called _exit()" : text
-            return attribute(to: record, .actor(file.word(record.markIndex), reason: reason))
+        if file.contains(.exitCall) {
+            return evidence(from: .exitCall, cause: file.actorCause(in: .exitCall))
         }
-
-        if file.contains(.exitCall) { return attribute(toActorIn: .exitCall) }
-        if file.contains(.foreignThread) { return attribute(to: .foreignThread, .foreignThread) }
+        if file.contains(.foreignThread) { return evidence(from: .foreignThread, cause: .foreignThread) }
         // Growth explains the exit only if the call that caused it had not returned.
         let isStillGrowing = actors[file.word(Record.memoryGrowth.markIndex)] == .blocking
-        if file.contains(.memoryGrowth), isStillGrowing { return attribute(toActorIn: .memoryGrowth) }
-        if file.contains(.lowMemory) { return attribute(to: .lowMemory, .lowMemory) }
+        if file.contains(.memoryGrowth), isStillGrowing {
+            return evidence(from: .memoryGrowth, cause: file.actorCause(in: .memoryGrowth))
+        }
+        if file.contains(.lowMemory) { return evidence(from: .lowMemory, cause: .lowMemory) }
+        // No record has the time of the exit, so use the time of this restart.
         return ExitEvidence(cause: .unknown, time: now, actors: actors)
     }
 
@@ -205,7 +229,8 @@ package final class ExitLedger: @unchecked Sendable {
     func markSuspended(_ mark: ExitMark) -> Marker? {
         let range = Self.suspensionMarkers
         // Probe as in a hash table, so that the cost is constant however many markers are in use.
-        let offset = Int((mark >> 32) % UInt64(range.count - Self.probesMax))
+        let hash = mark >> 32  // The lowest bits are the same in every mark.
+        let offset = Int(hash % UInt64(range.count - Self.probesMax))
         let first = words + range.lowerBound + offset
         let value = mark | ExitEvidence.Activity.suspended.rawValue
         for marker in first..<(first + Self.probesMax) {
@@ -236,9 +261,12 @@ package final class ExitLedger: @unchecked Sendable {
         words[record.timeIndex] = 0
     }
 
-    /// `exit()` runs this handler on the calling thread, which identifies the actor.
-    private static let installExitHandler: Int32 = atexit {
-        let owner = ExitLedger.processOwner.withLock { $0 }
+    private static let installExitHandler: Int32 = atexit { ExitLedger.noteExitCall() }
+
+    /// Records the caller of `exit()`, on whose thread this handler runs: an actor's code, or a thread that
+    /// belongs to no actor. Records nothing if an actor thread is outside user code or has no marker.
+    private static func noteExitCall() {
+        let owner = processOwner.withLock { $0 }
         guard let thread = apus_thread_current()?.pointee else {
             owner?.note(.foreignThread)
             return
@@ -246,6 +274,7 @@ package final class ExitLedger: @unchecked Sendable {
         let isInUserCode = thread.visit != 0
         guard isInUserCode, let marker = thread.marker else { return }
         let mark = marker.pointee & ~MarkerValue.activityMask
+        // A thread without a shard uses its own name and the process's ledger.
         let executor = thread.shard.map { Unmanaged<ShardExecutor>.fromOpaque($0).takeUnretainedValue() }
         let threadName = thread.name.map(String.init(cString:))
         let place = executor?.describeCall(thread.visit) ?? threadName ?? "user code"
@@ -256,6 +285,7 @@ package final class ExitLedger: @unchecked Sendable {
     // MARK: Acting on the evidence
 
     /// Returns whether the actor's code may run, or must wait until other suspects have been retried.
+    /// Admitting a suspect puts it on trial, which is recorded in the file as evidence for the next process.
     func admit(_ mark: ExitMark) -> Bool {
         guard history.suspects[mark] != nil else { return true }
         return state.withLock { state in

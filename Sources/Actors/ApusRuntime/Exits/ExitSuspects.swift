@@ -126,31 +126,46 @@ package struct ExitSuspects: Codable, Equatable {
         culprit != nil || !suspects.isEmpty || unexplainedExits.values.contains { $0 > 1 }
     }
 
-    /// Accounts for one exit, and forgets evidence that is older than an hour.
+    /// Accounts for one exit. Strikes are kept for an hour. Suspicion and series of exits are kept only if
+    /// this exit continues them.
     mutating func add(_ exit: ExitEvidence, now: UInt64) {
         // The range extends into the future, because the clock may have been set back.
         let recent = (now - min(now, Self.retentionMicros))...(now + Self.retentionMicros)
         // Start afresh: only the evidence that is copied below survives this exit.
-        let earlier = exchange(&self, with: ExitSuspects())
-        for (mark, earlierStrikes) in earlier.strikes {
-            let recentStrikes = earlierStrikes.filter { recent.contains($0.time) }
-            if !recentStrikes.isEmpty { strikes[mark] = recentStrikes }
-        }
+        var earlier = exchange(&self, with: ExitSuspects())
+        earlier.removeEvidence(outside: recent)
+        strikes = earlier.strikes
         switch exit.cause {
-        case .actor(let mark, let reason): add(Strike(time: exit.time, reason: reason), to: mark)
-        case .foreignThread, .lowMemory:
-            suspects = earlier.suspects.filter { recent.contains($0.value) }
-            addSuspects(of: exit, unconfirmed: earlier.unconfirmed.filter { recent.contains($0.value.time) })
-            // On a busy node, other actors are equally active during every retry, but not the same ones.
-            for mark in unconfirmed.keys {
-                countExit(of: mark, at: exit.time, after: earlier)
-            }
-        case .unknown:
-            // Code can kill its own process. But an outside signal does not keep hitting the same short call.
-            for (mark, activity) in exit.actors where activity.isOnThread {
-                let limit = activity == .blocking ? Self.blockingExitsMax : .max
-                countExit(of: mark, at: exit.time, after: earlier, limit: limit)
-            }
+        case .actor(let mark, let reason): blame(mark, with: Strike(time: exit.time, reason: reason))
+        case .foreignThread:
+            let event = "a detached task or another thread trapped or called exit()"
+            let strike = Strike(time: exit.time, reason: "\(event) while its code was running")
+            blameSoleRunningActor(in: exit, with: strike, after: earlier)
+            judgeTrial(of: exit, with: strike, after: earlier)
+            updateSuspects(for: exit, after: earlier)
+        case .lowMemory:
+            let strike = Strike(time: exit.time, reason: "memory ran out while its code was running")
+            judgeTrial(of: exit, with: strike, after: earlier)
+            updateSuspects(for: exit, after: earlier)
+        case .unknown: countUnexplained(exit, after: earlier)
+        }
+    }
+
+    private mutating func removeEvidence(outside period: ClosedRange<UInt64>) {
+        for (mark, all) in strikes {
+            let kept = all.filter { period.contains($0.time) }
+            strikes[mark] = kept.isEmpty ? nil : kept
+        }
+        suspects = suspects.filter { period.contains($0.value) }
+        unconfirmed = unconfirmed.filter { period.contains($0.value.time) }
+    }
+
+    /// Counts an exit against each actor that was on a thread. Code can kill its own process, whereas an
+    /// outside signal does not keep hitting the same short call.
+    private mutating func countUnexplained(_ exit: ExitEvidence, after earlier: Self) {
+        for (mark, activity) in exit.actors where activity.isOnThread {
+            let limit = activity == .blocking ? Self.blockingExitsMax : .max
+            countExit(of: mark, at: exit.time, after: earlier, limit: limit)
         }
     }
 
@@ -162,41 +177,45 @@ package struct ExitSuspects: Codable, Equatable {
         let count = min(earlierCount + 1, limit)
         unexplainedExits[mark] = count
         guard count > Self.unexplainedExitsMax - Self.strikesMax else { return }
-        add(Strike(time: time, reason: "its code ran during \(count) exits"), to: mark)
+        blame(mark, with: Strike(time: time, reason: "its code ran during \(count) exits"))
     }
 
-    /// Makes every active actor a suspect after indirect evidence, and adds a strike if the exit singles out
-    /// one actor. `earlier` contains the strikes that the previous exit left unconfirmed.
-    private mutating func addSuspects(of exit: ExitEvidence, unconfirmed earlier: [ExitMark: Strike]) {
-        let mostActive = exit.mostActive
-        let event =
-            exit.cause == .lowMemory
-            ? "memory ran out" : "a detached task or another thread trapped or called exit()"
-        let strike = Strike(time: exit.time, reason: "\(event) while its code was running")
-        if exit.trial.isEmpty {
-            if exit.cause == .foreignThread, let mark = exit.soleRunningActor, suspects[mark] == nil {
-                // The first strike needs no retry, because no other actor had code in progress.
-                add(strike, to: mark)
-            }
-        } else if exit.trial.count == 1, let retried = exit.trial.first {
-            if mostActive == [retried] {
-                if let confirmed = earlier[retried] { add(confirmed, to: retried) }
-                add(strike, to: retried)
-            } else {
-                // Another actor was at least as active, so it may be the cause instead.
-                unconfirmed[retried] = strike
-            }
+    /// Gives a new suspect a strike without a retry, if no other actor had code in progress or was on trial.
+    private mutating func blameSoleRunningActor(
+        in exit: ExitEvidence, with strike: Strike, after earlier: Self
+    ) {
+        guard exit.trial.isEmpty, let mark = exit.soleRunningActor else { return }
+        if earlier.suspects[mark] == nil { blame(mark, with: strike) }
+    }
+
+    /// Gives a strike to a suspect that was retried alone, and confirms its strike from the previous exit.
+    /// If another actor was at least as active, the strike stays unconfirmed instead.
+    private mutating func judgeTrial(of exit: ExitEvidence, with strike: Strike, after earlier: Self) {
+        guard exit.trial.count == 1, let retried = exit.trial.first else { return }
+        if exit.mostActive == [retried] {
+            if let previousStrike = earlier.unconfirmed[retried] { blame(retried, with: previousStrike) }
+            blame(retried, with: strike)
+        } else {
+            unconfirmed[retried] = strike
+            // A busy node may never confirm a strike, so a long series of failed retries also counts.
+            countExit(of: retried, at: exit.time, after: earlier)
         }
-        // Narrow the search: begin with the group that was being retried, or else with a clear favorite.
-        let hasFavorite = exit.trial.isEmpty && mostActive.count == 1
-        firstSuspects = hasFavorite ? mostActive : exit.trial
+    }
+
+    /// Adds every active actor to the earlier suspects, and chooses the suspects to retry first.
+    private mutating func updateSuspects(for exit: ExitEvidence, after earlier: Self) {
+        suspects = earlier.suspects
         for mark in exit.actors.keys {
             suspects[mark] = exit.time
         }
+        // Narrow the search: begin with the group that was being retried, or else with a clear favorite.
+        let mostActive = exit.mostActive
+        let hasFavorite = exit.trial.isEmpty && mostActive.count == 1
+        firstSuspects = hasFavorite ? mostActive : exit.trial
     }
 
     /// Attributes the exit to an actor, and keeps the actor's latest `strikesMax` strikes.
-    private mutating func add(_ strike: Strike, to mark: ExitMark) {
+    private mutating func blame(_ mark: ExitMark, with strike: Strike) {
         strikes[mark] = strikes[mark, default: []].suffix(Self.strikesMax - 1) + [strike]
         culprit = mark
     }
@@ -212,6 +231,8 @@ struct SuspectQueue {
     static let isolationMicros: UInt64 = 60_000_000
     /// The number of groups that fit into `isolationMicros`.
     private static let groupsMax: Int = 12
+
+    private enum Admission { case wait, beginTrial, joinTrial }
 
     private let history: ExitSuspects
     /// The suspects that have not run yet.
@@ -233,21 +254,29 @@ struct SuspectQueue {
         // The isolation period begins when the first suspect asks to run.
         let start = start ?? now
         self.start = start
-        let nextTrialTime = trialEnd ?? (start + Self.quietMicros)
-        let isIsolating = now < start + Self.isolationMicros
-        let canBeginTrial = now >= nextTrialTime && !isOnThread(trial)
-        if canBeginTrial {
-            // Reserve the turn for the first suspects, but only briefly, because they may be idle.
-            let isReserved = isIsolating && now < nextTrialTime + Self.trialMicros
-            if isReserved, yieldsToFirstSuspects(mark) { return false }
-            trial = []
-        } else if isIsolating, !canJoinTrial(mark) {
-            return false
+        switch admission(of: mark, now: now, isolationStart: start, isOnThread: isOnThread) {
+        case .wait: return false
+        case .beginTrial: trial = [mark]
+        case .joinTrial: trial.insert(mark)
         }
         waiting.remove(mark)
-        trial.insert(mark)
         trialEnd = now + Self.trialMicros
         return true
+    }
+
+    /// Decides how to treat a waiting suspect. A new trial can begin once the previous trial's time is over
+    /// and its code has left the threads. After the isolation period, no suspect waits.
+    private func admission(
+        of mark: ExitMark, now: UInt64, isolationStart: UInt64, isOnThread: (Set<ExitMark>) -> Bool
+    ) -> Admission {
+        let nextTrialTime = trialEnd ?? (isolationStart + Self.quietMicros)
+        let canBeginTrial = now >= nextTrialTime && !isOnThread(trial)
+        let isIsolating = now < isolationStart + Self.isolationMicros
+        guard isIsolating else { return canBeginTrial ? .beginTrial : .joinTrial }
+        guard canBeginTrial else { return canJoinTrial(mark) ? .joinTrial : .wait }
+        // Reserve the trial for the first suspects, but only briefly, because they may be idle.
+        let isReserved = now < nextTrialTime + Self.trialMicros
+        return isReserved && yieldsToFirstSuspects(mark) ? .wait : .beginTrial
     }
 
     /// Whether the trial contains only first suspects, or no trial has begun.

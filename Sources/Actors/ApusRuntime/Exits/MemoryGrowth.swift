@@ -8,21 +8,32 @@ struct MemoryGrowth {
     /// How long the evidence is valid after the growth has stopped, in microseconds.
     static let validityMicros: UInt64 = 300_000
 
-    private var start: (process: apus_memory_use, threadFaults: UInt64)?
+    /// The counters of the process and of the watched thread at one time.
+    private struct Sample {
+        let process: apus_memory_use
+        let thread: apus_memory_use
+
+        /// Whether the process has grown by `thresholdBytes`, and the thread caused most of the page faults.
+        func blamesThread(since baseline: Sample) -> Bool {
+            let hasGrownEnough = process.resident_bytes >= baseline.process.resident_bytes + thresholdBytes
+            guard hasGrownEnough, thread.page_faults > baseline.thread.page_faults else { return false }
+            let threadFaults = thread.page_faults - baseline.thread.page_faults
+            let processFaults = process.page_faults &- baseline.process.page_faults
+            return 2 * threadFaults > processFaults
+        }
+    }
+
+    private var baseline: Sample?
     private var peakBytes: UInt64 = 0
 
-    /// Takes a sample; the first one is the baseline. Returns true if the process has grown since the last
-    /// sample and by `thresholdBytes` in total, and the thread caused most of the page faults.
+    /// Takes a sample if the process has reached a new peak, and returns whether it blames the thread. The
+    /// first sample is the baseline.
     mutating func isCaused(by thread: UnsafePointer<apus_actor_thread>, _ process: apus_memory_use) -> Bool {
         guard process.resident_bytes > peakBytes else { return false }
         peakBytes = process.resident_bytes
-        let faults = apus_memory_use_of(thread).page_faults
-        let start = start ?? (process, faults)
-        self.start = start
-        let hasGrownEnough = peakBytes >= start.process.resident_bytes + Self.thresholdBytes
-        guard hasGrownEnough, faults > start.threadFaults else { return false }
-        let threadFaults = faults - start.threadFaults
-        let processFaults = process.page_faults &- start.process.page_faults
-        return 2 * threadFaults > processFaults
+        let sample = Sample(process: process, thread: apus_memory_use_of(thread))
+        if let baseline { return sample.blamesThread(since: baseline) }
+        baseline = sample
+        return false
     }
 }

@@ -24,6 +24,15 @@ final class Leases {
         var needsStep: Bool { isOverdue || !requests.isEmpty }
     }
 
+    /// The reason why an attempt ends without a report from its worker.
+    enum Expiry { case workerLost, timedOut }
+
+    /// The time at which an attempt ends unless its worker reports again.
+    private struct Deadline {
+        let time: UInt64
+        let expiry: Expiry
+    }
+
     /// The minimum time between two scans of the leases.
     private static let scanMicros: UInt64 = 100_000
     /// About 550 years. Capping periods at this length prevents an overflow.
@@ -33,8 +42,8 @@ final class Leases {
 
     private unowned let partition: OwnedPartition
     private var leased: [UInt64: StepClaim] = [:]
-    /// When the timer fires, on the clock of `now`.
-    private var nextScan: UInt64 = .max
+    /// When the timer fires, on the clock of `now`, or nil if no scan is scheduled.
+    private var nextScan: UInt64?
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
@@ -47,42 +56,51 @@ final class Leases {
     // MARK: Requests
 
     /// Renews the lease of a worker's request, and queues the request for its step. A beat without changes is
-    /// answered here, without waking the actor.
-    func receive(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
-        guard let lease = job.lease else { throw .wrongJobTarget }
-        guard !partition.isMessagingDamaged else { throw .internalError }
-        let claims: [StepClaim]
-        do {
-            // A lease that names no actor has no claim, and is rejected below.
-            claims = try lease.actor.map(partition.claims.pager.load) ?? []
-        } catch {
-            throw .hostFailure(error)
-        }
-        guard let claim = claims.first(where: { $0.accepts(job) }),
-            claim.record.address == request.request.target
+    /// answered here, without waking the actor, and so is a request whose lease is no longer valid.
+    func receive(_ command: JobRequest, _ request: ShardRequest) throws(ActorError) {
+        guard let claim = try loadClaim(accepting: command), claim.record.address == request.request.target
         else {
             reject(request)
             return
         }
         let state = ensureState(of: claim)
         state.renewedAt = now
-        switch job {
-        case .beat(_, let beat):
-            let showsProgress = beat.isProgress || beat.checkpoint != nil || !beat.values.isEmpty
-            if showsProgress { state.progressedAt = now }
-            guard beat.hasChanges else {
-                partition.shard.replyToRead(request, with: .success(.done))
-                return
-            }
-        default: state.progressedAt = now
+        if command.showsProgress { state.progressedAt = now }
+        if case .beat(_, let beat) = command, !beat.hasChanges {
+            replyWhenCommitted(to: request, with: .success(.done))
+            return
         }
-        // A claim that needs its step is already being delivered.
-        if !claim.needsStep { partition.claims.wakeStep(of: claim) }
+        wakeStepIfIdle(of: claim)
         state.requests.append(request)
     }
 
+    /// Loads the claims of the actor that a command's lease names, and returns the claim with that lease.
+    /// Throws if the command has no lease, or if the stored claims are damaged or unreadable.
+    private func loadClaim(accepting command: JobRequest) throws(ActorError) -> StepClaim? {
+        guard let lease = command.lease else { throw .wrongJobTarget }
+        guard !partition.isMessagingDamaged else { throw .internalError }
+        guard let actor = lease.actor else { return nil }
+        do {
+            let claims = try partition.claims.pager.load(actor)
+            return claims.first { $0.accepts(command) }
+        } catch {
+            throw .hostFailure(error)
+        }
+    }
+
+    /// Call this before adding work to a claim. A claim that already has work is being delivered.
+    private func wakeStepIfIdle(of claim: StepClaim) {
+        if !claim.needsStep { partition.claims.wakeStep(of: claim) }
+    }
+
+    /// Replies once all records so far are committed. A request may write no record of its own, so the reply
+    /// also confirms that this node owns the partition, as that of a read does.
+    func replyWhenCommitted(to request: ShardRequest, with result: Result<ActorReply, ActorError>) {
+        partition.shard.replyToRead(request, with: result)
+    }
+
     /// Replies with `lease.lost` once the records that ended the lease are committed.
-    func reject(_ request: ShardRequest) { partition.shard.replyToRead(request, with: .failure(.leaseLost)) }
+    func reject(_ request: ShardRequest) { replyWhenCommitted(to: request, with: .failure(.leaseLost)) }
 
     // MARK: Expiry
 
@@ -91,7 +109,7 @@ final class Leases {
         let isNew = leased[claim.sequence] == nil
         leased[claim.sequence] = claim
         if isNew { renew(claim) }
-        schedule(at: deadline(of: claim).time)
+        if let deadline = deadline(of: claim) { scheduleScan(at: deadline.time) }
     }
 
     /// Stops watching a lease, and rejects the requests that wait for its step.
@@ -123,56 +141,73 @@ final class Leases {
         return state
     }
 
-    /// Returns when an attempt ends unless its worker reports again, and for which reason. The time is `.max`
-    /// if the claim has no job that could expire.
-    private func deadline(of claim: StepClaim) -> (time: UInt64, expiry: JobEnd) {
-        guard let job = claim.record.job, let state = claim.jobState else { return (.max, .workerLost) }
-        func time(_ millis: UInt64, after start: UInt64) -> UInt64 {
-            start + min(millis, Self.periodMillisMax) * 1_000
-        }
-        let lost: UInt64 = time(job.leaseMillis, after: state.renewedAt)
-        let timeout: UInt64 = job.hasTimeout ? time(job.timeoutMillis, after: state.progressedAt) : .max
-        // Workers beat three times in each lease period or timeout, so a timeout after a missed beat
-        // indicates a lost worker.
-        let silenceMillis: UInt64 = min(
-            job.leaseMillis / 2, max(job.timeoutMillis / 2, Self.silenceMillisMin))
-        let isSilent: Bool = time(silenceMillis, after: state.renewedAt) < timeout
-        return (min(lost, timeout), isSilent ? .workerLost : .timedOut)
+    /// Returns the earlier of the lease's end and the step's timeout, or nil if the claim has no active job.
+    private func deadline(of claim: StepClaim) -> Deadline? {
+        guard let job = claim.record.job, let state = claim.jobState else { return nil }
+        let leaseEnd = Self.time(millis: job.leaseMillis, after: state.renewedAt)
+        guard job.hasTimeout else { return Deadline(time: leaseEnd, expiry: .workerLost) }
+        let timeoutEnd = Self.time(millis: job.timeoutMillis, after: state.progressedAt)
+        // A timeout after a missed beat indicates a lost worker instead of a slow job.
+        let beatMissedAt = Self.time(millis: Self.missedBeatMillis(of: job), after: state.renewedAt)
+        let expiry: Expiry = beatMissedAt < timeoutEnd ? .workerLost : .timedOut
+        return Deadline(time: min(leaseEnd, timeoutEnd), expiry: expiry)
     }
 
-    /// Returns the reason to end an overdue attempt, or nil if its worker has renewed the lease meanwhile.
-    func takeExpiry(of claim: StepClaim) -> JobEnd? {
+    /// Returns the silence that proves a missed beat. Workers beat three times in each lease period or
+    /// timeout, so half of either is enough.
+    private static func missedBeatMillis(of job: JobRecord) -> UInt64 {
+        min(job.leaseMillis / 2, max(job.timeoutMillis / 2, silenceMillisMin))
+    }
+
+    private static func time(millis: UInt64, after startMicros: UInt64) -> UInt64 {
+        startMicros + min(millis, periodMillisMax) * 1_000
+    }
+
+    /// Clears a claim's overdue flag, and returns the reason to end its attempt. If the worker has renewed
+    /// the lease meanwhile, schedules the next check and returns nil.
+    func takeExpiry(of claim: StepClaim) -> Expiry? {
         claim.jobState?.isOverdue = false
-        let (time, expiry) = deadline(of: claim)
-        guard time > now else { return expiry }
-        schedule(at: time)
+        guard let deadline = deadline(of: claim) else { return nil }
+        if deadline.time <= now { return deadline.expiry }
+        scheduleScan(at: deadline.time)
         return nil
     }
 
     /// Wakes the steps whose deadlines have passed, and schedules the next scan.
     func timerFired() {
-        nextScan = .max
+        nextScan = nil
         let now: UInt64 = now
         var overdue: [StepClaim] = []
         for claim in leased.values {
-            let time: UInt64 = deadline(of: claim).time
-            if time > now {
-                schedule(at: max(time, now + Self.scanMicros))
+            guard let deadline = deadline(of: claim) else { continue }
+            if deadline.time > now {
+                scheduleScan(at: max(deadline.time, now + Self.scanMicros))
             } else {
                 overdue.append(claim)
             }
         }
+        // Sort, so that the order does not depend on hashing.
         for claim in overdue.sorted(by: { $0.sequence < $1.sequence }) {
-            if !claim.needsStep { partition.claims.wakeStep(of: claim) }
+            wakeStepIfIdle(of: claim)
             claim.jobState?.isOverdue = true
         }
     }
 
-    private func schedule(at time: UInt64) {
-        guard time < nextScan else { return }
+    private func scheduleScan(at time: UInt64) {
+        if let nextScan, nextScan <= time { return }
         nextScan = time
         let delay: UInt64 = time - min(time, now)
         partition.timers.schedule(ComponentTimer.leases.id, at: partition.shard.reading.wall.rawValue + delay)
+    }
+}
+
+extension JobRequest {
+    /// Whether the request restarts the step's timeout.
+    fileprivate var showsProgress: Bool {
+        switch self {
+        case .beat(_, let beat): beat.isProgress || beat.checkpoint != nil || !beat.values.isEmpty
+        case .work, .start, .finish, .blob: true
+        }
     }
 }
 

@@ -10,15 +10,23 @@ import Logging
 /// Begins and ends the attempts of a run's remote steps at the request of their workers. `StepPermits`
 /// queues the steps, and `StepRunner` handles their outcomes like those of local steps.
 struct RemoteSteps {
+    /// The ways in which an attempt can fail.
+    private enum FailureKind {
+        case timeout
+        /// The step's retry policy and `retryIf` decide whether another attempt follows.
+        case retryable
+        case permanent
+    }
+
     let run: RunContext
 
     private var host: any RunHost { run.host }
 
     /// Queues an unfinished step that the code has reached, or reconnects it to the job that a worker runs.
     /// Fails the step without a retry if its input cannot be encoded.
-    func open(_ step: StepExecution, _ job: RemoteJob) {
+    func open(_ step: StepExecution, as remoteJob: RemoteJob) {
         do {
-            step.jobInput = JobInput(try host.runUserCode(.value, job.encodeInput))
+            step.jobInput = JobInput(try host.runUserCode(.value, remoteJob.encodeInput))
         } catch {
             let failure = FailureRecord(type: "InvalidInput", message: "\(error)")
             run.steps.perform(.fail(failure, timedOut: false), of: step)
@@ -34,33 +42,41 @@ struct RemoteSteps {
     /// Waits for the job of a leased attempt. If the lease was revoked while the run was not executing, as in
     /// a pause, the attempt ends as interrupted.
     private func reconnect(_ step: StepExecution) {
-        let (key, attempt) = adoptOutput(of: step)
+        let (key, attempt) = adoptLatestAttempt(of: step)
         let claim = host.claims?[host.id].first { claim in
-            guard claim.ticket == nil, let job = claim.record.job else { return false }
+            let isUnattached = claim.ticket == nil
+            guard isUnattached, let job = claim.record.job else { return false }
             return job.idempotencyKey == key && job.attempt.number == attempt.number
         }
         guard let claim else {
-            lose(step, FailureRecord.interrupted, "attempt \(attempt.number) was cancelled on its worker")
+            abandonAttempt(
+                of: step, failureType: FailureRecord.interrupted,
+                reason: "attempt \(attempt.number) was cancelled on its worker")
             return
         }
+        // The wait reuses the step's ticket, so the returned ticket is not needed.
         _ = run.state.core.wait(for: .job, at: step.request.scope, until: nil, as: step.ticket)
         run.permits.didBeginWait(step.ticket, .queued(claim))
         run.catchUp.continueIfReady()
     }
 
-    /// Makes the end of the step's latest attempt close its stream output and release its blobs.
+    /// Makes `step` represent its latest recorded attempt: copies the number and the checkpoint, and arranges
+    /// for the attempt's end to close its stream output and release its blobs.
     /// - Returns: The step's idempotency key, and the attempt's identity in streams.
-    private func adoptOutput(of step: StepExecution) -> (key: String, attempt: StreamRegistry.Writer) {
-        step.attempt = run.state.core.steps[step.ticket]?.attempts ?? 0
-        let attempt: StepAttempt = run.steps.attempt(step.attempt, at: step.node)
-        let writer = StreamRegistry.Writer(step: attempt.step, number: attempt.number)
+    private func adoptLatestAttempt(of step: StepExecution) -> (key: String, attempt: StreamRegistry.Writer) {
+        let recorded = run.state.core.steps[step.ticket]
+        step.attempt = recorded?.attempts ?? 0
+        step.checkpoint = recorded?.log.checkpoint
+        let attempt = run.steps.attempt(step.attempt, at: step.node)
         step.blobHolder = JobRecord.blobHolder(attempt.idempotencyKey)
-        step.checkpoint = run.state.core.steps[step.ticket]?.log.checkpoint
-        if step.request.job?.progress != nil { step.streamWriter = writer }
+        let writer = StreamRegistry.Writer(step: attempt.step, number: attempt.number)
+        let hasProgressStream = step.request.job?.progress != nil
+        if hasProgressStream { step.streamWriter = writer }
         return (attempt.idempotencyKey, writer)
     }
 
-    /// Handles the next pending request of a claim whose step is open. If there is none, checks its lease.
+    /// Handles the next pending request of a claim whose step is open. If there is none, ends the
+    /// attempt if it is overdue.
     func serve(_ claim: StepClaim) {
         guard let step = claim.ticket.flatMap({ run.steps[$0] }), let state = claim.jobState else { return }
         // No attempt may begin while a stop message can cancel its scope.
@@ -68,52 +84,55 @@ struct RemoteSteps {
         host.touch()
         // After a failover, another span covers the rest of the attempt.
         if claim.isLeased, state.span == nil { state.span = run.traces.startSpan(of: step) }
-        guard let request = state.requests.popFirst() else {
-            expire(claim, step)
+        let request = state.requests.popFirst()
+        guard let request else {
+            endAttemptIfOverdue(of: step, claim: claim)
             return
         }
         // Check the lease again, because it may have changed while the request was waiting.
-        if case .job(let job) = request.request.operation, claim.accepts(job) {
-            respond(to: request, job, claim, step)
+        if case .job(let command) = request.request.operation, claim.accepts(command) {
+            respond(to: request, command: command, for: step, claim: claim)
         } else {
             claim.partition.leases.reject(request)
         }
         if claim.needsStep { host.claims?.deliverSoon(claim) }
     }
 
-    /// Performs a worker's request, and replies once its changes are committed.
+    /// Performs the command of a worker's request, and replies with its result or error.
     private func respond(
-        to request: ShardRequest, _ job: JobRequest, _ claim: StepClaim, _ step: StepExecution
+        to request: ShardRequest, command: JobRequest, for step: StepExecution, claim: StepClaim
     ) {
-        var result: Result<ActorReply, ActorError> = .success(.done)
+        func reply(_ result: Result<ActorReply, ActorError>) {
+            // A discarded activation has stored nothing, so the worker must repeat the request.
+            let outcome = host.commit.isDiscarded ? .failure(.moved) : result
+            claim.partition.leases.replyWhenCommitted(to: request, with: outcome)
+        }
         do {
-            switch job {
+            switch command {
             case .work: throw ActorError.wrongJobTarget
             case .start(let lease):
                 // A worker repeats this request if it loses the response.
-                if !claim.isLeased { try beginAttempt(claim, step, on: lease.worker) }
-                result = .success(.output(try assignment(claim, step)))
-            case .beat(_, let beat): try apply(beat, claim, step)
-            case .finish(_, let outcome): finish(claim, step, outcome)
-            case .blob(_, let use):
-                // A blob request sends its own reply.
-                try perform(use, step, request)
-                return
+                if !claim.isLeased { try beginAttempt(of: step, claim: claim, on: lease.worker) }
+                reply(.success(.output(try assignment(for: step, claim: claim))))
+            case .beat(_, let beat):
+                try store(beat, for: step, claim: claim)
+                reply(.success(.done))
+            case .finish(_, let outcome):
+                finish(step, claim: claim, with: outcome)
+                reply(.success(.done))
+            case .blob(_, let blobRequest): try perform(blobRequest, for: step, replyingTo: request)
             }
         } catch {
-            result = .failure(error as? ActorError ?? .hostFailure(error))
+            reply(.failure(error as? ActorError ?? .hostFailure(error)))
         }
-        // A discarded activation has stored nothing, so the worker must repeat the request.
-        if host.commit.isDiscarded { result = .failure(.moved) }
-        claim.partition.shard.replyToRead(request, with: result)
     }
 
     /// Leases the step's next attempt to a worker. One record stores the history entry and the claim.
-    private func beginAttempt(_ claim: StepClaim, _ step: StepExecution, on worker: String) throws {
+    private func beginAttempt(of step: StepExecution, claim: StepClaim, on worker: String) throws {
         guard var job = claim.record.job else { throw ActorError.leaseLost }
         let entry = run.state.core.lease(step.ticket, to: worker, at: run.now)
         guard let entry else { throw ActorError.leaseLost }
-        (job.idempotencyKey, job.attempt) = adoptOutput(of: step)
+        (job.idempotencyKey, job.attempt) = adoptLatestAttempt(of: step)
         job.worker = worker
         job.leaseMillis = host.settings.leasePeriod.wholeMilliseconds
         job.setTimeout(step.request.timeout)
@@ -124,7 +143,7 @@ struct RemoteSteps {
     }
 
     /// Returns the data that a worker needs to run a leased attempt.
-    private func assignment(_ claim: StepClaim, _ step: StepExecution) throws -> Payload {
+    private func assignment(for step: StepExecution, claim: StepClaim) throws -> Payload {
         guard let job = claim.record.job else { throw ActorError.leaseLost }
         return .object([
             "input": step.jobInput?.json.verbatim,
@@ -139,11 +158,12 @@ struct RemoteSteps {
     }
 
     /// Returns the step's checkpoint, unless the job cannot read one of its blobs (W114). After a restore of
-    /// the single actor, such a blob is missing, or a later attempt has published it.
+    /// the single actor, such a blob is missing, or a later attempt has published it. Logs a warning
+    /// in that case.
     private func usableCheckpoint(of step: StepExecution) throws -> Payload? {
         guard let checkpoint = step.checkpoint.map({ Payload($0) }) else { return nil }
         for blob in checkpoint.blobs where blob.owner == host.address {
-            if try mayRead(blob: blob.id, step) { continue }
+            if try mayRead(blob: blob.id, in: step) { continue }
             host.logger.warning(
                 "\(host.address): a job starts without its checkpoint, because it cannot read blob \(blob.id)"
             )
@@ -153,68 +173,78 @@ struct RemoteSteps {
     }
 
     /// Whether a blob is in the job's input, or the job has written it (W95).
-    private func mayRead(blob id: String, _ step: StepExecution) throws -> Bool {
+    private func mayRead(blob id: String, in step: StepExecution) throws -> Bool {
         if step.jobInput?.blobs[id]?.owner != nil { return true }
         guard let holder = step.blobHolder else { return false }
         return try host.blobs.record(of: id)?.holder == holder
     }
 
-    /// Stores the new values, their count and the checkpoint of a beat in one record.
-    private func apply(_ beat: JobRequest.Beat, _ claim: StepClaim, _ step: StepExecution) throws {
+    /// Stores the new values, the lease period and the checkpoint of a beat in one record.
+    private func store(_ beat: JobRequest.Beat, for step: StepExecution, claim: StepClaim) throws {
         guard var job = claim.record.job else { throw ActorError.leaseLost }
-        guard beat.offset <= job.valueCount else {
-            throw ActorError.validation(
-                "offset must be at most \(job.valueCount), the number of values so far", field: "offset")
-        }
-        // A repeated beat begins with values that are already stored.
-        let values = beat.values.dropFirst(Int(job.valueCount - beat.offset))
-        if let progress = step.request.job?.progress, !values.isEmpty {
+        let values = try beat.newValues(storedCount: job.valueCount)
+        // A step without a progress stream discards the values, but counts them to keep the offsets valid.
+        if let stream = step.request.job?.progress, !values.isEmpty {
             let encoded: [[UInt8]] = try host.runUserCode(.value) {
-                try values.map { try progress.normalize($0.bytes) }
+                try values.map { try stream.normalize($0.bytes) }
             }
             // The epoch can end while the user's decoder runs.
             guard claim.phase != .removed else { throw ActorError.moved }
-            job.streamAttempts = try host.streams.emit(encoded, to: progress.settings, by: job.attempt, host)
+            job.streamAttempts = try host.streams.emit(encoded, to: stream.settings, by: job.attempt, host)
         }
         job.valueCount += UInt64(values.count)
         job.leaseMillis = beat.leaseMillis ?? job.leaseMillis
         if job != claim.record.job { host.claims?.lease(claim, job) }
-        var operations: [TurnOperation] = []
-        if let checkpoint = beat.checkpoint?.bytes {
-            let entry = run.state.core.checkpoint(step.ticket, checkpoint, at: run.now)
-            if let entry {
-                step.checkpoint = checkpoint
-                operations.append(run.put(entry, at: step.node))
-            }
-        }
+        let operations = applyCheckpoint(of: beat, to: step)
         host.record(operations)
+        // If the actor had nothing to record, the change of the claim is still pending.
         host.claims?.recordChanges()
     }
 
-    /// Removes the claim and then records the outcome, so that no other request of the lease is accepted.
-    private func finish(_ claim: StepClaim, _ step: StepExecution, _ outcome: JobRequest.Outcome) {
+    /// Replaces a leased step's checkpoint if the beat has one, and returns the operations to record.
+    private func applyCheckpoint(of beat: JobRequest.Beat, to step: StepExecution) -> [TurnOperation] {
+        guard let checkpoint = beat.checkpoint?.bytes else { return [] }
+        let entry = run.state.core.checkpoint(step.ticket, checkpoint, at: run.now)
+        guard let entry else { return [] }
+        step.checkpoint = checkpoint
+        return [run.put(entry, at: step.node)]
+    }
+
+    /// Removes a job's claim, and passes the attempt's span to the step, which ends it with the outcome.
+    private func release(_ claim: StepClaim, of step: StepExecution, reason: JobEnd) {
         step.span = claim.jobState?.span.take()
-        host.claims?.remove(claim, as: .endJob(.finished))
+        host.claims?.remove(claim, as: .endJob(reason))
+    }
+
+    /// Removes the claim and then records the outcome, so that no other request of the lease is accepted.
+    private func finish(_ step: StepExecution, claim: StepClaim, with outcome: JobRequest.Outcome) {
+        release(claim, of: step, reason: .finished)
         switch outcome {
         case .output(let output): complete(step, with: output)
         case .error(let type, let message, let isRetryable, let retryAfterMillis):
             let failure = FailureRecord(type: type, message: message.isEmpty ? type : message)
-            fail(step, failure, isFinal: !isRetryable, after: retryAfterMillis.map { .milliseconds($0) })
+            let delay: Duration? = retryAfterMillis.map { .milliseconds($0) }
+            failAttempt(
+                of: step, with: failure, kind: isRetryable ? .retryable : .permanent, retryAfter: delay)
         case .released:
-            lose(step, FailureRecord.interrupted, "the worker stopped during attempt \(step.attempt)")
+            abandonAttempt(
+                of: step, failureType: FailureRecord.interrupted,
+                reason: "the worker stopped during attempt \(step.attempt)")
         }
     }
 
     /// Records a worker's output as the step's result, or fails the attempt if it has the wrong type.
+    /// A run that has closed meanwhile records no result.
     private func complete(_ step: StepExecution, with output: Payload) {
-        guard let job = step.request.job else { return }
+        guard let remoteJob = step.request.job else { return }
         let result: RecordedValue
         do {
-            result = try host.runUserCode(.value) { try job.decodeOutput(output.bytes) }
+            result = try host.runUserCode(.value) { try remoteJob.decodeOutput(output.bytes) }
         } catch {
             let reason = (error as? ActorError)?.message ?? "\(error)"
             let message = "the worker's output is invalid: \(reason)"
-            fail(step, FailureRecord(type: "InvalidOutput", message: message))
+            let failure = FailureRecord(type: "InvalidOutput", message: message)
+            failAttempt(of: step, with: failure, kind: .retryable)
             return
         }
         step.endAttempt()
@@ -223,41 +253,48 @@ struct RemoteSteps {
     }
 
     /// Ends an attempt whose lease has expired or that has timed out. Does nothing after a renewal.
-    private func expire(_ claim: StepClaim, _ step: StepExecution) {
-        let expiry: JobEnd? = claim.partition.leases.takeExpiry(of: claim)
+    private func endAttemptIfOverdue(of step: StepExecution, claim: StepClaim) {
+        let expiry = claim.partition.leases.takeExpiry(of: claim)
         guard let expiry, let job = claim.record.job else { return }
-        step.span = claim.jobState?.span.take()
-        host.claims?.remove(claim, as: .endJob(expiry))
-        if expiry == .workerLost {
-            let reason: String = "worker \"\(job.worker)\" stopped responding during attempt \(step.attempt)"
-            lose(step, FailureRecord.workerLost, reason)
-        } else {
-            let limit: Duration = .milliseconds(job.timeoutMillis)
-            let message: String = "the attempt timed out after \(limit) without progress"
-            fail(step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
+        switch expiry {
+        case .workerLost:
+            release(claim, of: step, reason: .workerLost)
+            let reason = "worker \"\(job.worker)\" stopped responding during attempt \(step.attempt)"
+            abandonAttempt(of: step, failureType: FailureRecord.workerLost, reason: reason)
+        case .timedOut:
+            release(claim, of: step, reason: .timedOut)
+            let timeout = Duration.milliseconds(job.timeoutMillis)
+            let message = "the attempt timed out after \(timeout) without progress"
+            let failure = FailureRecord(type: FailureRecord.timedOut, message: message)
+            failAttempt(of: step, with: failure, kind: .timeout)
         }
     }
 
     /// Ends an attempt with a failure that counts against the retry limit.
-    private func fail(
-        _ step: StepExecution, _ failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
-        after delay: Duration? = nil
+    private func failAttempt(
+        of step: StepExecution, with failure: FailureRecord, kind: FailureKind,
+        retryAfter delay: Duration? = nil
     ) {
+        let isTimeout = kind == .timeout
         step.endAttempt(error: isTimeout ? "timeout" : failure.type)
         run.state.core.endLease(step.ticket, isSuccess: false)
-        var isLast = isFinal
-        // As for a local step, `retryIf` does not receive timeouts.
-        if !isFinal, !isTimeout { isLast = step.rejectsRetry(run.steps.error(at: step.node, failure)) }
-        run.failures.attemptFailed(step, failure, isTimeout: isTimeout, isFinal: isLast, after: delay)
+        let isFinal =
+            switch kind {
+            case .permanent: true
+            case .retryable: step.rejectsRetry(run.steps.error(at: step.node, failure))
+            // As for a local step, `retryIf` does not receive timeouts.
+            case .timeout: false
+            }
+        run.failures.attemptFailed(step, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay)
     }
 
-    /// Ends an attempt that has no outcome, and queues the step again if its retry policy allows that.
-    private func lose(_ step: StepExecution, _ type: String, _ reason: String) {
+    /// Ends an attempt that has no outcome. The core decides whether the step is queued again or fails.
+    private func abandonAttempt(of step: StepExecution, failureType: String, reason: String) {
         step.endAttempt(error: "abandoned")
         run.steps.emitter.end(step, .interrupted)
-        let failure = FailureRecord(type: type, message: reason + "; its outcome is unknown")
-        let move = run.state.core.loseLease(step.ticket, failure, at: run.now)
-        if let move { run.steps.perform(move, of: step) }
+        let failure = FailureRecord(type: failureType, message: reason + "; its outcome is unknown")
+        let decision = run.state.core.loseLease(step.ticket, failure, at: run.now)
+        if let decision { run.steps.perform(decision, of: step) }
         if !run.state.core.isClosed { recordStatus(with: []) }
     }
 
@@ -269,28 +306,48 @@ struct RemoteSteps {
     }
 
     /// Performs a blob request. A job can access only the blobs in its input and those that it wrote (W95).
-    private func perform(_ use: BlobRequest, _ step: StepExecution, _ request: ShardRequest) throws {
+    /// If this method throws, the caller must reply.
+    private func perform(
+        _ blobRequest: BlobRequest, for step: StepExecution, replyingTo request: ShardRequest
+    ) throws {
+        // Only a leased attempt gets here, and each has a holder.
         guard let holder = step.blobHolder else { throw ActorError.internalError }
-        var use = use
-        var owner: ActorAddress?
-        switch use {
+        /// Passes a request to the actor that stores the blob, by default the step's own actor.
+        func forward(_ permitted: BlobRequest, to owner: ActorAddress? = nil) {
+            host.perform(permitted, at: owner) { request.reply($0.map(ActorReply.output)) }
+        }
+        switch blobRequest {
         case .write(var write):
-            let known: BlobRecord? = try host.blobs.record(of: write.id)
-            guard known == nil || known?.holder == holder else { throw ActorError.noBlob(write.id) }
+            let existing = try host.blobs.record(of: write.id)
+            if let existing, existing.holder != holder { throw ActorError.noBlob(write.id) }
             write.origin = .attempt(holder: holder)
-            use = .write(write)
+            forward(.write(write))
         case .abort(let id):
-            // Ignore a missing or foreign blob, so that an abort can be repeated and reveals nothing.
-            if try host.blobs.record(of: id)?.holder != holder {
+            let isOwnBlob = try host.blobs.record(of: id)?.holder == holder
+            if isOwnBlob {
+                forward(blobRequest)
+            } else {
+                // Ignore a missing or foreign blob, so that an abort can be repeated and reveals nothing.
                 request.reply(.success(.done))
-                return
             }
         case .get(let id), .read(let id, _, _):
-            guard try mayRead(blob: id, step) else { throw ActorError.noBlob(id) }
-            owner = step.jobInput?.blobs[id]?.owner
+            guard try mayRead(blob: id, in: step) else { throw ActorError.noBlob(id) }
+            let inputBlob = step.jobInput?.blobs[id]
+            forward(blobRequest, to: inputBlob?.owner)
+        // The worker protocol has no such requests.
         case .list, .delete: throw ActorError.internalError
         }
-        host.perform(use, at: owner) { request.reply($0.map(ActorReply.output)) }
+    }
+}
+
+extension JobRequest.Beat {
+    /// Skips the values that a repeated beat has already delivered. Throws if the beat would leave a gap.
+    fileprivate func newValues(storedCount: UInt64) throws(ActorError) -> ArraySlice<Payload> {
+        guard offset <= storedCount else {
+            throw .validation(
+                "offset must be at most \(storedCount), the number of values so far", field: "offset")
+        }
+        return values.dropFirst(Int(storedCount - offset))
     }
 }
 
@@ -303,5 +360,6 @@ extension Payload {
 }
 
 extension Blob {
+    /// The actor that stores the blob, or nil if the reference has an invalid address.
     fileprivate var owner: ActorAddress? { try? ActorAddress(kind: ActorKind(kind), key: ActorKey(key)) }
 }

@@ -30,9 +30,10 @@ final class WorkerStream: @unchecked Sendable {
 
     /// Sends an event about a job, or queues it until the stream has credit.
     private func send(_ type: EventType, about entry: LimitEntry, to worker: String, reason: String? = nil) {
-        // Every `queueJob` message has a secret. An entry without one gets a lease that no claim accepts.
-        let unusableSecret = ""
-        let lease = Lease(task: task, secret: entry.secret ?? unusableSecret, worker: worker)
+        // Every `queueJob` message has a secret. No worker could start an entry without one, so its offer
+        // is left to expire.
+        guard let secret = entry.secret else { return }
+        let lease = Lease(task: task, secret: secret, worker: worker)
         let event = WorkEvent {
             $0.type = type.rawValue
             $0.lease = lease.description

@@ -80,7 +80,7 @@ struct StepRunner {
             let ticket = run.state.core.open(
                 remote: node, in: request.scope, request.retry, recorded: recorded)
             let step = register(request, at: node, ticket, continuation)
-            run.jobs.open(step, job)
+            run.jobs.open(step, as: job)
             return
         }
         let isHeld = run.host.defersSteps
