@@ -66,7 +66,7 @@ package final class ActorHost: ActorService {
         renames = definitions.mapValues(\.storedNames).filter { !$1.actions.isEmpty || !$1.queues.isEmpty }
         scheduleReviews = shards.map(ScheduleReview.init)
         timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
-        memoryMonitorTask = MemoryMonitor.start(shards, settings, logger)
+        memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
         for (shard, review) in zip(shards, scheduleReviews) {
             shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }

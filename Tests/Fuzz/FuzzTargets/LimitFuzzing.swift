@@ -76,7 +76,8 @@ extension FuzzTarget {
         var backlog = ClaimBacklog(PagedItems(.claimBacklog) { _, _ in [] })
         var place = [UInt8]?.none
         backlog.set(
-            .init(4, claimOfSeveralLimits, limitDemand.group, isInherited: false), exists: true, place: &place
+            .init(sequence: 4, record: claimOfSeveralLimits, group: limitDemand.group, isInherited: false),
+            exists: true, place: &place
         )
         guard case .ofPartition(.put(_, _, let value))? = backlog.items.operations.first else { return [] }
         return value
@@ -111,7 +112,7 @@ extension FuzzTarget {
                 LimitEntry(id, actor: .partition, address: limitUser, step: "ask", cost: 2, since: 5),
                 declaring: limitRule, isFull: true)
             queue.addReceipt(key: number, body: 1, at: 5)
-            if number == 2 { try? queue.redeclare(id, limitDemand, at: 5) }
+            if number == 2 { try? queue.redeclare(id, as: limitDemand, at: 5) }
             return queue.advance(at: 5) { _ in true }.operations
         }.compactMap {
             if case .ofPartition(.put(.limit, let id, let value)) = $0 { (id, value) } else { nil }

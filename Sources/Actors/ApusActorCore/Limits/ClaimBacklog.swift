@@ -13,8 +13,7 @@ package struct ClaimBacklog: Sendable {
         /// Whether the run has not replayed up to the step since the epoch began.
         package var isInherited: Bool
 
-        package init(_ sequence: UInt64, _ record: ClaimRecord, _ group: LimitDemand.Group, isInherited: Bool)
-        {
+        package init(sequence: UInt64, record: ClaimRecord, group: LimitDemand.Group, isInherited: Bool) {
             self.sequence = sequence
             self.record = record
             self.group = group
@@ -23,8 +22,10 @@ package struct ClaimBacklog: Sendable {
 
         /// The common prefix of the places in the claim's queue.
         package var queue: [UInt8] {
-            guard let limitKey = record.limitKey else { return id(nodeQueues, record.address.kind.name) }
-            return id(limitQueues, limitKey) + group.bytes
+            guard let limitKey = record.limitKey else {
+                return queuePrefix(in: nodeQueues, name: record.address.kind.name)
+            }
+            return queuePrefix(in: limitQueues, name: limitKey) + group.bytes
         }
 
         package var place: [UInt8] { queue + TurnOperation.itemID(sequence) }
@@ -60,7 +61,7 @@ package struct ClaimBacklog: Sendable {
         return queue + [0xFF]
     }
 
-    private static func id(_ table: UInt8, _ name: String) -> [UInt8] {
+    private static func queuePrefix(in table: UInt8, name: String) -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
         writer.byte(table)
         writer.string(name)
@@ -72,13 +73,15 @@ package struct ClaimBacklog: Sendable {
         guard let summary = try items.body(of: Self.summaryID) else { return }
         var reader = ByteReader(summary)
         try reader.expect(version: 1, of: "claim backlog")
-        func next() throws -> UInt64 { try reader.varint().validatedCounter("a claim backlog's counter") }
+        func readCounter() throws -> UInt64 {
+            try reader.varint().validatedCounter("a claim backlog's counter")
+        }
         // Change a copy, so that a damaged summary leaves the backlog empty.
         var restored = self
-        restored.limitCount = try next()
-        restored.nodeCount = try next()
-        restored.nextSequence = try next()
-        restored.generation = try next() + 1
+        restored.limitCount = try readCounter()
+        restored.nodeCount = try readCounter()
+        restored.nextSequence = try readCounter()
+        restored.generation = try readCounter() + 1
         self = restored
     }
 
@@ -93,7 +96,8 @@ package struct ClaimBacklog: Sendable {
             let record = try ClaimRecord.decode(reader.blob())
             let group = try LimitDemand.Group(from: &reader)
             let storedGeneration = try reader.varint()
-            return Entry(sequence, record, group, isInherited: storedGeneration != generation)
+            return Entry(
+                sequence: sequence, record: record, group: group, isInherited: storedGeneration != generation)
         }
     }
 
@@ -105,19 +109,20 @@ package struct ClaimBacklog: Sendable {
 
     /// Stores a claim, or deletes it unless it `exists`.
     /// - Parameter place: The place under which the claim is stored, or nil if it is not stored yet.
+    ///   On return, it is the claim's new place, or nil after a deletion.
     package mutating func set(_ entry: Entry, exists: Bool, place: inout [UInt8]?) {
         let actor: [UInt8] = TurnOperation.itemID(entry.record.actor.rawValue)
         let claimID = Self.claims + actor + TurnOperation.itemID(entry.sequence)
-        items.set(claimID, exists ? encode(entry) : nil)
+        items.set(claimID, to: exists ? encode(entry) : nil)
         if let oldPlace = place { removePlace(oldPlace) }
         place = exists ? entry.place : nil
         if let newPlace = place { addPlace(newPlace, of: actor) }
         nextSequence = max(nextSequence, entry.sequence + 1)
-        items.set(Self.summaryID, isEmpty ? nil : encodeSummary())
+        items.set(Self.summaryID, to: isEmpty ? nil : encodeSummary())
     }
 
     private mutating func addPlace(_ place: [UInt8], of actor: [UInt8]) {
-        items.set(place, actor)
+        items.set(place, to: actor)
         if place.first == Self.limitQueues {
             limitCount += 1
         } else {
@@ -126,7 +131,7 @@ package struct ClaimBacklog: Sendable {
     }
 
     private mutating func removePlace(_ place: [UInt8]) {
-        items.set(place, nil)
+        items.set(place, to: nil)
         if place.first == Self.limitQueues {
             limitCount -= 1
         } else {

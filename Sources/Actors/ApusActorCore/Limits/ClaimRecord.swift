@@ -118,9 +118,10 @@ package struct ClaimRecord: Hashable, Sendable {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClaimRecord {
         var reader = ByteReader(bytes)
         let version = try reader.expect(version: Version.jobs, of: "step claim")
-        let raw = try reader.byte()
-        guard let stage = Stage(rawValue: raw), stage != .leased || version >= Version.jobs else {
-            throw .unknown(what: "claim stage", value: UInt64(raw))
+        let stageByte = try reader.byte()
+        // Only the encoding that has jobs can contain a leased claim.
+        guard let stage = Stage(rawValue: stageByte), stage != .leased || version >= Version.jobs else {
+            throw .unknown(what: "claim stage", value: UInt64(stageByte))
         }
         var record = ClaimRecord(
             stage, actor: ActorID(rawValue: try reader.varint()), address: try reader.address(),

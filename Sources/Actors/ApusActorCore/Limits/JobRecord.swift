@@ -33,12 +33,14 @@ package struct JobRecord: Hashable, Sendable {
     package static func blobHolder(_ idempotencyKey: String) -> String { blobHolderPrefix + idempotencyKey }
 
     func write(to writer: inout ByteWriter) {
-        for text in [secret, worker, idempotencyKey, attempt.step] {
-            writer.string(text)
-        }
-        for number in [UInt64(attempt.number), leaseMillis, timeoutMillis, valueCount] {
-            writer.varint(number)
-        }
+        writer.string(secret)
+        writer.string(worker)
+        writer.string(idempotencyKey)
+        writer.string(attempt.step)
+        writer.varint(UInt64(attempt.number))
+        writer.varint(leaseMillis)
+        writer.varint(timeoutMillis)
+        writer.varint(valueCount)
         writer.varint(streamAttempts.count)
         for (name, id) in streamAttempts.sorted(by: { $0.key < $1.key }) {
             writer.string(name.text)
@@ -55,7 +57,8 @@ package struct JobRecord: Hashable, Sendable {
         timeoutMillis = try reader.varint().validatedCounter("a timeout")
         valueCount = try reader.varint().validatedCounter("a number of values")
         for _ in 0..<(try reader.count("streams", limit: reader.remaining)) {
-            streamAttempts[try reader.string().exact] = try reader.int()
+            let name = try reader.string()
+            streamAttempts[name.exact] = try reader.int()
         }
     }
 }

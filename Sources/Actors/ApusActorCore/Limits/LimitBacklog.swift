@@ -28,7 +28,7 @@ package struct LimitBacklog: Sendable {
             + TurnOperation.itemID(position)
     }
 
-    private func id(_ table: Table, _ suffix: [UInt8] = []) -> [UInt8] {
+    private func id(_ table: Table, suffix: [UInt8] = []) -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
         writer.byte(table.rawValue)
         writer.string(key)
@@ -40,18 +40,20 @@ package struct LimitBacklog: Sendable {
     /// Returns the step to which the body of an index item refers. Throws if that step is missing.
     private func step(at link: [UInt8]?) throws -> LimitEntry? {
         guard let link else { return nil }
-        let body = try items.body(of: id(.steps, link))
-        return try LimitEntry.decode(body ?? [])
+        guard let body = try items.body(of: id(.steps, suffix: link)) else {
+            throw WireError.invalid("an index of a limit refers to a missing step")
+        }
+        return try LimitEntry.decode(body)
     }
 
     func step(_ request: LimitEntry.ID) throws -> LimitEntry? {
         guard count != 0 else { return nil }
-        return try step(at: items.body(of: id(.requests, request.bytes)))
+        return try step(at: items.body(of: id(.requests, suffix: request.bytes)))
     }
 
     /// Returns whether the group's first waiting step is in the backlog.
     func contains(_ group: LimitDemand.Group) throws -> Bool {
-        try count > 0 && items.body(of: id(.groups, group.bytes)) != nil
+        try count > 0 && items.body(of: id(.groups, suffix: group.bytes)) != nil
     }
 
     func oldest() throws -> LimitEntry? {
@@ -62,12 +64,13 @@ package struct LimitBacklog: Sendable {
     /// Returns the first step here that follows `entry` in its group.
     func successor(of entry: LimitEntry) throws -> LimitEntry? {
         guard count > 0 else { return nil }
-        let group: [UInt8] = id(.members, entry.group.bytes)
+        let group: [UInt8] = id(.members, suffix: entry.group.bytes)
         let start: [UInt8] = group + TurnOperation.itemID(entry.sequence + 1)
         return try step(at: items.items(under: group, from: start).first?.body)
     }
 
     /// Returns the next step to grant among the groups that have no step in memory, if it precedes `rival`.
+    /// Also raises `lowestRank` to the best rank that remains.
     mutating func first(before rival: [UInt8]?) throws -> LimitEntry? {
         guard count > 0 else { return nil }
         let prefix = id(.ranks)
@@ -83,20 +86,23 @@ package struct LimitBacklog: Sendable {
     mutating func set(_ entry: LimitEntry, exists: Bool) {
         let link: [UInt8] = TurnOperation.itemID(entry.sequence)
         count += exists ? 1 : -1
-        items.set(id(.requests, entry.id.bytes), exists ? link : nil)
-        items.set(id(.members, entry.group.bytes + link), exists ? link : nil)
-        update(entry, exists: exists)
+        items.set(id(.requests, suffix: entry.id.bytes), to: exists ? link : nil)
+        items.set(id(.members, suffix: entry.group.bytes + link), to: exists ? link : nil)
+        setStepAndRank(entry, exists: exists)
     }
 
     /// Stores a step's new demand within its group, or its first `groupPosition`.
-    mutating func update(_ entry: LimitEntry, exists: Bool = true) {
+    mutating func update(_ entry: LimitEntry) { setStepAndRank(entry, exists: true) }
+
+    /// Stores or deletes a step's own item and, for the first step of a group, the group's index items.
+    private mutating func setStepAndRank(_ entry: LimitEntry, exists: Bool) {
         let link: [UInt8] = TurnOperation.itemID(entry.sequence)
-        items.set(id(.steps, link), exists ? entry.encoded() : nil)
+        items.set(id(.steps, suffix: link), to: exists ? entry.encoded() : nil)
         // Only the first step of a group has a position, and represents the group in the indexes.
         guard let position = entry.groupPosition else { return }
         let rank = Self.rank(of: entry.group, at: position)
-        items.set(id(.groups, entry.group.bytes), exists ? link : nil)
-        items.set(id(.ranks, rank), exists ? link : nil)
+        items.set(id(.groups, suffix: entry.group.bytes), to: exists ? link : nil)
+        items.set(id(.ranks, suffix: rank), to: exists ? link : nil)
         if rank.lexicographicallyPrecedes(lowestRank) { lowestRank = rank }
     }
 }

@@ -66,10 +66,17 @@ package struct LimitEntry: Hashable, Sendable {
         }
     }
 
+    /// The encoding versions, by the feature that each adds.
+    private enum Version {
+        static let oneCost: UInt8 = 1
+        static let demands: UInt8 = 2
+        static let jobs: UInt8 = 3
+    }
+
     /// The oldest encoding that can represent the entry, so that older nodes can read it during an upgrade.
     private var encodingVersion: UInt8 {
-        guard demand != nil else { return 1 }
-        return secret == nil ? 2 : 3
+        guard demand != nil else { return Version.oneCost }
+        return secret == nil ? Version.demands : Version.jobs
     }
 
     package func encoded() -> [UInt8] {
@@ -83,6 +90,7 @@ package struct LimitEntry: Hashable, Sendable {
         writer.string(step)
         writer.varint(cost)
         writer.varint(enteredAt)
+        // The encoding version tells the decoder which of these parts follow.
         if let demand {
             demand.write(to: &writer)
             writer.optional(groupPosition) { $0.varint($1) }
@@ -96,7 +104,7 @@ package struct LimitEntry: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitEntry {
         var reader = ByteReader(bytes)
-        let version = try reader.expect(version: 3, of: "limit entry")
+        let version = try reader.expect(version: Version.jobs, of: "limit entry")
         let isHolder = try reader.bool()
         let sequence = try reader.varint().validatedCounter("a limit's sequence")
         let source = PartitionID(try reader.count("a partition", limit: Int(UInt32.max)))
@@ -106,13 +114,13 @@ package struct LimitEntry: Hashable, Sendable {
             since: try reader.varint().validatedCounter("a time"))
         entry.isHolder = isHolder
         entry.sequence = sequence
-        if version > 1 {
+        if version >= Version.demands {
             entry.demand = try LimitDemand(from: &reader)
             entry.groupPosition = try reader.optional { reader throws(WireError) in
                 try reader.varint().validatedCounter("a limit's sequence")
             }
         }
-        if version > 2 {
+        if version >= Version.jobs {
             entry.secret = try reader.string()
             entry.worker = try reader.optional { reader throws(WireError) in try reader.string() }
         }

@@ -24,7 +24,7 @@ package struct LimitHeader: Hashable, Sendable {
     private(set) var declaredRule = LimitRule()
     /// The bounds set by an operator, which take precedence over `declaredRule`.
     private(set) var override = LimitRule()
-    /// No step starts before this time, in microseconds since 1970.
+    /// No step starts before this time, in microseconds since 1970. It is 0 if there is no pause.
     var pausedUntil: UInt64 = 0
     /// The recent usage of each rate in `rule.rates`, in the same order.
     var windows: [RateWindow] = []
@@ -73,7 +73,8 @@ package struct LimitHeader: Hashable, Sendable {
         let old = self
         self.declaredRule = declared
         self.override = override
-        let oldIndices = old.declaredRule.fallingBack(to: old.override).indices(matching: countedRates)
+        let oldCountedRule = old.declaredRule.fallingBack(to: old.override)
+        let oldIndices = oldCountedRule.indices(matching: countedRates)
         windows = zip(oldIndices, rule.rates).map { oldIndex, rate in
             guard let oldIndex else { return RateWindow() }
             var window = old.windows[oldIndex]
@@ -91,11 +92,18 @@ package struct LimitHeader: Hashable, Sendable {
         if pausedUntil <= now { pausedUntil = 0 }
     }
 
+    /// The encoding versions, by the feature that each adds.
+    private enum Version {
+        static let oneRate: UInt8 = 1
+        static let ratesAndReceipts: UInt8 = 2
+        static let backlog: UInt8 = 3
+    }
+
     /// The oldest encoding that can represent the header, so that older nodes can read it during an upgrade.
     private var encodingVersion: UInt8 {
-        if counters != nil { return 3 }
-        if windows.count > 1 || !receipts.isEmpty { return 2 }
-        return 1
+        if counters != nil { return Version.backlog }
+        if windows.count > 1 || !receipts.isEmpty { return Version.ratesAndReceipts }
+        return Version.oneRate
     }
 
     package func encoded() -> [UInt8] {
@@ -110,7 +118,7 @@ package struct LimitHeader: Hashable, Sendable {
         for window in windows {
             window.write(to: &writer)
         }
-        if version > 1 { writer.varint(receipts.count) }
+        if version >= Version.ratesAndReceipts { writer.varint(receipts.count) }
         for receipt in receipts {
             writer.fixed(receipt.keyHash)
             writer.fixed(receipt.bodyHash)
@@ -122,7 +130,7 @@ package struct LimitHeader: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitHeader {
         var reader = ByteReader(bytes)
-        let version = try reader.expect(version: 3, of: "limit header")
+        let version = try reader.expect(version: Version.backlog, of: "limit header")
         var header = LimitHeader()
         header.declaredRule = try LimitRule(from: &reader)
         header.override = try LimitRule(from: &reader)
@@ -132,14 +140,15 @@ package struct LimitHeader: Hashable, Sendable {
         for _ in header.rule.rates {
             header.windows.append(try RateWindow(from: &reader))
         }
-        let receiptCount = version > 1 ? try reader.count("limit commands", limit: receiptsMax) : 0
+        let receiptCount =
+            version >= Version.ratesAndReceipts ? try reader.count("limit commands", limit: receiptsMax) : 0
         for _ in 0..<receiptCount {
             header.receipts.append(
                 Receipt(
                     keyHash: try reader.fixed(), bodyHash: try reader.fixed(), expiresAt: try reader.varint())
             )
         }
-        if version > 2 { header.counters = try Counters(from: &reader) }
+        if version >= Version.backlog { header.counters = try Counters(from: &reader) }
         try reader.finish()
         return header
     }

@@ -3,6 +3,7 @@ import ApusProtocol
 
 extension LimitQueue {
     private static let listedWorkersMax: Int = 1_000
+    private static let microsPerSecond: Double = 1e6
 
     /// Returns the JSON for `GET /limits/{key}`, listing at most `count` holders and `count` waiting steps.
     package func document(at now: UInt64, stepsMax count: Int) -> Payload {
@@ -28,8 +29,8 @@ extension LimitQueue {
             $0.waiting = waitingCount
             $0.override = header.override.isEmpty ? nil : header.override.document
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
-            $0.holders = oldestHolders.map(Self.step)
-            $0.next = nextWaiters.map(Self.step)
+            $0.holders = oldestHolders.map(Self.describe)
+            $0.next = nextWaiters.map(Self.describe)
             $0.task = task(at: now, workersMax: Self.listedWorkersMax)
         }
         return Payload(encoding: document)
@@ -45,6 +46,7 @@ extension LimitQueue {
         // Starting from `now` gives a wait of zero if no step waits.
         let oldestArrivalTime = arrivalTimes.reduce(now, min)
         let workers: [TaskDocument.Worker] = pool.workers.compactMap { name, worker in
+            // A disconnected worker has no slots, and stays in the pool only until its jobs end.
             guard let slots = worker.slots else { return nil }
             return TaskDocument.Worker {
                 $0.name = name
@@ -56,23 +58,26 @@ extension LimitQueue {
             $0.name = pool.taskName
             $0.waiting = waitingCount + unstarted.count
             $0.running = holderCount - unstarted.count
-            $0.oldestWaitSeconds = Double(now - oldestArrivalTime) / 1e6
+            $0.oldestWaitSeconds = Double(now - oldestArrivalTime) / Self.microsPerSecond
             $0.slots = workers.map(\.slots).reduce(0, +)
             $0.workers = Array(workers.sorted { $0.name < $1.name }.prefix(workersMax))
         }
     }
 
     /// Describes a step, omitting the members that have their default value.
-    private static func step(_ entry: LimitEntry) -> LimitDocument.Step {
-        LimitDocument.Step {
+    private static func describe(_ entry: LimitEntry) -> LimitDocument.Step {
+        let group = entry.group
+        let fairnessKey = group.fairnessKey.text
+        let awaitsOtherLimit = entry.isHolder && entry.isReserving
+        return LimitDocument.Step {
             $0.actor = entry.address.description
             $0.step = entry.step
             $0.since = entry.enteredAt.instant
             $0.cost = entry.cost
             $0.worker = entry.worker
-            $0.priority = entry.group.priority == 0 ? nil : Int(entry.group.priority)
-            $0.fairnessKey = entry.group.fairnessKey.text.isEmpty ? nil : entry.group.fairnessKey.text
-            $0.awaitsOtherLimit = entry.isHolder && entry.isReserving ? true : nil
+            $0.priority = group.priority == 0 ? nil : Int(group.priority)
+            $0.fairnessKey = fairnessKey.isEmpty ? nil : fairnessKey
+            $0.awaitsOtherLimit = awaitsOtherLimit ? true : nil
         }
     }
 }

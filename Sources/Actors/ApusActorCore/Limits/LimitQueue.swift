@@ -105,7 +105,8 @@ package struct LimitQueue: Sendable {
 
     // MARK: Events
 
-    /// Queues a step. If memory `isFull`, the step waits on disk unless it is the only one.
+    /// Queues a step, and adopts the bounds that it declares. The step waits on disk if other steps already
+    /// do, or if memory `isFull` and it is not the only waiter.
     package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule, isFull: Bool = false) throws
     {
         // If this step omits a concurrency or rate bound while other steps are using the limit, keep the
@@ -116,7 +117,7 @@ package struct LimitQueue: Sendable {
         try release(entry.id, pauseMicros: 0, at: entry.enteredAt)
         var entry: LimitEntry = entry
         if entry.demand == nil, isFull || waiting.backlog.count > 0 {
-            // An entry without a demand cannot store its `groupPosition`.
+            // A paged step may need a `groupPosition`, which only an entry with a demand can store.
             entry.demand = LimitDemand(concurrency: rule.concurrency)
             if let rate = rule.rate { entry.demand?.add(rate, cost: entry.cost) }
         }
@@ -127,13 +128,13 @@ package struct LimitQueue: Sendable {
     }
 
     /// Replaces a waiting step's demand. The step keeps its queue position unless its `LimitDemand.Group`
-    /// changes.
-    package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) throws {
+    /// changes. Also adopts the bounds that it declares. Does nothing if the step no longer waits.
+    package mutating func redeclare(_ id: LimitEntry.ID, as demand: LimitDemand, at now: UInt64) throws {
         guard var entry = try waiting.step(id), entry.demand != demand else { return }
         let changesGroup = entry.group != demand.group
         let hasPagedGroup = try waiting.backlog.contains(demand.group)
         if changesGroup {
-            try waiting.remove(entry, isGranted: false, dirtyIDs: &dirtyIDs)
+            try waiting.remove(entry, because: .withdrawn, dirtyIDs: &dirtyIDs)
             dirtyIDs.append(id)
         }
         declarationCounts.remove(entry)
@@ -141,6 +142,7 @@ package struct LimitQueue: Sendable {
         entry.cost = demand.firstCost
         declarationCounts.add(entry)
         if changesGroup {
+            // The number of steps does not grow, so this never needs to start a backlog.
             waiting.append(entry, isMemoryFull: false, hasPagedGroup: hasPagedGroup, dirtyIDs: &dirtyIDs)
         } else {
             waiting.update(entry, dirtyIDs: &dirtyIDs)
@@ -168,7 +170,7 @@ package struct LimitQueue: Sendable {
     /// Sets the capacity of a task's worker, or disconnects the worker if `slots` is nil. Workers must start
     /// each offered job within `offerMicros`.
     package mutating func connectWorker(_ name: String, slots: Int?, offerMicros: UInt64) {
-        delivery.updateWorkers { $0.connect(name, slots: slots, offerMicros: offerMicros) }
+        delivery.updateWorkers { $0.setSlots(slots, of: name, offerMicros: offerMicros) }
     }
 
     /// Assigns a remote step to the worker that has started it.
@@ -192,7 +194,7 @@ package struct LimitQueue: Sendable {
     }
 
     /// Removes a holder or waiter, and pauses the key for `pauseMicros` if it is nonzero. Does nothing if the
-    /// entry was already removed.
+    /// entry was already removed. For a remote step, `end` is the reason that its worker receives.
     package mutating func release(
         _ id: LimitEntry.ID, pauseMicros: UInt64, as end: JobEnd = .cancelled, at now: UInt64
     ) throws {
@@ -201,7 +203,7 @@ package struct LimitQueue: Sendable {
             holders[id] = nil
             reservedCosts.remove(entry)
         } else {
-            try waiting.remove(entry, isGranted: false, dirtyIDs: &dirtyIDs)
+            try waiting.remove(entry, because: .withdrawn, dirtyIDs: &dirtyIDs)
         }
         delivery.updateWorkers { $0.remove(entry, as: end) }
         declarationCounts.remove(entry)
@@ -243,20 +245,29 @@ package struct LimitQueue: Sendable {
 
     // MARK: Granting
 
-    /// Grants slots to as many waiting steps as the bounds allow. `canNotify` returns whether a grant can be
-    /// sent to the given partition now.
+    /// Grants slots to as many waiting steps as the bounds allow, repeats the grants that are due for an
+    /// audit, and hands over all changes for storage. `canNotify` returns whether a grant can be sent to the
+    /// given partition now.
     package mutating func advance(at now: UInt64, canNotify: (PartitionID) -> Bool) -> Progress {
         var progress = Progress()
         header.expire(at: now)
         reservedCosts.update(for: header.countedRates, holders: holders.values)
-        delivery.updateWorkers { [holders] in $0.advance(holders, at: now) }
+        delivery.updateWorkers { [holders] in $0.advance(holders: holders, at: now) }
         do {
-            try grant(&progress, at: now, canNotify)
+            try grantSlots(into: &progress, at: now, canNotify: canNotify)
         } catch {
             progress.readError = error
         }
-        let auditedHolders = audit(at: now)
+        let auditedHolders = advanceAudit(at: now)
         progress.grants += auditedHolders.filter { canNotify($0.id.source) }
+        addMaintenanceDeadlines(to: &progress, at: now)
+        delivery.report(to: &progress)
+        progress.operations = takeOperations()
+        return progress
+    }
+
+    /// Schedules the next `advance` for the key's expiry, its backlog and its audit.
+    private func addMaintenanceDeadlines(to progress: inout Progress, at now: UInt64) {
         if !hasSteps {
             // No steps remain. Schedule another `advance` for when the header expires, so that the key can
             // then be deleted.
@@ -267,14 +278,11 @@ package struct LimitQueue: Sendable {
             progress.advanceAgain(by: now + Self.backlogMicros)
         }
         progress.advanceAgain(by: nextAuditTime)
-        delivery.report(to: &progress)
-        progress.operations = takeOperations()
-        return progress
     }
 
     /// Grants slots in order until the next step must wait. Sets `progress.deadline` if only time blocks it.
-    private mutating func grant(
-        _ progress: inout Progress, at now: UInt64, _ canNotify: (PartitionID) -> Bool
+    private mutating func grantSlots(
+        into progress: inout Progress, at now: UInt64, canNotify: (PartitionID) -> Bool
     ) throws {
         let concurrency = enforcedConcurrency ?? .max
         let rates = enforcedRates
@@ -282,18 +290,19 @@ package struct LimitQueue: Sendable {
         while UInt64(holders.count) < concurrency, delivery.hasCapacity {
             guard let entry = try waiting.first() else { return }
             let costs = entry.costs(for: header.countedRates)
-            progress.deadline = earliestGrantTime(for: costs, under: rates, at: now)
-            let isDue = progress.deadline == now
-            // If only the batch size stops the step, the deadline is now, and another batch follows.
-            guard isDue, holders.count < holdersMaxInBatch else { return }
+            guard let grantTime = earliestGrantTime(for: costs, under: rates, at: now) else { return }
+            guard grantTime == now, holders.count < holdersMaxInBatch else {
+                // If only the batch size stops the step, the deadline is now, and another batch follows.
+                progress.deadline = grantTime
+                return
+            }
             guard canNotify(entry.id.source) else {
                 // The step's partition is congested. Retry soon, so that no later step overtakes it.
                 progress.deadline = now + Self.congestionMicros
                 return
             }
-            try makeHolder(entry, at: now, &progress)
+            try makeHolder(entry, at: now, progress: &progress)
             if !entry.isReserving { recordUsage(costs, under: rates, at: now) }
-            progress.deadline = nil
         }
     }
 
@@ -314,14 +323,13 @@ package struct LimitQueue: Sendable {
         return earliest
     }
 
-    /// Gives a waiting step a slot.
-    private mutating func makeHolder(_ waiter: LimitEntry, at now: UInt64, _ progress: inout Progress) throws
-    {
+    /// Gives a waiting step a slot, and delivers it as a grant or as an offer to a worker.
+    private mutating func makeHolder(_ waiter: LimitEntry, at now: UInt64, progress: inout Progress) throws {
         assert(header.pausedUntil <= now, "a paused limit grants no slots")
-        try waiting.remove(waiter, isGranted: true, dirtyIDs: &dirtyIDs)
+        try waiting.remove(waiter, because: .granted, dirtyIDs: &dirtyIDs)
         var holder = waiter
         holder.isHolder = true
-        delivery.deliver(&holder, at: now, &progress)
+        delivery.deliver(&holder, at: now, progress: &progress)
         holders[holder.id] = holder
         reservedCosts.add(holder)
         // Write a step only once if it gets its slot on arrival.
@@ -331,7 +339,7 @@ package struct LimitQueue: Sendable {
     /// Schedules the next audit. If one is due, returns steps that have held a slot for at least a minute, so
     /// that their grants are resent. A partition releases any grant that it does not recognize. This frees
     /// slots that leaked when the forced promotion of a replica lost data.
-    private mutating func audit(at now: UInt64) -> [LimitEntry] {
+    private mutating func advanceAudit(at now: UInt64) -> [LimitEntry] {
         guard !holders.isEmpty else {
             nextAuditTime = nil
             return []
@@ -352,27 +360,29 @@ package struct LimitQueue: Sendable {
 
     // MARK: Storage
 
-    /// Returns the storage ID of the entry `id`, or of the header if `id` is nil. Both start with the
-    /// length-prefixed limit key.
-    private func itemID(_ id: LimitEntry.ID?) -> [UInt8] {
+    /// The storage ID of the header: the length-prefixed limit key.
+    private var headerItemID: [UInt8] { itemID(suffix: []) }
+
+    private func itemID(suffix: [UInt8]) -> [UInt8] {
         var writer = ByteWriter(capacity: key.utf8.count + 14)
         writer.string(key)
-        return writer.bytes + (id?.bytes ?? [])
+        return writer.bytes + suffix
     }
 
     /// Returns the operations that store all changes since the last call.
     private mutating func takeOperations() -> [TurnOperation] {
         var operations: [TurnOperation] = dirtyIDs.map { id in
+            // A step that was removed or paged has no body here, which deletes its item.
             let body = holders[id]?.encoded() ?? waiting.encodedResidents[id]
-            return .partitionItem(in: .limit, id: itemID(id), body: body)
+            return .partitionItem(in: .limit, id: itemID(suffix: id.bytes), body: body)
         }
         dirtyIDs.removeAll(keepingCapacity: true)
-        operations += exchange(&waiting.backlog.items.operations, with: [])
+        operations += waiting.takeBacklogOperations()
 
         header.counters = countersToStore
         let newHeader = needsStorage ? header : nil
         if newHeader != storedHeader {
-            operations.append(.partitionItem(in: .limit, id: itemID(nil), body: newHeader?.encoded()))
+            operations.append(.partitionItem(in: .limit, id: headerItemID, body: newHeader?.encoded()))
         }
         storedHeader = newHeader
         return operations
@@ -396,8 +406,9 @@ package struct LimitQueue: Sendable {
             var reader = ByteReader(id)
             let key = try reader.string()
             guard let address = ActorAddress(limit: key) else { throw .invalid("a limit key is invalid") }
+            // Remove the queue from the dictionary while mutating it, to avoid copy-on-write.
             var queue = queues.removeValue(forKey: address) ?? LimitQueue(key: key, items: backlog)
-            // The header's identifier is the key alone; see `itemID`.
+            // The header's identifier is the key alone; see `headerItemID`.
             if reader.isAtEnd {
                 queue.header = try LimitHeader.decode(value)
                 queue.storedHeader = queue.header

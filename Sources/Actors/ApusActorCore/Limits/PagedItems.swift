@@ -9,10 +9,13 @@ package struct PagedItems: Sendable {
     package typealias Reader = @Sendable (_ from: [UInt8], _ limit: Int) throws -> [Item]
 
     private static let pageSizes: ClosedRange<Int> = 2...256
+    private static let pageGrowthFactor: Int = 4
+    /// Marks a deletion. No stored item has an empty body.
+    private static let tombstone: [UInt8] = []
 
     private let space: ItemSpace
     private let read: Reader
-    /// The changes since and before `earlierEnd`. An empty body is a deletion.
+    /// The changes since and before `earlierEnd`. A deleted item has the body `tombstone`.
     private var recent: [[UInt8]: [UInt8]] = [:]
     private var earlier: [[UInt8]: [UInt8]] = [:]
     private var earlierEnd: LogPosition = .zero
@@ -29,12 +32,12 @@ package struct PagedItems: Sendable {
     package var changeCount: Int { recent.count + earlier.count }
 
     /// Stores an item, or deletes it if `body` is nil.
-    mutating func set(_ id: [UInt8], _ body: [UInt8]?) {
+    mutating func set(_ id: [UInt8], to body: [UInt8]?) {
         let index = index(of: id)
         let isListed = change(of: id)?.isEmpty == false
         if body == nil, isListed { changedIDs.remove(at: index) }
         if body != nil, !isListed { changedIDs.insert(id, at: index) }
-        recent[id] = body ?? []
+        recent[id] = body ?? Self.tombstone
         operations.append(.partitionItem(in: space, id: id, body: body))
     }
 
@@ -80,7 +83,7 @@ package struct PagedItems: Sendable {
             guard page.count == pageSize, let last = page.last else { break }
             // Appending a zero byte gives the next possible identifier.
             pageStart = last.id + [0]
-            pageSize = min(4 * pageSize, Self.pageSizes.upperBound)
+            pageSize = min(Self.pageGrowthFactor * pageSize, Self.pageSizes.upperBound)
         }
         return found
     }

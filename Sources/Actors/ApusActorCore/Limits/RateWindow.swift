@@ -50,7 +50,8 @@ struct RateWindow: Hashable, Sendable {
     }
 
     /// Returns the earliest time at which `cost` can be granted. `reserved` is additional usage that does not
-    /// expire. Returns nil if the rate is zero or `reserved` leaves too little capacity.
+    /// expire. Returns nil if the rate is zero or `reserved` leaves too little capacity. The time may be in
+    /// the past.
     ///
     /// A cost that exceeds the rate is granted once the window is empty, so that it cannot block the queue
     /// permanently.
@@ -82,7 +83,7 @@ struct RateWindow: Hashable, Sendable {
 
         let bucketMicros = rate.periodMicros / Self.resolution
         if let previous, effectiveTime <= previous.firstGrantTime + bucketMicros {
-            merge(buckets.count - 1)
+            mergeIntoPredecessor(at: buckets.count - 1)
         } else if buckets.count > Self.bucketsMax {
             mergeClosestBuckets(at: now, under: rate)
         }
@@ -98,12 +99,12 @@ struct RateWindow: Hashable, Sendable {
             let age = now - min(now, last)
             return mergedSpan / Double(max(age, rate.periodMicros))
         }
+        // The range excludes the newest bucket, which `add` has just appended at index `bucketsMax`.
         guard let closest = (1..<Self.bucketsMax).min(by: { loss($0) < loss($1) }) else { return }
-        merge(closest)
+        mergeIntoPredecessor(at: closest)
     }
 
-    /// Merges a bucket into its predecessor.
-    private mutating func merge(_ index: Int) {
+    private mutating func mergeIntoPredecessor(at index: Int) {
         let bucket = buckets.remove(at: index)
         buckets[index - 1].lastGrantTime = max(buckets[index - 1].lastGrantTime, bucket.lastGrantTime)
         buckets[index - 1].cost = min(buckets[index - 1].cost + bucket.cost, LimitRule.countMax)

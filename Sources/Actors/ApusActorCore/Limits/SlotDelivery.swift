@@ -36,7 +36,7 @@ enum SlotDelivery: Sendable {
     }
 
     /// Delivers a new slot to its holder, as a grant in `progress` or as an offer.
-    mutating func deliver(_ holder: inout LimitEntry, at now: UInt64, _ progress: inout LimitQueue.Progress) {
+    mutating func deliver(_ holder: inout LimitEntry, at now: UInt64, progress: inout LimitQueue.Progress) {
         switch self {
         case .grants:
             holder.enteredAt = now

@@ -41,6 +41,9 @@ struct WaitingOrder: Sendable {
         }
     }
 
+    /// Keeps a small heap from being rebuilt often.
+    private static let staleRankAllowance: Int = 64
+
     private var groups: [LimitDemand.Group: GroupQueue] = [:]
     /// A heap of the groups in grant order. Entries for groups that have moved or become empty are removed
     /// lazily, but the minimum is always current.
@@ -86,10 +89,10 @@ struct WaitingOrder: Sendable {
 
     /// Makes the heap's minimum current, and rebuilds the heap if most of its entries are stale.
     private mutating func dropStaleRanks() {
-        if ranks.count > 2 * groups.count + 64 {
+        if ranks.count > 2 * groups.count + Self.staleRankAllowance {
             ranks = Heap(groups.map { GroupRank(group: $0.key, position: $0.value.position) })
         }
-        while let place = ranks.min, groups[place.group]?.position != place.position {
+        while let rank = ranks.min, groups[rank.group]?.position != rank.position {
             _ = ranks.popMin()
         }
     }

@@ -6,6 +6,9 @@ import ApusBase
 /// A method that stores a resident step appends its ID to `dirtyIDs`. A method that throws could not read the
 /// backlog, and has changed no step.
 package struct WaitingSteps: Sendable {
+    /// The reason that a step stops waiting.
+    enum Removal { case granted, withdrawn }
+
     /// The resident steps. They are kept encoded, which halves their memory use.
     private(set) var encodedResidents: [LimitEntry.ID: [UInt8]] = [:]
     private var order: WaitingOrder = .init()
@@ -25,6 +28,7 @@ package struct WaitingSteps: Sendable {
     }
 
     func resident(_ id: LimitEntry.ID) -> LimitEntry? {
+        // Decoding cannot fail, because the bytes were encoded here or validated when they were loaded.
         encodedResidents[id].flatMap { try? LimitEntry.decode($0) }
     }
 
@@ -34,8 +38,9 @@ package struct WaitingSteps: Sendable {
     mutating func first() throws -> LimitEntry? {
         let firstResident = order.first.flatMap(resident)
         guard backlog.count > 0 else { return firstResident }
-        let residentRank = firstResident.map { entry in
-            LimitBacklog.rank(of: entry.group, at: order.position(of: entry.group) ?? 0)
+        var residentRank: [UInt8]?
+        if let group = firstResident?.group, let position = order.position(of: group) {
+            residentRank = LimitBacklog.rank(of: group, at: position)
         }
         return try backlog.first(before: residentRank) ?? firstResident
     }
@@ -47,7 +52,7 @@ package struct WaitingSteps: Sendable {
         var ignoredIDs: [LimitEntry.ID] = []
         var entries: [LimitEntry] = []
         while entries.count < count, let entry = try remaining.first() {
-            try remaining.remove(entry, isGranted: true, dirtyIDs: &ignoredIDs)
+            try remaining.remove(entry, because: .granted, dirtyIDs: &ignoredIDs)
             entries.append(entry)
         }
         return entries
@@ -82,10 +87,12 @@ package struct WaitingSteps: Sendable {
     }
 
     /// Removes a step. A grant also moves the step's group to the end of the round-robin order.
-    mutating func remove(_ entry: LimitEntry, isGranted: Bool, dirtyIDs: inout [LimitEntry.ID]) throws {
+    mutating func remove(_ entry: LimitEntry, because reason: Removal, dirtyIDs: inout [LimitEntry.ID]) throws
+    {
         // Read before changing anything, so that the caller can retry after an error.
         let pagedSuccessor = try backlog.successor(of: entry)
-        let newPosition: UInt64? = isGranted ? nextSequence : nil
+        let newPosition: UInt64? = reason == .granted ? nextSequence : nil
+        // This is nil if an earlier paged step keeps the group's position.
         let groupPosition = newPosition ?? order.position(of: entry.group) ?? entry.groupPosition
 
         var residentSuccessor: LimitEntry?
@@ -101,6 +108,7 @@ package struct WaitingSteps: Sendable {
         let hasResidentGroup = order.position(of: entry.group) != nil
         let successor = hasResidentGroup ? residentSuccessor : pagedSuccessor
         guard var successor, let groupPosition else { return }
+        // A grant has used this number as the position. Skipping a number otherwise is harmless.
         nextSequence += 1
         successor.groupPosition = groupPosition
         update(successor, dirtyIDs: &dirtyIDs)
@@ -115,6 +123,9 @@ package struct WaitingSteps: Sendable {
             dirtyIDs.append(entry.id)
         }
     }
+
+    /// Returns the operations that store the backlog's changes since the last call.
+    mutating func takeBacklogOperations() -> [TurnOperation] { exchange(&backlog.items.operations, with: []) }
 
     // MARK: Loading
 

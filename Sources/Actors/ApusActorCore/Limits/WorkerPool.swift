@@ -47,8 +47,9 @@ package struct WorkerPool: Sendable {
     var hasFreeSlot: Bool { !freeWorkers.isEmpty }
     var deadline: UInt64? { offerOrder.first?.deadline }
 
-    /// Sets a worker's capacity, or disconnects the worker if `slots` is nil. Both return its offers.
-    mutating func connect(_ name: String, slots: Int?, offerMicros: UInt64) {
+    /// Sets a worker's capacity, or disconnects the worker if `slots` is nil. In both cases, its open offers
+    /// move to `returned`, because the stream that carried them has ended.
+    mutating func setSlots(_ slots: Int?, of name: String, offerMicros: UInt64) {
         self.offerMicros = offerMicros
         update(name) { $0.slots = slots }
         // Sort the set, so that the order of the next offers is deterministic.
@@ -63,8 +64,8 @@ package struct WorkerPool: Sendable {
 
     /// Disconnects an unresponsive worker, and ends its stream.
     mutating func drop(_ name: String) {
-        connect(name, slots: nil, offerMicros: offerMicros)
-        events.append((name, .disconnect))
+        setSlots(nil, of: name, offerMicros: offerMicros)
+        events.append((worker: name, event: .disconnect))
     }
 
     /// Adds a holder that was loaded from storage or that a worker has started.
@@ -76,7 +77,7 @@ package struct WorkerPool: Sendable {
         }
         // The first `start` wins, even if its offer had expired and went to another worker.
         let other: String? = withdrawOffer(holder.id)
-        if let other, other != worker { events.append((other, .cancel(holder, .cancelled))) }
+        if let other, other != worker { events.append((worker: other, event: .cancel(holder, .cancelled))) }
         update(worker) { $0.running.insert(holder.id) }
     }
 
@@ -85,7 +86,7 @@ package struct WorkerPool: Sendable {
         let worker = holder.worker ?? withdrawOffer(holder.id)
         guard let worker else { return }
         update(worker) { $0.running.remove(holder.id) }
-        if end != .finished { events.append((worker, .cancel(holder, end))) }
+        if end != .finished { events.append((worker: worker, event: .cancel(holder, end))) }
     }
 
     /// Offers a holder to the next worker with a free slot. Without one, keeps the holder for `advance`.
@@ -98,13 +99,19 @@ package struct WorkerPool: Sendable {
         // `update` lists the worker again, at the end, if it has another free slot.
         workers[name]?.isListed = false
         update(name) { $0.offered.insert(holder.id) }
-        offers[holder.id] = (name, now + offerMicros)
-        offerOrder.append((holder.id, now + offerMicros))
-        events.append((name, .offer(holder)))
+        let deadline = now + offerMicros
+        offers[holder.id] = (worker: name, deadline: deadline)
+        offerOrder.append((id: holder.id, deadline: deadline))
+        events.append((worker: name, event: .offer(holder)))
     }
 
     /// Disconnects the workers that let an offer expire, and offers the returned holders again.
-    mutating func advance(_ holders: [LimitEntry.ID: LimitEntry], at now: UInt64) {
+    mutating func advance(holders: [LimitEntry.ID: LimitEntry], at now: UInt64) {
+        dropWorkersWithExpiredOffers(at: now)
+        offerReturned(among: holders, at: now)
+    }
+
+    private mutating func dropWorkersWithExpiredOffers(at now: UInt64) {
         while let (id, deadline) = offerOrder.first {
             // Skip an entry whose offer was accepted, withdrawn or renewed.
             if let offer = offers[id], offer.deadline == deadline {
@@ -113,7 +120,12 @@ package struct WorkerPool: Sendable {
             }
             offerOrder.removeFirst()
         }
-        while hasFreeSlot, let id = returned.popFirst() {
+    }
+
+    /// Fills free slots with the `returned` holders, skipping those that have ended or found a worker.
+    private mutating func offerReturned(among holders: [LimitEntry.ID: LimitEntry], at now: UInt64) {
+        while hasFreeSlot, !returned.isEmpty {
+            let id = returned.removeFirst()
             guard let holder = holders[id] else { continue }
             let needsWorker = holder.worker == nil && offers[id] == nil
             if needsWorker { offer(holder, at: now) }
@@ -129,7 +141,7 @@ package struct WorkerPool: Sendable {
     }
 
     /// Changes a worker, and keeps `freeWorkers` consistent. Forgets a disconnected worker without jobs.
-    private mutating func update(_ name: String, _ change: (inout Worker) -> Void) {
+    private mutating func update(_ name: String, with change: (inout Worker) -> Void) {
         var worker: Worker = workers.removeValue(forKey: name) ?? Worker()
         change(&worker)
         let isFree = worker.hasFreeSlot

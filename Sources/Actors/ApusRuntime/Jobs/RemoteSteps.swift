@@ -137,7 +137,7 @@ struct RemoteSteps {
         job.leaseMillis = host.settings.leasePeriod.wholeMilliseconds
         job.setTimeout(step.request.timeout)
         claim.jobState?.span = run.traces.startSpan(of: step)
-        host.claims?.lease(claim, job)
+        host.claims?.lease(claim, storing: job)
         host.report(.attemptStarted)
         recordStatus(with: [run.put(entry, at: step.node)])
     }
@@ -194,7 +194,7 @@ struct RemoteSteps {
         }
         job.valueCount += UInt64(values.count)
         job.leaseMillis = beat.leaseMillis ?? job.leaseMillis
-        if job != claim.record.job { host.claims?.lease(claim, job) }
+        if job != claim.record.job { host.claims?.lease(claim, storing: job) }
         let operations = applyCheckpoint(of: beat, to: step)
         host.record(operations)
         // If the actor had nothing to record, the change of the claim is still pending.

@@ -5,33 +5,38 @@ import ApusProtocol
 extension ActorHost {
     /// Lists the limits or tasks that this node's partitions manage. The result uses the `ActorPage` format,
     /// so that a cluster can merge the pages of its nodes.
-    func listLimits(kind: String, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
+    func listLimits(
+        kind: String, after: ActorAddress?, limit countMax: Int
+    ) async throws(ActorError) -> Payload {
         var pages: [ActorPage] = []
         for shard in shards {
             let document: Payload? = await withUnsafeContinuation { continuation in
                 shard.executor.post {
-                    let page = Self.limits(of: shard, kind: kind, after: after, limit: limit).document
+                    let page = Self.limitPage(of: shard, kind: kind, after: after, limit: countMax).document
                     // Show only committed state (R17).
                     shard.whenAllCommitted { isCommitted in
                         continuation.resume(returning: isCommitted ? page : nil)
                     }
                 }
             }
+            // The records behind the page were not committed, so the caller must ask again.
             guard let document else { throw .moved }
             pages.append(try ActorPage(document))
         }
-        return ActorPage(merging: pages, limit: limit).document
+        return ActorPage(merging: pages, limit: countMax).document
     }
 
-    /// Returns one shard's first `limit` active queues of `kind` whose addresses follow `after`.
-    private static func limits(of shard: Shard, kind: String, after: ActorAddress?, limit: Int) -> ActorPage {
-        var addresses = shard.partitions.values.flatMap { $0.limiter.queues.filter(\.value.isActive).keys }
+    /// Returns one shard's first `countMax` active queues of `kind` whose addresses follow `after`.
+    private static func limitPage(
+        of shard: Shard, kind: String, after: ActorAddress?, limit countMax: Int
+    ) -> ActorPage {
+        var addresses = shard.partitions.values.flatMap(\.limiter.activeAddresses)
         addresses.removeAll { $0.kind.name != kind }
         if let after { addresses.removeAll { $0 <= after } }
         addresses.sort()
         var page = ActorPage()
-        page.hasMore = addresses.count > limit
-        for address in addresses.prefix(limit) {
+        page.hasMore = addresses.count > countMax
+        for address in addresses.prefix(countMax) {
             guard let document = shard.partition(of: address)?.limiter.document(of: address) else { continue }
             page.actors.append((address, .object(address.members + ["limit": document.verbatim])))
         }
@@ -43,7 +48,7 @@ extension ActorHost {
         var running = 0
         var nodeWaiters = 0
         var limitWaiters = 0
-        var isShort = false
+        var isShortOfMemory = false
         var tasks: [TaskDocument] = []
         for shard in shards {
             tasks += await shard.executor.run { shard.partitions.values.flatMap(\.limiter.tasks) }
@@ -51,7 +56,7 @@ extension ActorHost {
             running += load.runningCount
             nodeWaiters += load.nodeWaiterCount
             limitWaiters += load.limitWaiterCount
-            isShort = isShort || load.isShortOfMemory
+            isShortOfMemory = isShortOfMemory || load.isShortOfMemory
         }
         let waiting = [("limit", limitWaiters), ("node", nodeWaiters)].map { cause, count in
             NodeMetric(
@@ -63,7 +68,7 @@ extension ActorHost {
             NodeMetric("apus_steps_running", .gauge, "Step attempts in progress.", Double(running)),
             NodeMetric(
                 "apus_memory_pressure", .gauge, "1 while the node is close to its memory limit.",
-                isShort ? 1 : 0),
+                isShortOfMemory ? 1 : 0),
         ]
     }
 }

@@ -20,10 +20,10 @@ struct ClaimAudit {
     private var keysWithLostClaims: Set<ExactString> = []
     /// The position of the current audit among the paged claims, or nil if it has passed them all.
     private var cursor: [UInt8]?
-    /// Whether the current audit checks every paged claim, instead of the first of each queue.
-    private var checksAllPaged: Bool = false
+    /// Whether the current audit checks every paged claim, or only the first of each queue.
+    private var pagedStride: ClaimPager.Stride = .queue
 
-    /// The time until the next call of `nextBatch`.
+    /// The time until the next call of `takeBatch`.
     var delayMicros: UInt64 {
         let isComplete: Bool = pending.isEmpty && cursor == nil && keysWithLostClaims.isEmpty
         return isComplete ? intervalMicros : Self.batchIntervalMicros
@@ -33,22 +33,23 @@ struct ClaimAudit {
 
     /// Returns the next claims to check: first those in memory, then paged ones. Begins a new audit of
     /// `claims` if the last one is complete.
-    mutating func nextBatch(of claims: some Sequence<StepClaim>, _ pager: ClaimPager) -> [StepClaim] {
+    mutating func takeBatch(of claims: some Sequence<StepClaim>, pager: ClaimPager) -> [StepClaim] {
         if pending.isEmpty, cursor == nil { begin(with: claims) }
         var batch = Array(pending.prefix(Self.batchMax)).filter { $0.phase == .waitingForLimit }
         pending.removeFirst(min(pending.count, Self.batchMax))
         while batch.count < Self.batchMax {
-            guard let claim = pager.next(&cursor, skippingQueue: !checksAllPaged) else { break }
+            guard let claim = pager.loadNextLimitWaiter(at: &cursor, stride: pagedStride) else { break }
             batch.append(claim)
         }
         return batch
     }
 
+    /// Begins an audit. After a lost claim, it checks more claims, and the interval returns to its minimum.
     private mutating func begin(with claims: some Sequence<StepClaim>) {
         let hasLostClaims = !keysWithLostClaims.isEmpty
         pending = Deque(selectUnpaged(from: claims))
         cursor = [ClaimBacklog.limitQueues]
-        checksAllPaged = hasLostClaims
+        pagedStride = hasLostClaims ? .claim : .queue
         keysWithLostClaims = []
         if hasLostClaims {
             intervalMicros = Self.intervalMicros.lowerBound

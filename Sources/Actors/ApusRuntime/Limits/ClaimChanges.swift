@@ -34,34 +34,39 @@ struct ClaimChanges {
 
     /// The maximum number of changes in a record. They must fit in the space that `RecordAdmission` reserves.
     static let perRecordMax = 128
+    /// The `ClaimRecord.number` of a claim without a limit.
+    private static let noRequestNumber: UInt64 = 0
 
     private var changes: Deque<(claim: StepClaim, change: Change, weight: Int)> = []
     /// The total weight of the pending changes. A change's weight is the number of limits in its claim.
-    private(set) var count: Int = 0
+    private(set) var totalWeight: Int = 0
+
+    var isEmpty: Bool { totalWeight == 0 }
+    var fillsRecord: Bool { totalWeight >= Self.perRecordMax }
 
     mutating func add(_ change: Change, of claim: StepClaim) {
         let weight = 1 + claim.record.heldSlots.count + claim.record.remainingLimits.count
         changes.append((claim, change, weight))
-        count += weight
+        totalWeight += weight
     }
 
     /// Moves the oldest changes to a record, until their weight reaches `perRecordMax`.
-    mutating func write(to body: inout TurnBody, _ outbox: Outbox) {
+    mutating func write(to body: inout TurnBody, outbox: Outbox) {
         var writtenWeight = 0
         while writtenWeight < Self.perRecordMax, !changes.isEmpty {
             let (claim, change, weight) = changes.removeFirst()
             writtenWeight += weight
-            count -= weight
-            Self.write(change, of: claim, to: &body, outbox)
+            totalWeight -= weight
+            Self.write(change, of: claim, to: &body, outbox: outbox)
         }
     }
 
     /// Adds a change's messages to a record, and stores or deletes the claim if it has changed.
     private static func write(
-        _ change: Change, of claim: StepClaim, to body: inout TurnBody, _ outbox: Outbox
+        _ change: Change, of claim: StepClaim, to body: inout TurnBody, outbox: Outbox
     ) {
         @discardableResult func send(_ message: LimitMessage, to key: String?) -> UInt64 {
-            Self.send(message, to: key, for: claim, in: &body, outbox)
+            Self.send(message, to: key, for: claim, in: &body, outbox: outbox)
         }
         let key = claim.record.limitKey
         let number = claim.record.number
@@ -69,40 +74,40 @@ struct ClaimChanges {
         switch change {
         case .acquire(let message):
             claim.record.number = send(message, to: key)
-            store(claim, exists: true, in: &body)
+            store(claim, in: &body)
         case .acquireNext(let heldCount):
             let isDuplicateGrant = held.count != heldCount
             if isDuplicateGrant { return }
             let demand = claim.record.advanceToNextLimit()
             guard let demand else { return }
             claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limitKey)
-            store(claim, exists: true, in: &body)
+            store(claim, in: &body)
         case .redeclare(let requests):
             let awaitedIndex = held.count
             send(.redeclare(number: number, requests[awaitedIndex].demand), to: key)
             // Only paged claims store their group, and only the remaining limits store their demands.
             guard claim.isPaged || !claim.record.remainingLimits.isEmpty else { return }
             claim.record.remainingLimits = Array(requests.dropFirst(awaitedIndex + 1))
-            store(claim, exists: true, in: &body)
-        case .store: store(claim, exists: true, in: &body)
+            store(claim, in: &body)
+        case .store: store(claim, in: &body)
         case .start:
             for slot in held {
                 send(.start(number: slot.number), to: slot.key)
             }
-            store(claim, exists: true, in: &body)
+            store(claim, in: &body)
         case .startJob(let worker):
             send(.startJob(number: number, worker: worker), to: key)
-            store(claim, exists: true, in: &body)
+            store(claim, in: &body)
         case .endJob(let end):
             send(.endJob(number: number, end), to: key)
-            store(claim, exists: false, in: &body)
+            delete(claim, in: &body)
         case .check: send(.check(number: number), to: key)
         case .remove(let pause):
             send(release(number, of: key, pause: pause), to: key)
             for slot in held {
                 send(release(slot.number, of: slot.key, pause: pause), to: slot.key)
             }
-            store(claim, exists: false, in: &body)
+            delete(claim, in: &body)
         }
     }
 
@@ -112,28 +117,40 @@ struct ClaimChanges {
         return .release(number: number, pauseMicros: UInt64(clamping: pause.duration.wholeMicroseconds))
     }
 
-    /// Stores a claim in the backlog or as an ordinary item, or deletes it unless it `exists`.
-    private static func store(_ claim: StepClaim, exists: Bool, in body: inout TurnBody) {
-        // A claim that is no longer paged keeps its place until the pager deletes it here.
-        let affectsBacklog = claim.isPaged || claim.place != nil
-        if affectsBacklog { claim.partition.claims.pager.store(claim, exists: exists) }
-        guard !claim.isPaged else { return }
-        let id: [UInt8] = TurnOperation.itemID(claim.sequence)
-        body.append(.partitionItem(in: .claim, id: id, body: exists ? claim.record.encoded() : nil))
+    /// Stores a claim in the backlog if it is paged, and otherwise as an ordinary item.
+    private static func store(_ claim: StepClaim, in body: inout TurnBody) {
+        if claim.isPaged {
+            claim.pager.store(claim)
+            return
+        }
+        // A claim that is no longer paged keeps its place in the backlog until it is written again.
+        if claim.place != nil { claim.pager.delete(claim) }
+        let id = TurnOperation.itemID(claim.sequence)
+        body.append(.partitionItem(in: .claim, id: id, body: claim.record.encoded()))
     }
 
-    /// Sends a message to the claim's limit. Returns the message number, or 0 if the claim has no limit.
+    /// Deletes a claim wherever it may be stored.
+    private static func delete(_ claim: StepClaim, in body: inout TurnBody) {
+        if claim.isPaged || claim.place != nil { claim.pager.delete(claim) }
+        guard !claim.isPaged else { return }
+        body.append(.partitionItem(in: .claim, id: TurnOperation.itemID(claim.sequence), body: nil))
+    }
+
+    /// Sends a message to the limit `key`, and returns its number. A claim that waits only for the node has
+    /// no key; then this sends nothing and returns `noRequestNumber`.
     private static func send(
         _ message: LimitMessage, to key: String?, for claim: StepClaim, in body: inout TurnBody,
-        _ outbox: Outbox
+        outbox: Outbox
     ) -> UInt64 {
-        guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return 0 }
-        // Use the same message flow as the claim's original request, so that its messages stay in order.
+        guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return noRequestNumber }
+        // Demands and all messages to tasks use the limit flow. Any other message uses the flow of the
+        // claim's request, so that the claim's messages stay in order.
         let wasRequestedInLimitFlow = claim.record.number > LimitMessage.flowOffset
         let usesLimitFlow =
             switch message {
             case .demand: true
-            default: wasRequestedInLimitFlow || limit.taskName != nil
+            case .acquire, .release, .check, .redeclare, .start, .queueJob, .startJob, .endJob:
+                wasRequestedInLimitFlow || limit.taskName != nil
             }
         let action = usesLimitFlow ? LimitMessage.flowAction : LimitMessage.action
         let posted = outbox.post(

@@ -5,6 +5,9 @@ import ApusProtocol
 /// Loads an actor's paged claims when they are needed, and drops them from memory when the actor has
 /// hibernated (W113). `StepCapacity` counts them in either case.
 final class ClaimPager {
+    /// How far a cursor moves: past one claim, or past the rest of its queue.
+    enum Stride { case claim, queue }
+
     private static let intervalMicros: UInt64 = 1_000_000
 
     private unowned let partition: OwnedPartition
@@ -24,18 +27,19 @@ final class ClaimPager {
     }
 
     private var claims: StepClaims { partition.claims }
+    private var capacity: StepCapacity { claims.capacity }
 
     /// Reads the counters, and the first claim of each kind that waits for the node.
     func restore() throws {
         try backlog.restore()
-        claims.capacity.nextSequence = max(claims.capacity.nextSequence, backlog.nextSequence)
-        countUnloaded(.waitingForLimit, Int(backlog.limitCount))
-        countUnloaded(.waitingForNode, Int(backlog.nodeCount))
+        capacity.nextSequence = max(capacity.nextSequence, backlog.nextSequence)
+        adjustUnloadedCount(of: .waitingForLimit, by: Int(backlog.limitCount))
+        adjustUnloadedCount(of: .waitingForNode, by: Int(backlog.nodeCount))
+        guard backlog.nodeCount > 0 else { return }
         // Loading a claim also adds a waiter for its queue to `StepCapacity`.
         let allNodeQueues = [ClaimBacklog.nodeQueues]
         var start = allNodeQueues
-        while backlog.nodeCount > 0 {
-            guard let claim = try loadFirstClaim(under: allNodeQueues, from: start) else { break }
+        while let claim = try loadFirstClaim(under: allNodeQueues, from: start) {
             start = ClaimBacklog.position(afterQueueOf: claim.entry.place)
         }
     }
@@ -43,14 +47,14 @@ final class ClaimPager {
     /// Removes the unloaded claims from the shard's counts when the epoch ends.
     func end() {
         for (phase, count) in unloadedCounts {
-            countUnloaded(phase, -count)
+            adjustUnloadedCount(of: phase, by: -count)
         }
         delayedWaiters = []
     }
 
-    private func countUnloaded(_ phase: StepClaim.Phase, _ change: Int) {
+    private func adjustUnloadedCount(of phase: StepClaim.Phase, by change: Int) {
         unloadedCounts[phase, default: 0] += change
-        claims.capacity.adjustCount(phase, change)
+        capacity.adjustCount(of: phase, by: change)
     }
 
     /// Makes a claim paged. If it waits for the node, ensures that its queue is served.
@@ -58,24 +62,33 @@ final class ClaimPager {
         claim.isPaged = true
         loadedActors.insert(claim.record.actor)
         scheduleTimer()
-        guard claim.record.limitKey == nil else { return }
-        claims.capacity.move(claim, to: .waitingForNode)
-        let kind = claim.record.address.kind.name
+        guard !claim.hasLimit else { return }
+        capacity.move(claim, to: .waitingForNode)
+        let kind = claim.kindName
         // One waiter represents all paged claims of a kind.
         guard !queuedKinds.contains(kind) else { return }
         queuedKinds.insert(kind)
         let waiter = StepCapacity.Waiter(
             sequence: claim.sequence, partition: partition, queue: claim.entry.queue)
-        claims.capacity.enqueue(waiter, in: kind)
+        capacity.enqueue(waiter, in: kind)
     }
 
-    /// Writes a claim to the backlog, or deletes it there if it has ended or is no longer paged.
-    func store(_ claim: StepClaim, exists: Bool) {
-        backlog.set(claim.entry, exists: exists && claim.isPaged, place: &claim.place)
+    func store(_ claim: StepClaim) {
+        backlog.set(claim.entry, exists: true, place: &claim.place)
         scheduleTimer()
     }
 
-    /// Returns all claims of an actor. They stay in memory at least until the current job ends.
+    /// Deletes a claim that has ended or is no longer paged from the backlog.
+    func delete(_ claim: StepClaim) {
+        backlog.set(claim.entry, exists: false, place: &claim.place)
+        scheduleTimer()
+    }
+
+    /// Returns the operations that store the backlog's changes since the last call.
+    func takeOperations() -> [TurnOperation] { exchange(&backlog.items.operations, with: []) }
+
+    /// Loads an actor's paged claims if necessary, and returns all its claims. They stay in memory at least
+    /// until the shard's current work item ends. After the end of the epoch, nothing is loaded.
     @discardableResult
     func load(_ actor: ActorID) throws -> [StepClaim] {
         guard !loadedActors.contains(actor), !partition.hasEnded else { return claims[actor] }
@@ -85,7 +98,7 @@ final class ClaimPager {
             claim.isInherited = entry.isInherited
             claim.place = entry.place
             add(claim)
-            countUnloaded(claim.phase, -1)
+            adjustUnloadedCount(of: claim.phase, by: -1)
         }
         claims.claimsByActor[actor]?.sort { $0.sequence < $1.sequence }
         return claims[actor]
@@ -94,6 +107,7 @@ final class ClaimPager {
     // MARK: Queues
 
     /// Loads the claim with the first place that has `prefix` and does not precede `start`.
+    /// Writes the pending claim changes first, and throws `ActorError.moved` if that is not possible now.
     private func loadFirstClaim(under prefix: [UInt8], from start: [UInt8]) throws -> StepClaim? {
         // The backlog lacks the pending changes, which cannot be written during a handover or a stop.
         claims.recordChanges()
@@ -114,7 +128,7 @@ final class ClaimPager {
 
     /// Returns the next claim that waits for a limit, and advances `cursor` past the claim or its whole
     /// queue. Sets `cursor` to nil at the end. After a read error, returns nil and keeps `cursor`.
-    func next(_ cursor: inout [UInt8]?, skippingQueue: Bool = false) -> StepClaim? {
+    func loadNextLimitWaiter(at cursor: inout [UInt8]?, stride: Stride) -> StepClaim? {
         guard let start = cursor else { return nil }
         var claim: StepClaim?
         if backlog.limitCount > 0 {
@@ -126,7 +140,10 @@ final class ClaimPager {
             }
         }
         cursor = claim?.place.map { place in
-            skippingQueue ? ClaimBacklog.position(afterQueueOf: place) : ClaimBacklog.position(after: place)
+            switch stride {
+            case .queue: ClaimBacklog.position(afterQueueOf: place)
+            case .claim: ClaimBacklog.position(after: place)
+            }
         }
         return claim
     }
@@ -146,7 +163,7 @@ final class ClaimPager {
             // because other partitions may have older claims.
             var next = waiter
             next.sequence = max(claim.sequence, waiter.sequence + 1)
-            claims.capacity.enqueue(next, in: kind)
+            capacity.enqueue(next, in: kind)
             return claim.sequence == waiter.sequence ? claim : nil
         } catch {
             report(error)
@@ -169,8 +186,9 @@ final class ClaimPager {
     func timerFired() {
         isTimerScheduled = false
         for (waiter, kind) in exchange(&delayedWaiters, with: []) {
-            claims.capacity.enqueue(waiter, in: kind)
+            capacity.enqueue(waiter, in: kind)
         }
+        // A claim can be unloaded only once the backlog contains its changes.
         if !loadedActors.isEmpty { claims.recordChanges() }
         if !claims.hasPendingChanges { unloadIdleActors() }
         partition.discardAppliedChanges(of: &backlog.items)
@@ -199,9 +217,9 @@ final class ClaimPager {
     /// Drops an actor's paged claims from memory.
     private func unload(_ actor: ActorID) {
         for claim in claims[actor] where claim.isPaged {
-            countUnloaded(claim.phase, 1)
+            adjustUnloadedCount(of: claim.phase, by: 1)
             // The next load creates a new object. Make all remaining references ignore this one.
-            claims.capacity.move(claim, to: .removed)
+            capacity.move(claim, to: .removed)
             claim.isInherited = false
         }
         claims.claimsByActor[actor] = claims[actor].filter { !$0.isPaged }.nonEmpty
@@ -209,7 +227,9 @@ final class ClaimPager {
 }
 
 extension StepClaim {
-    fileprivate var entry: ClaimBacklog.Entry { .init(sequence, record, group, isInherited: isInherited) }
+    fileprivate var entry: ClaimBacklog.Entry {
+        .init(sequence: sequence, record: record, group: group, isInherited: isInherited)
+    }
 }
 
 extension Shard {

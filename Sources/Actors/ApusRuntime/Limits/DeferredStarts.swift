@@ -45,22 +45,25 @@ final class DeferredStarts {
         }
     }
 
-    /// Executes the deferred calls to a child in order, each in a separate job because user code may trap.
+    /// Executes the deferred calls to a child in order, each in its own work item because user code may trap.
     func release(_ child: ActorAddress, on shard: Shard) {
-        // Reserve room until the job runs, so that the next round does not release too many children.
+        // Reserve room until the item runs, so that the next round does not release too many children.
         startingCount += 1
         shard.post { [self] in
             startingCount -= 1
-            let call = calls[child]?.removeFirst()
+            let call = takeFirstCall(to: child)
             guard let (message, place) = call else { return }
-            if calls[child]?.isEmpty == true {
-                calls[child] = nil
-            } else {
-                release(child, on: shard)
-            }
+            if contains(child) { release(child, on: shard) }
             // Skip the call if the partition is not serving. It is reloaded when serving resumes.
-            if place.partition.isServing, !shard.isStopping { place.partition.calls.execute(message, place) }
+            let partition = place.partition
+            if partition.isServing, !shard.isStopping { partition.calls.execute(message, place) }
         }
+    }
+
+    private func takeFirstCall(to child: ActorAddress) -> Call? {
+        let call = calls[child]?.removeFirst()
+        if calls[child]?.isEmpty == true { calls[child] = nil }
+        return call
     }
 
     /// Drops a partition's deferred calls. The partition reloads them from storage when it resumes serving.

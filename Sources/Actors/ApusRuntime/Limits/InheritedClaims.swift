@@ -41,19 +41,25 @@ final class InheritedClaims {
         return min(2 * batch.count, Self.batchSizes.upperBound)
     }
 
-    /// Wakes the runs of the next batch of claims that are still inherited and waiting.
+    /// Takes the next claim in memory, or else loads the next paged one.
+    private func takeNext(pager: ClaimPager) -> StepClaim? {
+        pending.popFirst() ?? pager.loadNextLimitWaiter(at: &cursor, stride: .claim)
+    }
+
+    /// Wakes the runs of the next batch of claims that are still inherited and waiting, and schedules the
+    /// following batch.
     func wakeNext(in partition: OwnedPartition) {
         let size = nextBatchSize
         batch = []
         for _ in 0..<Self.examinedMax where batch.count < size {
-            let claim = pending.popFirst() ?? partition.claims.pager.next(&cursor)
+            let claim = takeNext(pager: partition.claims.pager)
             guard let claim else { break }
             guard claim.isInherited, claim.phase == .waitingForLimit else { continue }
             batch.append(claim)
-            // Wake each actor in a separate job, because its code may trap.
+            // Wake each actor in a separate work item, because its code may trap.
             partition.shard.post {
                 guard partition.isServing, !partition.shard.isStopping else { return }
-                partition.claims.wake(for: claim)
+                partition.claims.wakeActor(of: claim)
             }
         }
         schedule(in: partition)

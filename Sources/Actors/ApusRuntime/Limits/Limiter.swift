@@ -57,7 +57,7 @@ final class Limiter {
             partition.record([partition.inbox.markApplied(place)])
             return
         }
-        updateAndRecord(message.target) { queue, now in
+        updateAddingOperations(message.target) { queue, now in
             let response = try apply(content, of: message, from: place, to: &queue, at: now)
             var operations = [partition.inbox.markApplied(place)]
             if let response { operations.append(partition.outbox.post(response).operation) }
@@ -73,7 +73,7 @@ final class Limiter {
         func id(_ number: UInt64) -> LimitEntry.ID { LimitEntry.ID(source: place.source, number: number) }
 
         func acquire(
-            _ step: String, _ rule: LimitRule, cost: UInt64, demand: LimitDemand?, secret: String? = nil
+            _ step: String, rule: LimitRule, cost: UInt64, demand: LimitDemand?, secret: String? = nil
         ) throws {
             // The number of this message identifies the step in all later messages.
             let flowOffset = place.flow == .limit ? LimitMessage.flowOffset : 0
@@ -86,14 +86,15 @@ final class Limiter {
         }
 
         switch content {
-        case .acquire(let step, let rule, let cost): try acquire(step, rule, cost: cost, demand: nil)
+        case .acquire(let step, let rule, let cost): try acquire(step, rule: rule, cost: cost, demand: nil)
         case .demand(let step, let demand):
-            try acquire(step, demand.rule, cost: demand.firstCost, demand: demand)
+            try acquire(step, rule: demand.rule, cost: demand.firstCost, demand: demand)
         case .queueJob(let step, let demand, let secret):
-            try acquire(step, demand.rule, cost: LimitDemand.defaultCost, demand: demand, secret: secret)
+            try acquire(
+                step, rule: demand.rule, cost: LimitDemand.defaultCost, demand: demand, secret: secret)
         case .startJob(let number, let worker): queue.startJob(id(number), on: worker, at: now)
         case .endJob(let number, let end): try queue.endJob(id(number), as: end, at: now)
-        case .redeclare(let number, let demand): try queue.redeclare(id(number), demand, at: now)
+        case .redeclare(let number, let demand): try queue.redeclare(id(number), as: demand, at: now)
         case .release(let number, let pause): try queue.release(id(number), pauseMicros: pause, at: now)
         case .start(let number): queue.start(id(number), at: now)
         case .check(let number):
@@ -108,11 +109,13 @@ final class Limiter {
     /// Handles a request to the address of a limit or a task: a worker's `work` request, or an operator's.
     func perform(_ request: ShardRequest) throws(ActorError) {
         let address = request.request.target
-        if address.taskName != nil, request.definition != .describe, shard.store.formatVersion < .v5 {
+        // Older nodes cannot read the queue of a task, so a task can only be described before the upgrade.
+        let changesTask = address.taskName != nil && request.definition != .describe
+        if changesTask, shard.store.formatVersion < .v5 {
             throw .tasksNeedUpgrade
         }
-        if case .job(let job) = request.request.operation {
-            try connectWorker(job, request)
+        if case .job(let jobRequest) = request.request.operation {
+            try connectWorker(jobRequest, replyingTo: request)
         } else {
             try performOperatorRequest(request)
         }
@@ -124,20 +127,23 @@ final class Limiter {
         let address = request.request.target
         // Reject actor requests that target a limit's address. They have a request context, whereas `/limits`
         // requests do not.
-        guard request.request.context == nil, ActorAddress(limit: address.limitKey) == address else {
+        let isActorRequest = request.request.context != nil
+        let isValidAddress = ActorAddress(limit: address.limitKey) == address
+        guard !isActorRequest, isValidAddress else {
             throw .kindNotFound(address.kind.name, known: Array(shard.kinds.keys))
         }
         guard !partition.isMessagingDamaged else { throw .internalError }
         if case .action(_, let input) = request.request.operation {
-            try setOverride(input, for: request.request)
+            try overrideOrReset(input, for: request.request)
         }
         let queue = queues[address] ?? LimitQueue(key: address.limitKey)
         let document = queue.document(at: now, stepsMax: Self.detailedStepsMax)
+        // The reply is a read of the resulting state, so it also waits for any change above to commit.
         shard.replyToRead(request, with: .success(.document(document)))
     }
 
     /// Overrides a limit's rule, or resets the limit if `input` is null. A repeated request changes nothing.
-    private func setOverride(_ input: Payload, for request: ActorRequest) throws(ActorError) {
+    private func overrideOrReset(_ input: Payload, for request: ActorRequest) throws(ActorError) {
         guard shard.store.formatVersion >= .v3 else { throw .upgradePending("a limit", needs: .v3) }
         let rule = input == .null ? nil : try LimitRule(document: input)
         let bodyHash = XXH64.hash(input.bytes)
@@ -146,6 +152,7 @@ final class Limiter {
         if let keyHash, let queue = queues[request.target] {
             isRepeated = try queue.hasApplied(key: keyHash, body: bodyHash)
         }
+        // Advance the queue for a repeated request too, so that the reply shows its current state.
         update(request.target) { queue, now in
             guard !isRepeated else { return }
             if let rule {
@@ -167,12 +174,14 @@ final class Limiter {
         queues[address]?.document(at: now, stepsMax: Self.listedStepsMax)
     }
 
+    var activeAddresses: [ActorAddress] { Array(queues.filter(\.value.isActive).keys) }
     var tasks: [TaskDocument] { queues.values.compactMap { $0.task(at: now) } }
 
     /// Opens a worker's stream, which replaces any earlier stream of that worker.
-    private func connectWorker(_ job: JobRequest, _ request: ShardRequest) throws(ActorError) {
+    private func connectWorker(_ jobRequest: JobRequest, replyingTo request: ShardRequest) throws(ActorError)
+    {
         let address: ActorAddress = request.request.target
-        guard case .work(let worker, let slots) = job else { throw .wrongJobTarget }
+        guard case .work(let worker, let slots) = jobRequest else { throw .wrongJobTarget }
         guard let task = address.taskName, ActorAddress(task: task) == address else { throw .wrongJobTarget }
         guard let output = request.request.stream else { throw .streamRequired }
         guard !partition.isMessagingDamaged else { throw .internalError }
@@ -186,7 +195,7 @@ final class Limiter {
             guard let stream, let partition else { return }
             executor.post {
                 if signal == .closed {
-                    partition.limiter.close(stream, of: worker)
+                    partition.limiter.close(stream, of: worker, at: address)
                 } else {
                     stream.flush()
                 }
@@ -197,8 +206,7 @@ final class Limiter {
     }
 
     /// Disconnects a worker whose stream has closed, unless the worker has opened a newer stream.
-    private func close(_ stream: WorkerStream, of worker: String) {
-        let address: ActorAddress = stream.request.request.target
+    private func close(_ stream: WorkerStream, of worker: String, at address: ActorAddress) {
         stream.request.abandon()
         guard workerStreams[address]?[worker] === stream, !partition.hasEnded, !shard.isStopping else {
             return
@@ -238,8 +246,8 @@ final class Limiter {
     }
 
     /// Changes a queue, grants the slots that are now free, and records the result.
-    private func update(_ address: ActorAddress, _ change: (inout LimitQueue, _ now: UInt64) -> Void) {
-        updateAndRecord(address) { queue, now in
+    private func update(_ address: ActorAddress, with change: (inout LimitQueue, _ now: UInt64) -> Void) {
+        updateAddingOperations(address) { queue, now in
             change(&queue, now)
             return []
         }
@@ -247,8 +255,8 @@ final class Limiter {
 
     /// Like `update`, but also records the operations that `change` returns. If `change` cannot read the
     /// backlog, the error is logged, and the queue still advances.
-    private func updateAndRecord(
-        _ address: ActorAddress, _ change: (inout LimitQueue, _ now: UInt64) throws -> [TurnOperation]
+    private func updateAddingOperations(
+        _ address: ActorAddress, with change: (inout LimitQueue, _ now: UInt64) throws -> [TurnOperation]
     ) {
         // Remove the queue from the dictionary while mutating it, to avoid copy-on-write.
         var queue: LimitQueue =

@@ -11,6 +11,9 @@ enum MemoryMonitor {
     private static let growthIntervals: Int = 20
     /// The maximum number of eviction jobs per shard and interval. Each job hibernates up to two actors.
     private static let evictionJobsMax = 1_024
+    /// The shares of the limit at which memory pressure starts and ends. The gap prevents flapping.
+    private static let pressureStartPercent: Int = 90
+    private static let pressureEndPercent: Int = 85
 
     /// Records in the `ExitLedger` whether memory use is growing close to the limit.
     private struct GrowthTracker {
@@ -22,13 +25,16 @@ enum MemoryMonitor {
         mutating func update(residentBytes: Int, limitBytes: Int, in ledger: ExitLedger?) {
             intervalsSincePeak += 1
             // This is below the pressure threshold, because the process may be killed between readings.
-            let isNearLimit = residentBytes > limitBytes / 4 * 3
-            let hasGrown = residentBytes > peakBytes + limitBytes / 100
+            let nearLimitBytes = limitBytes / 4 * 3
+            let noiseBytes = limitBytes / 100
+            let isNearLimit = residentBytes > nearLimitBytes
+            let hasGrown = residentBytes > peakBytes + noiseBytes
             if isNearLimit, hasGrown {
                 peakBytes = residentBytes
                 intervalsSincePeak = 0
                 ledger?.note(.lowMemory)
             } else if intervalsSincePeak > growthIntervals {
+                // Growth has stopped. Follow the use down, so that the next rise counts as growth.
                 peakBytes = min(peakBytes, residentBytes)
                 ledger?.withdraw(.lowMemory)
             }
@@ -36,8 +42,7 @@ enum MemoryMonitor {
     }
 
     /// Starts the monitoring task, which ends if memory use cannot be read. Returns nil if there is no limit.
-    static func start(_ shards: [Shard], _ settings: HostSettings, _ logger: Logger) -> Task<Void, any Error>?
-    {
+    static func start(_ shards: [Shard], settings: HostSettings, logger: Logger) -> Task<Void, any Error>? {
         guard let initialLimit = settings.memoryBytesMax else { return nil }
         return Task {
             var wasShort = false
@@ -50,12 +55,12 @@ enum MemoryMonitor {
                 }
                 round += 1
                 growth.update(residentBytes: resident, limitBytes: limit, in: settings.exits)
-                // Memory pressure starts at 90% and ends at 85%, to prevent flapping.
-                let thresholdPercent = wasShort ? 85 : 90
+                let thresholdPercent = wasShort ? pressureEndPercent : pressureStartPercent
                 let isShort = resident > limit / 100 * thresholdPercent
                 if isShort != wasShort {
                     logChange(isShort: isShort, residentBytes: resident, limitBytes: limit, to: logger)
                 }
+                // Evict in every interval of pressure, and tell the shards once more when it ends.
                 if isShort || wasShort {
                     for shard in shards {
                         shard.executor.post { applyMemoryPressure(shard, isShort: isShort) }

@@ -80,6 +80,7 @@ extension HostSettings {
         runningStepsMax = min(runningStepsMax, max(1, share / bytesPerRunningStep))
         unpagedStepsMax = min(unpagedStepsMax, max(1, share / bytesPerWaitingStep))
         liveActorsMax = min(liveActorsMax, max(1, share / bytesPerActor / shards))
-        backlogBytesMax = min(backlogBytesMax, memoryBytes / 8)
+        // Records get half of the remaining quarter.
+        backlogBytesMax = min(backlogBytesMax, share / 2)
     }
 }

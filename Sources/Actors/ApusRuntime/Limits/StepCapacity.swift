@@ -18,6 +18,11 @@ final class StepCapacity {
         /// The prefix of the paged claims' places in `ClaimBacklog`.
         var queue: [UInt8] = []
 
+        /// Returns the waiter's own claim, or else takes the next paged one; see `ClaimPager.take`.
+        func takeClaim(fromQueue name: String) -> StepClaim? {
+            claim ?? partition.claims.pager.take(self, kind: name)
+        }
+
         static func < (left: Waiter, right: Waiter) -> Bool { left.sequence < right.sequence }
         static func == (left: Waiter, right: Waiter) -> Bool { left.sequence == right.sequence }
     }
@@ -39,6 +44,8 @@ final class StepCapacity {
     /// items, so the full rate would make that queue, and the latency of requests, grow.
     private static let offersPerBusyRoundMax: Int = 8
     private static let shortQueueMax: Int = 2_000
+    /// Keeps short queues from being compacted often.
+    private static let staleEntryAllowance: Int = 1_024
 
     /// This shard's share of `HostSettings.runningStepsMax`.
     private let runningMax: Int
@@ -127,12 +134,12 @@ final class StepCapacity {
     // MARK: Claims
 
     func move(_ claim: StepClaim, to phase: StepClaim.Phase) {
-        adjustCount(claim.phase, -1)
-        adjustCount(phase, 1)
+        adjustCount(of: claim.phase, by: -1)
+        adjustCount(of: phase, by: 1)
         claim.phase = phase
     }
 
-    func adjustCount(_ phase: StepClaim.Phase, _ change: Int) {
+    func adjustCount(of phase: StepClaim.Phase, by change: Int) {
         switch phase {
         case .waitingForLimit: limitWaiterCount += change
         case .waitingForNode: nodeWaiterCount += change
@@ -143,7 +150,7 @@ final class StepCapacity {
 
     /// Offers capacity to a claim immediately, or queues the claim if there is none.
     /// - Parameter sequence: The position of a loaded claim in the queue. A new claim joins the end.
-    func enqueue(_ claim: StepClaim, sequence: UInt64? = nil) {
+    func offerOrEnqueue(_ claim: StepClaim, sequence: UInt64? = nil) {
         if hasRoom {
             claim.partition.claims.offer(claim)
             return
@@ -151,14 +158,14 @@ final class StepCapacity {
         move(claim, to: .waitingForNode)
         let waiter = Waiter(sequence: sequence ?? nextSequence, partition: claim.partition, claim: claim)
         nextSequence += 1
-        let holdsSlot = claim.record.limitKey != nil
-        enqueue(waiter, in: holdsSlot ? Self.slotHolderQueue : claim.record.address.kind.name)
+        // A claim with a limit gets here only after its grant, so it holds a slot.
+        enqueue(waiter, in: claim.hasLimit ? Self.slotHolderQueue : claim.kindName)
         compactQueuesIfNeeded()
     }
 
     /// Drops the entries of removed claims once they outnumber the waiting ones, which bounds the queues.
     private func compactQueuesIfNeeded() {
-        guard entryCount > 2 * nodeWaiterCount + 1_024 else { return }
+        guard entryCount > 2 * nodeWaiterCount + Self.staleEntryAllowance else { return }
         queues = queues.mapValues { Heap($0.unordered.filter { $0.claim?.phase != .removed }) }
         entryCount = queues.values.reduce(0) { $0 + $1.count }
     }
@@ -172,28 +179,28 @@ final class StepCapacity {
     /// Offers free capacity to waiting steps, starts deferred child runs and records claim changes. Called at
     /// the end of each round, before the shard sends its records to the journal.
     func endRound(of shard: Shard) {
-        let limit = shard.executor.localWorkCount > 0 ? Self.offersPerBusyRoundMax : Self.offersPerRoundMax
-        if entryCount > 0, !shard.gracefulStop.defersSteps { offerFreeCapacity(upTo: limit) }
+        let isBusy = shard.executor.localWorkCount > 0
+        let countMax = isBusy ? Self.offersPerBusyRoundMax : Self.offersPerRoundMax
+        if entryCount > 0, !shard.gracefulStop.defersSteps { offerFreeCapacity(upTo: countMax) }
         if deferredStarts.count > 0 {
-            deferredStarts.release(upTo: min(roomForChildren, limit), on: shard)
+            deferredStarts.release(upTo: min(roomForChildren, countMax), on: shard)
         }
         while let partition = dirtyPartitions.popLast() {
             partition.claims.recordChanges()
         }
     }
 
-    /// Offers capacity to at most `limit` claims, taking one from each queue in turn.
-    private func offerFreeCapacity(upTo limit: Int) {
+    /// Offers capacity to at most `countMax` claims, taking one from each queue in turn.
+    private func offerFreeCapacity(upTo countMax: Int) {
         var offers = 0
-        while offers < limit, hasFreeCapacity, !roundRobinOrder.isEmpty {
+        while offers < countMax, hasFreeCapacity, !roundRobinOrder.isEmpty {
             let name = roundRobinOrder.removeFirst()
             guard let waiter = queues[name]?.popMin() else {
                 queues[name] = nil
                 continue
             }
             entryCount -= 1
-            // A waiter without a claim represents a partition's paged claims, so load the next of those.
-            let claim: StepClaim? = waiter.claim ?? waiter.partition.claims.pager.take(waiter, kind: name)
+            let claim = waiter.takeClaim(fromQueue: name)
             guard let claim, claim.phase == .waitingForNode else {
                 // A stale entry does not use up its queue's turn.
                 roundRobinOrder.prepend(name)

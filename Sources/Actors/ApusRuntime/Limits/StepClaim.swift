@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusBase
 import ApusWorkflowCore
 
 /// Tracks a step while it waits for a limit slot or for node capacity, and while it holds the slot.
@@ -39,6 +40,10 @@ final class StepClaim {
     var isPaged: Bool = false
     var place: [UInt8]?
 
+    var pager: ClaimPager { partition.claims.pager }
+    var kindName: String { record.address.kind.name }
+    var hasLimit: Bool { record.limitKey != nil }
+    var isRemote: Bool { record.job != nil }
     var isLeased: Bool { record.stage == .leased }
     /// Whether the run must be woken and replayed up to the claim's step.
     var needsStep: Bool {

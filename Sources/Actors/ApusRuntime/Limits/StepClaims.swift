@@ -41,12 +41,13 @@ final class StepClaims {
 
     subscript(actor: ActorID) -> [StepClaim] { claimsByActor.isEmpty ? [] : claimsByActor[actor] ?? [] }
 
-    var hasPendingChanges: Bool { changes.count > 0 }
+    var hasPendingChanges: Bool { !changes.isEmpty }
     private var isEmpty: Bool { claimsByActor.isEmpty && pager.backlog.limitCount == 0 }
 
     // MARK: The epoch
 
-    /// Releases the slots of the attempts that the previous epoch interrupted, and queues the other claims.
+    /// Loads the stored claims. Waiting claims keep waiting, and leased ones keep running on their workers.
+    /// Local attempts ended with the previous epoch, so their slots are released.
     func load() throws {
         try pager.restore()
         if pager.backlog.limitCount > 0 { inheritedClaims.cursor = [ClaimBacklog.limitQueues] }
@@ -55,7 +56,7 @@ final class StepClaims {
             let claim = insert(try ClaimRecord.decode(item.body), sequence: sequence)
             switch claim.record.stage {
             case .waiting: inheritedClaims.add(claim)
-            case .ready: capacity.enqueue(claim, sequence: sequence)
+            case .ready: capacity.offerOrEnqueue(claim, sequence: sequence)
             case .running: remove(claim)
             case .leased:
                 capacity.move(claim, to: .running)
@@ -67,12 +68,13 @@ final class StepClaims {
     /// Restarts the timers and writes pending changes when the partition resumes serving.
     func resume() {
         inheritedClaims.schedule(in: partition)
-        if changes.count > 0 { capacity.dirtyPartitions.append(partition) }
+        if hasPendingChanges { capacity.dirtyPartitions.append(partition) }
         if !offeredClaims.isEmpty { scheduleRedelivery() }
         if !isEmpty { scheduleAudit() }
         pager.timerFired()
     }
 
+    /// Drops all claims from memory and from the shard's counts. The next epoch loads the stored ones.
     func end() {
         inheritedClaims.removeAll()
         pager.end()
@@ -88,13 +90,13 @@ final class StepClaims {
     /// Creates a claim for a step that must wait for `limit`, or for node capacity if `limit` is nil. The
     /// claim is stored with the partition's next record.
     /// - Returns: nil if the outbox has no room for the slot request.
-    func add(step: String, _ limit: StepLimit?, of actor: ActorID, at address: ActorAddress) -> StepClaim? {
+    func add(step: String, limit: StepLimit?, of actor: ActorID, at address: ActorAddress) -> StepClaim? {
         let requests = limit?.requests ?? []
         let targets = requests.compactMap { ActorAddress(limit: $0.key) }
         guard hasOutboxRoom(for: targets) else { return nil }
         // If the pending changes already fill a record, write them now. The new claim must fit in the record
         // that clears the actor's wake time.
-        if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
+        if changes.fillsRecord { recordChanges() }
         let claim = insert(
             ClaimRecord(
                 limit == nil ? .ready : .waiting, actor: actor, address: address, step: step,
@@ -103,19 +105,25 @@ final class StepClaims {
         if let limit { claim.group = limit.group }
         if limit?.task != nil { claim.record.job = JobRecord(secret: Lease.makeSecret(for: actor)) }
         if let first = requests.first {
-            addChange(.acquire(slotRequest(for: claim, first.demand)), of: claim)
+            addChange(.acquire(slotRequest(for: claim, demand: first.demand)), of: claim)
         } else {
             addChange(.store, of: claim)
         }
+        enqueueNew(claim)
+        if limit != nil, !isAuditScheduled { scheduleAudit() }
+        return claim
+    }
+
+    /// Pages a new claim if too many wait in memory. Otherwise, a claim that needs no grant asks for node
+    /// capacity.
+    private func enqueueNew(_ claim: StepClaim) {
         // The new claim is already counted.
         let otherWaiterCount: Int = capacity.limitWaiterCount + capacity.nodeWaiterCount - 1
         if shard.pagesWaiters(beyond: otherWaiterCount), !partition.isMessagingDamaged {
             pager.add(claim)
-        } else if limit == nil {
-            capacity.enqueue(claim)
+        } else if claim.record.stage == .ready {
+            capacity.offerOrEnqueue(claim)
         }
-        if limit != nil, !isAuditScheduled { scheduleAudit() }
-        return claim
     }
 
     /// Whether the outbox can accept a small message to each of the limits.
@@ -124,7 +132,7 @@ final class StepClaims {
     }
 
     /// Returns the message that queues a claim at its first limit, in a format that every node can read.
-    private func slotRequest(for claim: StepClaim, _ demand: LimitDemand) -> LimitMessage {
+    private func slotRequest(for claim: StepClaim, demand: LimitDemand) -> LimitMessage {
         let step = claim.record.step
         if let job = claim.record.job { return .queueJob(step: step, demand, secret: job.secret) }
         if shard.store.formatVersion >= .v4 { return .demand(step: step, demand) }
@@ -140,13 +148,14 @@ final class StepClaims {
         return claim
     }
 
-    /// Resends an inherited claim's limit declaration, which the deployed code may have changed.
-    func redeclare(_ claim: StepClaim, _ limit: StepLimit) {
+    /// Notes that replay has reached an inherited claim. If it still waits for a limit, resends its
+    /// declaration, which the deployed code may have changed.
+    func redeclare(_ claim: StepClaim, as limit: StepLimit) {
         guard claim.isInherited else { return }
         claim.isInherited = false
         guard claim.phase == .waitingForLimit else { return }
         claim.group = limit.group
-        guard shard.store.formatVersion < .v4 else {
+        if shard.store.formatVersion >= .v4 {
             addChange(.redeclare(limit.requests), of: claim)
             return
         }
@@ -170,7 +179,7 @@ final class StepClaims {
 
     /// Marks an offered claim as running. A claim without a limit is no longer needed, and is removed.
     func start(_ claim: StepClaim) {
-        guard claim.record.limitKey != nil else {
+        guard claim.hasLimit else {
             remove(claim)
             return
         }
@@ -182,8 +191,9 @@ final class StepClaims {
 
     /// Stores the job of a claim that a worker starts or has started. The change is part of the partition's
     /// next record.
-    func lease(_ claim: StepClaim, _ job: JobRecord) {
-        if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
+    func lease(_ claim: StepClaim, storing job: JobRecord) {
+        // Make room, so that this change fits in the next record.
+        if changes.fillsRecord { recordChanges() }
         addChange(claim.isLeased ? .store : .startJob(worker: job.worker), of: claim)
         claim.record.stage = .leased
         claim.record.job = job
@@ -206,31 +216,31 @@ final class StepClaims {
 
     /// Removes an actor's claims if its run has ended, is suspended or is parked. A rollback removes the
     /// claims of remote steps, so that their jobs are cancelled before any compensation runs.
-    func removeIfStopped(_ actor: ActorID, _ run: RunRecord) {
+    func removeIfStopped(_ actor: ActorID, run: RunRecord) {
         let isStopped: Bool = run.status.hasEnded || run.status.isSuspended || run.parking != nil
         guard isStopped || run.status == .rollingBack else { return }
-        for claim in self[actor] where isStopped || claim.record.job != nil {
+        for claim in self[actor] where isStopped || claim.isRemote {
             remove(claim)
         }
     }
 
     private func addChange(_ change: ClaimChanges.Change, of claim: StepClaim) {
-        if changes.count == 0 { capacity.dirtyPartitions.append(partition) }
+        if changes.isEmpty { capacity.dirtyPartitions.append(partition) }
         changes.add(change, of: claim)
     }
 
     /// Adds pending claim changes to a record that the partition is about to append.
     func attachChanges(to body: inout TurnBody) {
-        guard changes.count > 0 else { return }
-        changes.write(to: &body, partition.outbox)
-        for operation in exchange(&pager.backlog.items.operations, with: []) {
+        guard hasPendingChanges else { return }
+        changes.write(to: &body, outbox: partition.outbox)
+        for operation in pager.takeOperations() {
             body.append(operation)
         }
     }
 
     /// Writes all pending claim changes by appending empty records, to which the changes are added.
     func recordChanges() {
-        while changes.count > 0, partition.isServing, !shard.isStopping {
+        while hasPendingChanges, partition.isServing, !shard.isStopping {
             partition.record([])
         }
     }
@@ -239,38 +249,56 @@ final class StepClaims {
 
     /// Handles a limiter's response to a slot request, and records the result with the new inbox position.
     /// If the claims cannot be read, the position does not advance, and the limiter repeats the response.
-    func receive(_ grant: ActorMessage, at place: InboxPosition) {
+    func receive(_ response: ActorMessage, at place: InboxPosition) {
         do {
-            try pager.load(grant.actorID)
+            try pager.load(response.actorID)
         } catch {
             partition.logReadFailure(error)
             return
         }
         // If the pending changes already fill a record, write them now. The request for the step's next limit
         // must fit in the same record as this grant.
-        if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
-        if case .answer(let number, let reply) = grant.content {
-            apply(grant, toRequest: number, isLost: reply == LimitMessage.unknownStepReply)
+        if changes.fillsRecord { recordChanges() }
+        if case .answer(let number, let reply) = response.content {
+            if reply == LimitMessage.unknownStepReply {
+                recoverLostRequest(number, reportedBy: response)
+            } else {
+                applyGrant(response, toRequest: number)
+            }
         }
         partition.record([partition.inbox.markApplied(place)])
     }
 
-    /// Passes a response to the claim that requested it. `isLost` means that the limiter has no such request.
-    private func apply(_ grant: ActorMessage, toRequest number: UInt64, isLost: Bool) {
-        let key = grant.sender.limitKey
-        let claims = self[grant.actorID]
-        let requester = claims.first { $0.record.number == number && $0.record.limitKey?.exact == key.exact }
-        if let requester {
-            advance(requester, pastLimit: key, isLost: isLost)
+    /// Returns the claim whose current request a response answers.
+    private func requester(of response: ActorMessage, number: UInt64) -> StepClaim? {
+        let key = response.sender.limitKey.exact
+        return self[response.actorID].first { $0.record.number == number && $0.record.limitKey?.exact == key }
+    }
+
+    /// Makes a waiting step request its slot again, because the limiter has lost its request.
+    private func recoverLostRequest(_ number: UInt64, reportedBy response: ActorMessage) {
+        guard let claim = requester(of: response, number: number), claim.phase == .waitingForLimit else {
             return
         }
-        let isHeld = claims.contains { claim in
-            claim.record.heldSlots.contains { $0.number == number && $0.key == key }
+        // The woken step finds that the claim does not match its limits, and replaces it.
+        claim.record.limitKey = nil
+        audit.recordLostClaim(at: response.sender.limitKey)
+        scheduleAudit()
+        makeReady(claim)
+    }
+
+    /// Passes a grant to the claim that requested it, or returns the slot if no claim wants or holds it.
+    private func applyGrant(_ grant: ActorMessage, toRequest number: UInt64) {
+        if let claim = requester(of: grant, number: number) {
+            advanceAfterGrant(claim)
+            return
         }
-        // Ignore the response if it grants nothing, or if an audit has repeated the grant of a held slot.
-        if isLost || isHeld { return }
-        // The claim was released while the grant was in flight, or was lost.
-        returnSlot(of: grant, number: number)
+        // A limiter repeats the grants of long-held slots, to find the slots that have leaked.
+        let key = grant.sender.limitKey.exact
+        let isHeld = self[grant.actorID].contains { claim in
+            claim.record.heldSlots.contains { $0.number == number && $0.key.exact == key }
+        }
+        if !isHeld { returnSlot(of: grant, number: number) }
     }
 
     /// Releases a slot that no step wants. Only a claim can send `release`, so this removes a temporary one.
@@ -282,25 +310,23 @@ final class StepClaims {
         remove(claim)
     }
 
-    /// Moves a waiting claim on to its next limit, or to the queue for node capacity.
-    private func advance(_ claim: StepClaim, pastLimit key: String, isLost: Bool) {
-        guard claim.phase == .waitingForLimit else { return }
-        if isLost {
-            // The limiter lost the request. Clear the key and wake the step, so that it requests a new slot.
-            claim.record.limitKey = nil
-            audit.recordLostClaim(at: key)
-            scheduleAudit()
-        } else if claim.record.job != nil {
-            // A task sends grants only as an audit. Its steps start when a worker asks.
-            return
-        } else if !claim.record.remainingLimits.isEmpty {
+    /// Moves a waiting local step on to its next limit, or to the queue for node capacity. For any other
+    /// claim, the grant only checks that its slot has not leaked: a remote step starts when a worker asks.
+    private func advanceAfterGrant(_ claim: StepClaim) {
+        guard claim.phase == .waitingForLimit, !claim.isRemote else { return }
+        if claim.record.remainingLimits.isEmpty {
+            makeReady(claim)
+        } else {
             addChange(.acquireNext(heldCount: claim.record.heldSlots.count), of: claim)
-            return
         }
+    }
+
+    /// Stores that a claim waits for no further limit, and asks for node capacity.
+    private func makeReady(_ claim: StepClaim) {
         claim.record.stage = .ready
         claim.isPaged = false
         addChange(.store, of: claim)
-        capacity.enqueue(claim)
+        capacity.offerOrEnqueue(claim)
     }
 
     /// Reserves capacity for a claim, and wakes its step.
@@ -330,14 +356,14 @@ final class StepClaims {
         if !offeredClaims.isEmpty { scheduleRedelivery() }
     }
 
-    /// Delivers an offer in a separate job, because waking an actor runs user code, which may trap.
+    /// Delivers an offer in a separate work item, because waking an actor runs user code, which may trap.
     func deliverSoon(_ claim: StepClaim) { shard.post { claim.partition.claims.deliver(claim) } }
 
     private func isDeliverable(_ claim: StepClaim) -> Bool {
         claim.needsStep && partition.isServing && !shard.isStopping
     }
 
-    func wake(for claim: StepClaim) {
+    func wakeActor(of claim: StepClaim) {
         guard partition.actors[claim.record.actor] == nil else { return }
         partition.actors.wake(claim.record.actor)
         partition.actors[claim.record.actor]?.runState.permits.wasWokenForStep = true
@@ -347,27 +373,34 @@ final class StepClaims {
     /// reached the step yet, a later delivery tries again, until the run stops or the offer times out.
     private func deliver(_ claim: StepClaim) {
         guard isDeliverable(claim) else { return }
-        wake(for: claim)
+        wakeActor(of: claim)
         // Waking runs user code, which may have used or removed the claim.
         guard isDeliverable(claim) else { return }
         guard let actor = partition.actors[claim.record.actor] else {
             removeOrphan(claim)
             return
         }
-        guard actor.lifecycle.isActive, actor.turnSite == nil else {
+        let isInTurn = actor.turnSite != nil
+        guard actor.lifecycle.isActive, !isInTurn else {
             actor.afterTurnOrUnload { claim.partition.claims.deliverSoon(claim) }
             return
         }
         // Skip an actor that was loaded only for a management command, because it cannot run steps.
         guard !actor.lifecycle.isCommandOnly else { return }
-        if let ticket = claim.ticket {
-            if claim.phase == .offered {
-                actor.run.permits.resume(ticket)
-            } else {
-                actor.run.jobs.serve(claim)
-            }
+        guard let ticket = claim.ticket else {
+            removeIfUnreachable(claim, of: actor)
             return
         }
+        switch claim.phase {
+        case .offered: actor.run.permits.resume(ticket)
+        // Without an offer, only a remote job needs its step.
+        case .waitingForLimit, .waitingForNode, .running: actor.run.jobs.serve(claim)
+        case .removed: break
+        }
+    }
+
+    /// Removes a claim whose step the replay has not reached, unless it still may.
+    private func removeIfUnreachable(_ claim: StepClaim, of actor: LiveActor) {
         let mayStillReachStep = !actor.run.isStopped && !hasOfferTimedOut(claim)
         if mayStillReachStep {
             // This removes the claim early if the replay has finished without its step.
@@ -383,7 +416,8 @@ final class StepClaims {
         shard.reading.wall.rawValue >= claim.offeredAt + Self.offerTimeoutMicros
     }
 
-    /// Removes the claim of an actor that no longer exists or cannot be loaded.
+    /// Removes the claim of an actor that no longer exists or cannot be loaded, and marks the latter for
+    /// waking. After a read error, the claim may stay for the next delivery.
     private func removeOrphan(_ claim: StepClaim) {
         let stored: StoredActor?
         do {
@@ -412,10 +446,11 @@ final class StepClaims {
             ComponentTimer.claimAudit.id, at: shard.reading.wall.rawValue + audit.delayMicros)
     }
 
-    /// Asks the limiters to confirm that the claims selected by `ClaimAudit` are still queued.
+    /// Asks the limiters to confirm that the claims selected by `ClaimAudit` are still queued, and schedules
+    /// the next batch while claims remain.
     func auditTimerFired() {
         isAuditScheduled = false
-        for claim in audit.nextBatch(of: claimsByActor.values.joined(), pager) {
+        for claim in audit.takeBatch(of: claimsByActor.values.joined(), pager: pager) {
             // If the outbox is full, leave the claim to a later audit.
             guard let limit = claim.record.limitKey.flatMap(ActorAddress.init(limit:)),
                 hasOutboxRoom(for: [limit])

@@ -76,7 +76,7 @@ extension LiveActor {
             of: id, operations, entry, &runState.core, wake: wake, version: shard.store.formatVersion,
             &shard.round.scratch)
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
-        if changesRun { partition.claims.removeIfStopped(self.id, run.record) }
+        if changesRun { partition.claims.removeIfStopped(self.id, run: run.record) }
         lastPosition = shard.append(body, to: partition)
         if changes > 0 { parts.database.connection.markRecorded(changes, at: lastPosition) }
     }

@@ -133,7 +133,7 @@ struct StepPermits {
         let keys = limit?.keys ?? []
         let known = existingClaim(of: step, keys: keys, ticket: ticket)
         if let known, known.record.keys == keys {
-            if let limit { claims.redeclare(known, limit) }
+            if let limit { claims.redeclare(known, as: limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
         }
         // Replace a claim whose limit keys differ from the step's. Either the limit is new, or the limit's
@@ -148,7 +148,7 @@ struct StepPermits {
         let key = Self.deferralKey(for: keys)
         let isDeferred = deferBehindOwnClaim(for: key)
         if isDeferred { return .deferred(key: key) }
-        let claim = claims.add(step: step, limit, of: run.host.id, at: run.host.address)
+        let claim = claims.add(step: step, limit: limit, of: run.host.id, at: run.host.address)
         return claim.map(Access.queued) ?? .outboxFull
     }
 

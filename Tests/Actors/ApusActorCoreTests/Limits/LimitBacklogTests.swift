@@ -137,7 +137,7 @@ private struct Limit {
                 live = live.filter { $0 != id.number } + [id.number]
                 holders = holders.filter { $0 != id.number }
                 change = { try $0.acquire(entry, declaring: demand.rule, isFull: $1) }
-            case 6: change = { queue, _ in try queue.redeclare(Self.id(other), demand, at: 5) }
+            case 6: change = { queue, _ in try queue.redeclare(Self.id(other), as: demand, at: 5) }
             case 7:
                 let reads = paged.store.readCount
                 try paged.takeOver()
@@ -186,6 +186,27 @@ private struct Limit {
         #expect(grants == [1, 2, 3, 4, 5] && limit.store.items(in: .limitBacklog).isEmpty)
     }
 
+    @Test("A grant that cannot read the backlog is retried after a delay", arguments: 0...1)
+    func aGrantThatCannotReadTheBacklogIsRetriedAfterADelay(successfulReads: Int) throws {
+        var limit = Limit(residentMax: 1)
+        let address = try #require(ActorAddress(path: "job/a"))
+        for number in UInt64(1)...2 {
+            let entry = LimitEntry(
+                Self.id(number), actor: .partition, address: address, step: "s", cost: 1, since: 5)
+            try limit.queue.acquire(entry, declaring: LimitRule(concurrency: 1), isFull: true)
+        }
+        // The first read selects the step, and the second finds its successor.
+        limit.store.failRead(after: successfulReads)
+        let failed = limit.queue.advance(at: 5) { _ in true }
+        #expect(failed.readError is LaggingStore.ReadFailure)
+        #expect(failed.grants.isEmpty)
+        let retryTime = try #require(failed.deadline)
+        #expect(retryTime > 5)
+
+        let retried = limit.queue.advance(at: retryTime) { _ in true }
+        #expect(retried.grants.map(\.id) == [Self.id(1)])
+    }
+
     @Test("A claim backlog returns each claim by actor and by queue (W113)", arguments: UInt64(1)...3)
     func aClaimBacklogReturnsEachClaimByActorAndByQueue(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
@@ -199,7 +220,8 @@ private struct Limit {
             let key = [nil, "a", "ab"][Int(random.next() % 3)]
             let record = ClaimRecord(.waiting, actor: actor, address: address, step: "s", limit: key)
             let entry = ClaimBacklog.Entry(
-                sequence, record, Self.demand(&random, keys: 2).group, isInherited: false)
+                sequence: sequence, record: record, group: Self.demand(&random, keys: 2).group,
+                isInherited: false)
             var place = model[sequence]?.place
             model[sequence] = random.next() % 3 == 0 ? nil : entry
             backlog.set(entry, exists: model[sequence] != nil, place: &place)

@@ -344,7 +344,7 @@ private struct Model {
                 if next.group != step.demand.group {
                     model.waitingSteps.append(model.waitingSteps.removeFirst())
                 }
-                try limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)
+                try limit.queue.redeclare(Harness.id(step.number), as: next, at: limit.now)
             case 9: try limit.reload()
             case 13:
                 guard let index = model.holders.firstIndex(where: \.demand.isReserving) else { break }
@@ -369,7 +369,7 @@ private struct Model {
         switch change {
         case 0: limit.queue.reset(at: limit.now)
         case 1: limit.queue.override(with: rate(2_500, perSeconds: 1), at: limit.now)
-        default: try limit.queue.redeclare(Harness.id(2), demand(nil, (2_500, 1, 1_000)), at: limit.now)
+        default: try limit.queue.redeclare(Harness.id(2), as: demand(nil, (2_500, 1, 1_000)), at: limit.now)
         }
         #expect([limit.advance(), limit.advance(seconds: 1)] == [[2], [3, 4]])
     }
