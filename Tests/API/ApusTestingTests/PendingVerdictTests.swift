@@ -294,7 +294,7 @@ struct PendingVerdictTests {
             RunRecord(status: .waiting, since: 1, detail: "a message in \"go\"", startedAt: 1), wake: wake)
         core.begin()
         let before = core.hasPassed("before", in: .root)
-        _ = try core.visit("wait", .next, in: .root)
+        _ = try core.visit("wait", kind: .next, in: .root)
         let after = core.hasPassed("after", in: .root)
         #expect(before == (wake == .never) && !after)
     }

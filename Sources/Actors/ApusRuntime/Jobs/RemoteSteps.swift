@@ -56,7 +56,7 @@ struct RemoteSteps {
         }
         // The wait reuses the step's ticket, so the returned ticket is not needed.
         _ = run.state.core.wait(for: .job, at: step.request.scope, until: nil, as: step.ticket)
-        run.permits.didBeginWait(step.ticket, .queued(claim))
+        run.permits.didBeginWait(step.ticket, for: .queued(claim))
         run.catchUp.continueIfReady()
     }
 
@@ -204,7 +204,7 @@ struct RemoteSteps {
     /// Replaces a leased step's checkpoint if the beat has one, and returns the operations to record.
     private func applyCheckpoint(of beat: JobRequest.Beat, to step: StepExecution) -> [TurnOperation] {
         guard let checkpoint = beat.checkpoint?.bytes else { return [] }
-        let entry = run.state.core.checkpoint(step.ticket, checkpoint, at: run.now)
+        let entry = run.state.core.checkpoint(step.ticket, json: checkpoint, at: run.now)
         guard let entry else { return [] }
         step.checkpoint = checkpoint
         return [run.put(entry, at: step.node)]
@@ -249,7 +249,9 @@ struct RemoteSteps {
         }
         step.endAttempt()
         run.state.core.endLease(step.ticket, isSuccess: true)
-        if !run.state.core.isClosed { run.steps.finish(step, result.bytes, .fresh(result.value)) }
+        if !run.state.core.isClosed {
+            run.steps.finish(step, encodedResult: result.bytes, result: .fresh(result.value))
+        }
     }
 
     /// Ends an attempt whose lease has expired or that has timed out. Does nothing after a renewal.
@@ -281,11 +283,11 @@ struct RemoteSteps {
         let isFinal =
             switch kind {
             case .permanent: true
-            case .retryable: step.rejectsRetry(run.steps.error(at: step.node, failure))
+            case .retryable: step.rejectsRetry(run.steps.error(at: step.node, failure: failure))
             // As for a local step, `retryIf` does not receive timeouts.
             case .timeout: false
             }
-        run.failures.attemptFailed(step, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay)
+        run.failures.attemptFailed(step, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay)
     }
 
     /// Ends an attempt that has no outcome. The core decides whether the step is queued again or fails.
@@ -293,7 +295,7 @@ struct RemoteSteps {
         step.endAttempt(error: "abandoned")
         run.steps.emitter.end(step, .interrupted)
         let failure = FailureRecord(type: failureType, message: reason + "; its outcome is unknown")
-        let decision = run.state.core.loseLease(step.ticket, failure, at: run.now)
+        let decision = run.state.core.loseLease(step.ticket, with: failure, at: run.now)
         if let decision { run.steps.perform(decision, of: step) }
         if !run.state.core.isClosed { recordStatus(with: []) }
     }

@@ -22,7 +22,8 @@ extension LiveActor {
     func armTimer() {
         var next = lastActivity &+ idleMicros
         if next < lastActivity { next = .max }
-        var deadline = min(run.nextDeadline(), parts.deadline)
+        run.continueCatchUpIfReady()
+        var deadline = min(run.nextDeadline, parts.deadline)
         deadline = min(deadline, slot.queue.nextTimeout)
         if waiterCount > 0 { deadline = min(deadline, parts.queues.nextExpiry(self)) }
         if !commit.isEmpty, run.isWaiting { deadline = min(deadline, run.progressDeadline) }

@@ -331,7 +331,7 @@ final class Inbox {
             switch message.content {
             case .answer(let number, let reply):
                 if try actor.run.calls.receiveResponse(
-                    to: number, from: place.source, reply, { markApplied(place) })
+                    to: number, from: place.source, reply: reply, extraOperation: { markApplied(place) })
                 {
                     return .performed
                 }

@@ -106,7 +106,7 @@ struct ChangeReport {
     }
 
     private func encode(_ entry: HistoryEntry) -> Payload.Verbatim {
-        let name = view.lineage.stepKeySeed(view.runName, entry.sequence)
+        let name = view.lineage.stepKeySeed(runName: view.runName, sequence: entry.sequence)
         let shown = EntryDocument(entry, run: name, cancelled: cancelledBranches, runStatus: view.runStatus)
         return Payload(encoding: shown, depth: 2).verbatim
     }

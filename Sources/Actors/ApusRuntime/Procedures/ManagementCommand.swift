@@ -59,12 +59,14 @@ struct ManagementCommand {
                 hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, recordCommand: recordCommand)
         )
         switch steering.command {
-        case .pause: return try commands.pause()
-        case .resume: return try commands.resume()
-        case .rewind(let step, let isPreview): return try commands.rewind(to: step, isPreview: isPreview)
-        case .restart(let input): if !deferIfParked() { return try commands.restart(input: input?.bytes) }
+        case .pause: return try commands.pause().detailIfUnchanged
+        case .resume: return try commands.resume().detailIfUnchanged
+        case .rewind(let step, let isPreview):
+            return try commands.rewind(to: step, isPreview: isPreview).detailIfUnchanged
+        case .restart(let input):
+            if !deferIfParked() { return try commands.restart(input: input?.bytes).detailIfUnchanged }
         case .recover: return try recover(commands)
-        case .retryNow: return try commands.retryNow()
+        case .retryNow: return try commands.retryNow().detailIfUnchanged
         case .cancelMessage(let number, let queue):
             return try MessageCommands(actor: actor, recordCommand: recordCommand).cancel(
                 number, in: queue, commands)
@@ -77,7 +79,7 @@ struct ManagementCommand {
             }
             // Treat an ended run as cancellable while calls to it are suspended, because one may restart it.
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
-            if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback) }
+            if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback).detailIfUnchanged }
         case .park: return park()
         case .release: return try release()
         case .keep: return try setRetentionExempt(true)

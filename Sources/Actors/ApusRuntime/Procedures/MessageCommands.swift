@@ -22,7 +22,7 @@ struct MessageCommands {
     func cancel(_ number: UInt64, in queue: String, _ run: RunCommands) throws -> String? {
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
         guard let message = queues.mailbox.messages(in: queue).first(where: { $0.number == number }) else {
-            return try run.cancelTakenMessage(number, in: queue, with: error)
+            return try run.cancelTakenMessage(number, in: queue, with: error).detailIfUnchanged
         }
         queues.remove(message)
         let operations =

@@ -59,7 +59,7 @@ struct ActorRun {
     ///   with the same code would stall it again (W7).
     /// - Parameter wakeHook: Called before the workflow code starts.
     func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
-        run.execution.wake(hasStalledHere: hasStalledHere, wakeHook)
+        run.execution.wake(hasStalledHere: hasStalledHere, wakeHook: wakeHook)
     }
 
     /// Interrupts the running steps. The change is written with the next record.
@@ -108,7 +108,7 @@ struct ActorRun {
         // Wake immediately if a message is ready, because a crash could lose the record that delivers it.
         let isDue = run.state.core.isWaiting && run.messages.firstArrival != nil
         return run.state.core.wakeTime(after: stored, isLeaving: isLeaving) {
-            isDue ? 0 : run.messages.nextVisibility(for: $0)
+            isDue ? RunCore.availableNow : run.messages.nextVisibility(for: $0)
         }
     }
 
@@ -117,11 +117,14 @@ struct ActorRun {
     /// The earliest time at which a wait times out or an awaited delayed message becomes available.
     var nextEventTime: UInt64? { run.waits.nextEventTime }
     /// When the run or a schedule next needs the actor's timer.
-    func nextDeadline() -> UInt64 { run.waits.nextDeadline() }
+    var nextDeadline: UInt64 { run.waits.nextDeadline }
+
+    /// Call this whenever the timer is armed, because a catch-up's events are not part of `nextDeadline`.
+    func continueCatchUpIfReady() { run.catchUp.continueIfReady() }
     /// The wall-clock time, in microseconds, by which a waiting run's pending operations must be recorded.
     var progressDeadline: UInt64 { run.state.waits.progressDeadline }
     func markWaiting(at wallTime: UInt64) { run.state.waits.markWaiting(at: wallTime) }
-    func timeOutSteps(at time: Timestamp) { run.failures.timeOut(at: time) }
+    func timeOutSteps(at time: Timestamp) { run.failures.handleDeadlines(at: time) }
     /// Resumes the workflow's waits whose deadlines have passed.
     /// - Returns: The time up to which schedules may fire, or nil while the workflow is still catching up on
     ///   overdue events.
@@ -132,7 +135,7 @@ struct ActorRun {
     /// Delivers a message directly to the waiting workflow without storing it in the queue. Calls `then`
     /// after the commit.
     func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
-        run.messages.deliverDirectly(message, then)
+        run.messages.deliverDirectly(message, then: then)
     }
 
     /// Requeues the messages that the run has received but not completed.

@@ -28,6 +28,8 @@ struct CatchUp {
 
     let run: RunContext
 
+    var isActive: Bool { run.state.catchUp != nil }
+
     func begin() {
         run.state.catchUp = State(
             startedAt: run.now.rawValue, deadline: run.now.rawValue + Self.timeoutMicros)
@@ -47,7 +49,7 @@ struct CatchUp {
     /// Whether an overdue sleep or receive may complete immediately, because no other branch or schedule can
     /// have an earlier event.
     var isAheadOfOtherEvents: Bool {
-        guard run.state.catchUp != nil else { return true }
+        guard isActive else { return true }
         guard run.forks.isEmpty else { return false }
         guard let nextSchedule = run.host.nextScheduleTime else { return true }
         return nextSchedule > run.now
@@ -56,7 +58,7 @@ struct CatchUp {
     /// Whether the replay may still reach a step that the last crash interrupted. Such a step's attempt is
     /// not recorded until the replay reaches it.
     private var hasUnrecordedSteps: Bool {
-        run.state.catchUp != nil && !run.state.core.isClosed && run.state.core.hasUnreachedCrashSite
+        isActive && !run.state.core.isClosed && run.state.core.hasUnreachedCrashSite
     }
 
     /// Returns whether a command must wait for the interrupted steps to be recorded. If so, the host later
@@ -70,7 +72,7 @@ struct CatchUp {
 
     /// Calls `end` to complete a branch. During a catch-up, the call is deferred until the steps that a crash
     /// interrupted are recorded, because completing the branch could end a race and cancel those steps.
-    func delayEnd(of branch: WorkflowCore.Node, _ end: @escaping () -> Void) {
+    func delayEnd(of branch: WorkflowCore.Node, end: @escaping () -> Void) {
         guard let catchUp = run.state.catchUp, run.isOpen(branch) else {
             end()
             return
@@ -85,7 +87,8 @@ struct CatchUp {
         run.host.armTimer()
     }
 
-    /// Schedules the next overdue event once the workflow has finished reacting to the previous one.
+    /// Asks the host to advance the catch-up if it can progress: the workflow has reacted to the previous
+    /// event, the execution is closed, or deferred commands and branch completions can continue.
     func continueIfReady() {
         guard let catchUp = run.state.catchUp, !catchUp.isCheckQueued else { return }
         let hasWaiters = catchUp.hasWaitingCommands || !catchUp.branchEnds.isEmpty
@@ -95,7 +98,7 @@ struct CatchUp {
         run.host.executor.performNext {
             run.host.whenOutsideTurn {
                 run.state.catchUp?.isCheckQueued = false
-                if run.host.isAwake, run.state.catchUp != nil { run.host.report(.catchUpReady) }
+                if run.host.isAwake, isActive { run.host.report(.catchUpReady) }
             }
         }
     }
@@ -108,7 +111,8 @@ struct CatchUp {
         if catchUp.hasWaitingCommands { run.host.report(.commandsReady) }
     }
 
-    /// Advances the catch-up to its next overdue event, or ends the catch-up if none remains.
+    /// Advances the catch-up to its next overdue event, and releases the work that it has deferred. The
+    /// catch-up ends if no event remains, if it has timed out, or if the execution is closed.
     /// - Returns: The time up to which due events may be handled, or nil if the workflow has not yet reached
     ///   its next step or wait.
     func advanceHorizon(at time: Timestamp) -> Timestamp? {
@@ -118,6 +122,12 @@ struct CatchUp {
         if !hasUnrecordedSteps { releaseWaiters(of: catchUp) }
         if isOver { return time }
         guard run.state.core.isQuiescent else { return nil }
+        return advanceToNextEvent(of: catchUp, at: time)
+    }
+
+    /// Returns a time just after the earliest overdue event, and restarts the catch-up's timeout. If no event
+    /// is overdue, ends the catch-up and returns `time`.
+    private func advanceToNextEvent(of catchUp: State, at time: Timestamp) -> Timestamp {
         let due = min(run.waits.nextEventTime ?? .max, run.messages.firstArrival ?? .max)
         let hasOverdueEvent = due <= min(time.rawValue, catchUp.startedAt)
         guard hasOverdueEvent else {

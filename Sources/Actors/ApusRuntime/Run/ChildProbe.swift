@@ -15,7 +15,7 @@ final class ChildProbe: Sendable {
     /// Records one child's response. A child that cannot be reached counts as running.
     /// - Parameter wasCreated: Whether the child is known to have been created. If so, a missing actor counts
     ///   as ended.
-    func record(_ child: String, _ result: Result<ActorReply, ActorError>, wasCreated: Bool) {
+    func record(_ child: String, response result: Result<ActorReply, ActorError>, wasCreated: Bool) {
         switch result {
         case .success(.document(let document)):
             let status = document["run"]?["status"]?.string

@@ -8,79 +8,90 @@ import ApusWorkflowCore
 struct ChildRuns {
     /// The recorded state of the call that starts a child.
     private enum Progress { case new, sent, answered }
-    private typealias Start = (call: OutgoingCall, progress: Progress)
+    private struct Start {
+        let call: OutgoingCall
+        let progress: Progress
+    }
+
+    /// The response of a child that this run has started, as opposed to an actor that already existed.
+    private static let ownChildResponse: [UInt8] = Array("true".utf8)
 
     let run: RunContext
 
     /// Starts a child run, and waits until it exists. At the limit on children, first removes ended ones.
     @concurrent func start(
-        _ name: String, in scope: WorkflowCore.Node, _ start: OutgoingCall, endsWithParent: Bool
+        _ name: String, in scope: WorkflowCore.Node, call start: OutgoingCall, endsWithParent: Bool
     ) async throws {
         let child = start.target.description
-        let (call, progress) = try await prepareWhenRoomExists(start, name, in: scope, endsWithParent)
+        let prepared = try await prepareWhenRoomExists(
+            start, named: name, in: scope, endsWithParent: endsWithParent)
         let isOwn: Bool
         do {
-            // The child responds whether this run has started it.
-            let response = try await RunCalls(run: run).call(name, in: scope, call, within: nil)
-            isOwn = response == Array("true".utf8)
+            let response = try await RunCalls(run: run).call(
+                name, in: scope, outgoing: prepared.call, within: nil)
+            isOwn = response == Self.ownChildResponse
         } catch let error as ActorError {
             try await performIfOpen(scope) { run.state.core.stopExpecting(child: child) }
             throw error
         }
         guard endsWithParent else { return }
-        // Add the child to the run record. This needs no immediate write, because after a crash the child is
-        // found by replay or in `startingChildren`.
         try await performIfOpen(scope) {
-            // The actor already existed and is not this run's child, so stop tracking it.
-            guard isOwn else {
+            if isOwn {
+                adopt(child, progress: prepared.progress)
+            } else {
                 run.state.core.stopExpecting(child: child)
-                return
-            }
-            // At the child limit, stall the run only for a new child. A replay also reaches children that
-            // have already ended and been pruned.
-            let isLinked = progress == .answered && run.host.formatVersion >= .v3
-            let isAdopted = run.state.core.adopt(child: child, isKnownLinked: isLinked)
-            if !isAdopted, progress == .new {
-                run.stall(Self.tooManyChildren)
             }
         }
     }
 
+    /// Adds a child to the run record. This needs no immediate write, because after a crash the child is
+    /// found by replay or in `startingChildren`.
+    private func adopt(_ child: String, progress: Progress) {
+        let isLinked = progress == .answered && run.host.formatVersion >= .v3
+        let isAdopted = run.state.core.adopt(child: child, isKnownLinked: isLinked)
+        // At the child limit, stall the run only for a new child. A replay also reaches children that have
+        // already ended and been pruned.
+        if !isAdopted, progress == .new { run.stall(Self.tooManyChildren) }
+    }
+
     /// Builds the call that starts a child, and removes ended children until the run has room for it.
     @concurrent private func prepareWhenRoomExists(
-        _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
+        _ start: OutgoingCall, named name: String, in scope: WorkflowCore.Node, endsWithParent: Bool
     ) async throws -> Start {
         while true {
-            let prepared = try await performIfOpen(scope) { prepare(start, name, in: scope, endsWithParent) }
+            let prepared = try await performIfOpen(scope) {
+                prepare(start, named: name, in: scope, endsWithParent: endsWithParent)
+            }
             if let prepared { return prepared }
             try await pruneEndedChildren(in: scope)
         }
     }
 
     /// Builds the call that starts a child, and registers a new child that ends with its parent. Returns nil
-    /// if the run has reached its limit on children.
+    /// if the run has reached its limit on children. A replayed call is unchanged, because it is not sent.
     private func prepare(
-        _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
+        _ start: OutgoingCall, named name: String, in scope: WorkflowCore.Node, endsWithParent: Bool
     ) -> Start? {
         if let node = run.state.core.history.node(named: name, in: scope) {
             guard case .call(_, _, .answered)? = run.state.core.history.recordedOperation(at: node) else {
-                return (start, .sent)
+                return Start(call: start, progress: .sent)
             }
-            return (start, .answered)
+            return Start(call: start, progress: .answered)
         }
         // The replay stops at this call, so it must not register a child.
-        if run.state.core.history.isReplayOnly(scope) { return (start, .sent) }
+        if run.state.core.history.isReplayOnly(scope) { return Start(call: start, progress: .sent) }
         guard !endsWithParent || run.state.core.hasRoom(for: start.target.description) else { return nil }
         // Older formats cannot link a child to its parent, and use a plain call.
-        guard run.host.formatVersion >= .v3 else { return (start, .new) }
+        guard run.host.formatVersion >= .v3 else { return Start(call: start, progress: .new) }
         if endsWithParent { run.state.core.expect(child: start.target.description) }
         var call = start
         call.action = ChildCall.action
         call.input = ChildCall(.start(input: start.input), from: link(name, in: scope)).encoded()
-        return (call, .new)
+        return Start(call: call, progress: .new)
     }
 
-    /// Returns the operations that cancel the children that were started with `endsWithParent`.
+    /// Unregisters the children that were started with `endsWithParent`, and posts their cancellations.
+    /// - Returns: The outbox operations, which the caller must record.
     func cancelAll() -> [TurnOperation] {
         let children = run.state.core.takeChildren()
         if children.unlinked.isEmpty, children.linked.isEmpty { return [] }
@@ -88,6 +99,7 @@ struct ChildRuns {
         var operations: [TurnOperation] = []
         func post(_ content: ActorMessage.Content, to children: [String]) {
             for child in children {
+                // No actor can have an invalid address, so there is nothing to cancel.
                 guard let target = ActorAddress(path: child) else { continue }
                 let message = run.host.message(content, to: target, in: run.traces.trace(at: .root))
                 operations.append(run.host.post(message).operation)
@@ -114,7 +126,7 @@ struct ChildRuns {
 
     /// Runs `body` on the shard. Throws `RunClosed` if `scope` is closed.
     @concurrent private func performIfOpen<Value: Sendable>(
-        _ scope: WorkflowCore.Node, _ body: @escaping @Sendable () -> Value
+        _ scope: WorkflowCore.Node, body: @escaping @Sendable () -> Value
     ) async throws -> Value {
         try await run.performImmediately {
             try run.requireOpen(scope)
@@ -140,17 +152,19 @@ struct ChildRuns {
             // Probe the newest children first. Those that outlived earlier probes are probably still running.
             let batch = Array(candidates.suffix(Self.probesMax))
             candidates.removeLast(batch.count)
-            let ended: [String] = try await run.performOperation { findEnded(batch, $0) }
+            let ended: [String] = try await run.performOperation { findEnded(batch, resuming: $0) }
             try await performIfOpen(scope) { for child in ended { run.state.core.remove(child: child) } }
             hasFreed = hasFreed || !ended.isEmpty
             // Stop once there is room, unless probing still finds mostly ended children.
             if hasFreed, ended.count < batch.count / 2 { break }
         }
-        if !hasFreed { throw try await performIfOpen(scope) { run.stall(Self.tooManyChildren) } }
+        if hasFreed { return }
+        let closed = try await performIfOpen(scope) { run.stall(Self.tooManyChildren) }
+        throw closed
     }
 
     /// Asks each child for its status, and resumes `call` with those that have ended.
-    private func findEnded(_ children: [String], _ call: OpenOperation<[String]>) {
+    private func findEnded(_ children: [String], resuming call: OpenOperation<[String]>) {
         let probe = ChildProbe(count: children.count) { [executor = run.host.executor] ended in
             executor.perform { call.resume(.success(ended)) }
         }
@@ -163,7 +177,7 @@ struct ChildRuns {
             let wasCreated = run.state.core.record.children.contains(child)
             let request = ActorRequest(
                 target: target, operation: .describe, timeLeftMillis: Self.probeTimeoutMillis)
-            run.host.sendRequest(request) { probe.record(child, $0, wasCreated: wasCreated) }
+            run.host.sendRequest(request) { probe.record(child, response: $0, wasCreated: wasCreated) }
         }
     }
 }

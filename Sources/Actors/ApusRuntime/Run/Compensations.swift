@@ -16,6 +16,14 @@ struct Compensations {
         let body: @Sendable () async throws -> Void
     }
 
+    /// Who starts a rollback.
+    enum Initiator {
+        /// A failed scope or a finished fork. It must not compensate while its scope only replays.
+        case workflowCode
+        /// The rollback of the whole run, after its code has returned.
+        case runtime
+    }
+
     struct State {
         /// The code of each compensation, by its node in the history.
         fileprivate var handlers: [WorkflowCore.Node: Handler] = [:]
@@ -30,13 +38,13 @@ struct Compensations {
 
     /// Adds a pending compensation if the step declares one, and returns the operations for the step's
     /// record.
-    func add(_ step: StepExecution, _ result: OperationResult?) -> [TurnOperation] {
+    func add(_ step: StepExecution, result: OperationResult?) -> [TurnOperation] {
         guard step.request.rollback != nil else { return [] }
         // Replace any earlier entry: compensations run in reverse entry order, so entries must be ordered by
         // when their steps ended.
         let operations = run.state.core.history.rollback(of: step.node).map(remove) ?? []
         let node = run.state.core.history.addRollback(to: step.node)
-        register(step.request, at: step.node, result)
+        register(step.request, at: step.node, result: result)
         return operations + [run.addEntry(.unstartedRollback, at: node)]
     }
 
@@ -44,13 +52,14 @@ struct Compensations {
     /// interruption.
     func addBeforeAttempt(of step: StepExecution) -> [TurnOperation] {
         guard step.request.compensatesFailure else { return [] }
-        guard run.state.core.history.rollback(of: step.node) != nil else { return add(step, nil) }
-        register(step.request, at: step.node, nil)
+        guard run.state.core.history.rollback(of: step.node) != nil else { return add(step, result: nil) }
+        register(step.request, at: step.node, result: nil)
         return []
     }
 
     /// Stores the closure that compensates a step, if the history contains a compensation for that step.
-    func register(_ request: StepRequest, at step: WorkflowCore.Node, _ result: OperationResult?) {
+    /// `result` is nil if the step has failed or has not finished.
+    func register(_ request: StepRequest, at step: WorkflowCore.Node, result: OperationResult?) {
         guard let body = request.rollback, let node = run.state.core.history.rollback(of: step) else {
             return
         }
@@ -84,7 +93,7 @@ struct Compensations {
         else { return }
         var result: OperationResult?
         if case .step(.uncommitted(let value, _), _, _, _) = recorded { result = .recorded(value) }
-        register(request, at: node, result)
+        register(request, at: node, result: result)
     }
 
     /// Returns the pending compensations in a scope whose closures this execution has not registered.
@@ -98,8 +107,8 @@ struct Compensations {
     }
 
     /// Drops the compensations of all earlier steps (W50).
-    func checkpoint(_ name: String, in scope: WorkflowCore.Node, _ call: OpenOperation<Void>) throws {
-        let (node, recorded) = try run.visit(name, .checkpoint, in: scope)
+    func checkpoint(_ name: String, in scope: WorkflowCore.Node, resuming call: OpenOperation<Void>) throws {
+        let (node, recorded) = try run.visit(name, kind: .checkpoint, in: scope)
         guard recorded == nil else {
             call.succeed()
             return
@@ -131,26 +140,17 @@ struct Compensations {
     /// remaining ones still run (W52).
     /// - Parameters:
     ///   - selection: the sequence numbers of the compensations to run; nil for all.
-    ///   - inCode: whether workflow code is the caller. If so, a replay-only scope throws `RunClosed`
-    ///     instead.
+    ///   - initiator: for `.workflowCode`, a replay-only scope throws `RunClosed` instead.
     @concurrent func compensate(
-        _ scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil, inCode: Bool
+        _ scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil, initiator: Initiator
     ) async throws {
         while true {
             let hasMore = try await run.performImmediately {
-                try hasNext(under: scope, among: selection, inCode: inCode)
+                try hasNext(under: scope, among: selection, initiator: initiator)
             }
             guard hasMore else { return }
             do {
-                _ = try await withUnsafeThrowingContinuation { continuation in
-                    run.host.onShard {
-                        do {
-                            try compensateLast(under: scope, among: selection, continuation)
-                        } catch {
-                            continuation.resume(throwing: error)
-                        }
-                    }
-                }
+                try await awaitLastCompensation(under: scope, among: selection)
             } catch let failure as StepFailure {
                 run.host.logger.error(
                     "\(run.host.address) failed to roll back \"\(failure.step)\": \(failure.message)")
@@ -158,17 +158,33 @@ struct Compensations {
         }
     }
 
+    /// Runs the newest pending compensation on the shard, and waits for its outcome.
+    @concurrent private func awaitLastCompensation(
+        under scope: WorkflowCore.Node, among selection: Set<UInt64>?
+    ) async throws {
+        _ = try await withUnsafeThrowingContinuation { continuation in
+            run.host.onShard {
+                do {
+                    try compensateLast(under: scope, among: selection, resuming: continuation)
+                } catch {
+                    continuation.resume(throwing: error)
+                }
+            }
+        }
+    }
+
     private func hasNext(
-        under scope: WorkflowCore.Node, among selection: Set<UInt64>?, inCode: Bool
+        under scope: WorkflowCore.Node, among selection: Set<UInt64>?, initiator: Initiator
     ) throws -> Bool {
         guard run.state.core.history.lastRollback(under: scope, among: selection) != nil else { return false }
-        if inCode, run.state.core.history.isReplayOnly(scope) { throw RunClosed() }
+        if initiator == .workflowCode, run.state.core.history.isReplayOnly(scope) { throw RunClosed() }
         return true
     }
 
     /// Runs the newest pending compensation as a step, whose outcome resumes `continuation`.
+    /// - Throws: `RunClosed` if the scope is closed, or the compensation or its code is missing.
     private func compensateLast(
-        under scope: WorkflowCore.Node, among selection: Set<UInt64>?, _ continuation: StepContinuation
+        under scope: WorkflowCore.Node, among selection: Set<UInt64>?, resuming continuation: StepContinuation
     ) throws {
         guard run.isOpen(scope),
             let node = run.state.core.history.lastRollback(under: scope, among: selection)
@@ -176,20 +192,26 @@ struct Compensations {
             throw RunClosed()
         }
         guard let handler = run.state.compensations.handlers[node] else {
-            guard run.state.compensations.isIncomplete else {
-                let path = run.state.core.history.path(of: node)
-                throw run.stall("the history has a rollback at \"\(path)\", but the code has none there")
-            }
+            replayOrStall(forMissingHandlerAt: node)
+            throw RunClosed()
+        }
+        var limit = handler.limit
+        limit?.group.isCompensation = true
+        let request = StepRequest(compensating: handler.step, in: scope, limit: limit, handler.body)
+        let recorded = run.state.core.history.recordedOperation(at: node)
+        run.steps.replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
+    }
+
+    /// Closes an execution that has not registered the code of a pending compensation.
+    private func replayOrStall(forMissingHandlerAt node: WorkflowCore.Node) {
+        if run.state.compensations.isIncomplete {
             // A race ended before its loser registered this closure. A replay registers it.
             run.steps.interrupt()
             run.execution.replay()
-            throw RunClosed()
+        } else {
+            let path = run.state.core.history.path(of: node)
+            run.stall("the history has a rollback at \"\(path)\", but the code has none there")
         }
-        var urgent = handler.limit
-        urgent?.group.isCompensation = true
-        let request = StepRequest(compensating: handler.step, in: scope, limit: urgent, handler.body)
-        let recorded = run.state.core.history.recordedOperation(at: node)
-        run.steps.replayOrOpen(request, at: node, recorded, continuation)
     }
 }
 
@@ -202,7 +224,7 @@ extension HistoryOperation {
 
 extension StepRequest {
     /// Repeats a step whose result could not be stored, because its compensation needs that result. The step
-    /// keeps its idempotency key.
+    /// keeps its idempotency key. Throws `Unretryable` if it allows only one attempt.
     fileprivate func fetchUnstoredResult(as attempt: StepAttempt) async throws -> any Sendable {
         guard retry.retries != 0 else {
             throw Unretryable(

@@ -31,7 +31,7 @@ struct ForkRunner {
 
         init(
             _ request: ForkRequest, at node: Node, ticket: RunCore.Ticket, recorded: [BranchResult]?,
-            _ call: OpenOperation<ForkResult>
+            resuming call: OpenOperation<ForkResult>
         ) {
             self.request = request
             self.node = node
@@ -74,31 +74,37 @@ struct ForkRunner {
     }
 
     /// Starts or replays a join or race. Stalls the run if its branches differ from the recorded ones.
-    func start(_ request: ForkRequest, _ call: OpenOperation<ForkResult>) throws {
+    func start(_ request: ForkRequest, resuming call: OpenOperation<ForkResult>) throws {
         run.review?.fork(request, isRace: request.rule.isRace)
         let (node, recorded) = try run.visit(
-            request.name, request.rule.isRace ? .race : .join, in: request.scope)
+            request.name, kind: request.rule.isRace ? .race : .join, in: request.scope)
         let asked = request.branches.map(\.name)
         var request = request
-        var results: [BranchResult]?
+        var recordedResults: [BranchResult]?
         switch recorded {
         case .join(let branches), .race(let branches):
             let found = branches.map(\.name)
             guard found == asked else { throw stall(at: node, recorded: found, asked: asked) }
-            // The fork has already finished, so replay only the branches that must register compensations.
-            let names = run.state.core.history.branchesToCompensate(of: node)
-            request.branches.removeAll { !names.contains($0.name) }
-            request.rule = .all(failFast: false)
-            request.limit = nil
-            results = branches.map(BranchResult.init)
+            restrictToCompensatingBranches(&request, at: node)
+            recordedResults = branches.map(BranchResult.init)
         default: try prepareUnfinished(request, branchNames: asked, at: node)
         }
         let execution = Execution(
-            request, at: node, ticket: run.state.core.newTicket(), recorded: results, call)
+            request, at: node, ticket: run.state.core.newTicket(), recorded: recordedResults, resuming: call)
         run.state.forks.activeForks[node] = execution
-        if request.isStoppable, results == nil { run.stopGate.block(node) }
+        // Hold back new work until the first branch has checked for a stop message.
+        if request.isStoppable, recordedResults == nil { run.stopGate.block(node) }
         let fork = Fork(branches: request.branches.count, rule: request.rule, limit: request.limit)
-        perform(run.state.core.begin(fork, at: node), of: execution)
+        let effects = run.state.core.begin(fork, at: node)
+        perform(effects, of: execution)
+    }
+
+    /// Makes a finished fork replay only the branches that must register compensations, each to its end.
+    private func restrictToCompensatingBranches(_ request: inout ForkRequest, at node: Node) {
+        let names = run.state.core.history.branchesToCompensate(of: node)
+        request.branches.removeAll { !names.contains($0.name) }
+        request.rule = .all(failFast: false)
+        request.limit = nil
     }
 
     /// Checks the branches of a fork that has no outcome yet, and records the items of a `forEach`.
@@ -133,7 +139,7 @@ struct ForkRunner {
         }
     }
 
-    /// Runs the branch at `index` in a new task.
+    /// Runs the branch at `index` in a new task, or stalls the run if it diverges from the history.
     private func begin(_ index: Int, of fork: Execution) {
         let branch = fork.request.branches[index]
         let node = fork.node
@@ -162,7 +168,7 @@ struct ForkRunner {
             }
             run.host.onShard {
                 run.state.forks.branches[ticket] = nil
-                run.catchUp.delayEnd(of: scope) { branchReturned(index, of: node, at: scope, result) }
+                run.catchUp.delayEnd(of: scope) { branchReturned(index, of: node, at: scope, result: result) }
             }
         }
         run.state.forks.branches[ticket] = (scope, task)
@@ -170,7 +176,7 @@ struct ForkRunner {
 
     /// Passes a branch's outcome to its fork, which then starts another branch, waits or ends.
     private func branchReturned(
-        _ index: Int, of node: Node, at scope: Node, _ result: Result<RecordedValue, any Error>
+        _ index: Int, of node: Node, at scope: Node, result: Result<RecordedValue, any Error>
     ) {
         guard run.isOpen(scope), let fork = run.state.forks.activeForks[node] else { return }
         run.host.touch()
@@ -182,10 +188,21 @@ struct ForkRunner {
         }
         // A branch that only replayed has no new outcome.
         guard !run.state.core.history.isReplayOnly(scope) else {
-            perform(run.state.core.finishBranch(index, of: node, .cancelled), of: fork)
+            perform(run.state.core.finishBranch(index, of: node, as: .cancelled), of: fork)
             return
         }
-        let outcome: BranchOutcome
+        let outcome = collect(result, ofBranch: index, at: scope, in: fork)
+        let effects = run.state.core.finishBranch(index, of: node, as: outcome)
+        perform(effects, of: fork)
+        run.host.report(.descriptionChanged)
+        run.host.armTimer()
+    }
+
+    /// Adds a branch's value to the fork's results. A branch that threw, or that makes the combined result
+    /// too large, fails and releases its messages.
+    private func collect(
+        _ result: Result<RecordedValue, any Error>, ofBranch index: Int, at scope: Node, in fork: Execution
+    ) -> BranchOutcome {
         do {
             let value = try result.get()
             try ActorError.checkSize(
@@ -193,17 +210,15 @@ struct ForkRunner {
                 limit: RecordedValue.bytesMax)
             fork.resultBytes += value.bytes.count
             fork.results[index] = value
-            outcome = .completed(value: value.bytes)
+            return .completed(value: value.bytes)
         } catch {
-            run.messages.release(takenIn: scope, error)
-            outcome = .failed(run.host.turns.failureRecord(of: error))
+            run.messages.release(takenIn: scope, because: error)
+            return .failed(run.host.turns.failureRecord(of: error))
         }
-        perform(run.state.core.finishBranch(index, of: node, outcome), of: fork)
-        run.host.report(.descriptionChanged)
-        run.host.armTimer()
     }
 
-    /// Records the outcome of each branch, and cancels the branches that are still running.
+    /// Records the outcome of each branch, and cancels the branches that are still running. A fork that only
+    /// replayed records nothing.
     private func end(_ fork: Execution) {
         let node = fork.node
         let outcomes = run.state.core.forks[fork.node]?.outcomes ?? []
@@ -215,10 +230,7 @@ struct ForkRunner {
         var operations = interruptUnfinishedBranches(of: fork)
         let ended = scopes(of: fork, ended: true)
         run.state.core.history.addToDigest(branches: ended, at: node)
-        let messageBytes = max(Self.failureBytesPerBranchMin, Self.failureBytesMax / max(1, outcomes.count))
-        let records = zip(fork.request.branches, outcomes).map { branch, outcome in
-            BranchRecord(name: branch.name, outcome: (outcome ?? .cancelled).truncated(to: messageBytes))
-        }
+        let records = Self.records(of: fork, outcomes: outcomes)
         run.compensations.markIfIncomplete(fork: node)
         closeBranches(of: node)
         operations.append(run.addEntry(fork.request.rule.isRace ? .race(records) : .join(records), at: node))
@@ -229,6 +241,15 @@ struct ForkRunner {
         run.host.record(operations) { resume(fork, with: results) }
         // Other waits may take the messages that the cancelled branches have returned.
         run.messages.offer()
+    }
+
+    /// Returns the stored form of the outcomes. Unfinished branches count as cancelled, and the failure
+    /// messages share one size limit.
+    private static func records(of fork: Execution, outcomes: [BranchOutcome?]) -> [BranchRecord] {
+        let messageBytes = max(failureBytesPerBranchMin, failureBytesMax / max(1, outcomes.count))
+        return zip(fork.request.branches, outcomes).map { branch, outcome in
+            BranchRecord(name: branch.name, outcome: (outcome ?? .cancelled).truncated(to: messageBytes))
+        }
     }
 
     /// Ends a fork whose branches were only replayed, without recording anything.
@@ -252,6 +273,7 @@ struct ForkRunner {
         return requeued + interrupted.map(TurnOperation.init) + unused.map(TurnOperation.deleteEntry)
     }
 
+    /// Returns a fork's results to the workflow, or throws `RunClosed` to it if the fork was discarded.
     private func resume(_ fork: Execution, with results: [BranchResult]) {
         // Look up the node again, because a management command may have replaced the history during the
         // commit.

@@ -24,11 +24,12 @@ struct InterruptedSteps {
     }
 
     /// Returns text that lists the steps in a command's response, or an empty string if there are none.
-    /// - Parameter run: The run's name before the command, from which the idempotency keys are derived.
-    func summary(run: [UInt8], _ lineage: RunLineage) -> String {
+    /// - Parameter runName: The run's name before the command, from which the idempotency keys are derived.
+    func summary(runName: [UInt8], lineage: RunLineage) -> String {
         guard !entries.isEmpty else { return "" }
         let steps = entries.prefix(Self.listedStepsMax).map { entry in
-            let key = entry.idempotencyKey(run: lineage.stepKeySeed(run, entry.sequence))
+            let key = entry.idempotencyKey(
+                run: lineage.stepKeySeed(runName: runName, sequence: entry.sequence))
             return "\"\(entry.path)\" (idempotency key \(key))"
         }
         let more =

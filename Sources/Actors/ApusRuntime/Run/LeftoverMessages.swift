@@ -16,10 +16,11 @@ struct LeftoverMessages {
     }
 
     /// Completes the run unless a message is queued. No message can arrive between the check and the end.
+    /// - Throws: `RunClosed` to stop the workflow if the run ends, or stalls because a fork is open.
     func endRunIfEmpty(
-        _ name: String, in scope: WorkflowCore.Node, output: [UInt8], _ call: OpenOperation<Void>
+        _ name: String, in scope: WorkflowCore.Node, output: [UInt8], resuming call: OpenOperation<Void>
     ) throws {
-        let (node, recorded) = try run.visit(name, .turn, in: scope)
+        let (node, recorded) = try run.visit(name, kind: .turn, in: scope)
         // A run that replays this entry did not end here, so its queues were not empty.
         guard recorded == nil else {
             call.succeed()

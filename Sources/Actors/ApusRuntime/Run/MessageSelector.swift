@@ -24,7 +24,7 @@ final class MessageSelector {
         mailbox.readyMessages(in: queue).first { !rejectedNumbers.contains($0.number) }?.enqueuedAt
     }
 
-    private func evaluate(_ message: QueuedMessage, _ host: any RunHost) -> Verdict {
+    private func evaluate(_ message: QueuedMessage, on host: any RunHost) -> Verdict {
         guard let matches = filter.matches else { return .match }
         let isMatch: Bool? = host.runUserCode(.value) { matches(message.body) }
         guard let isMatch else { return .undecodable }
@@ -33,15 +33,15 @@ final class MessageSelector {
 
     /// Returns the first matching message without removing it, and discards outdated stop messages.
     /// Stalls the run at a message that cannot be decoded, because it may be the one that the run awaits.
-    func select(at time: Timestamp, _ run: RunContext) -> QueuedMessage? {
+    func select(at time: Timestamp, in run: RunContext) -> QueuedMessage? {
         let host: any RunHost = run.host
         host.queues.promoteDue(in: queue, at: time.rawValue)
         let ready = host.queues.mailbox.readyMessages(in: queue)
-        // Prune the numbers of messages that are no longer queued.
+        // Prune the numbers of messages that are no longer queued, once they are the majority.
         if rejectedNumbers.count > 2 * ready.count { rejectedNumbers.formIntersection(ready.map(\.number)) }
         for message in ready where !rejectedNumbers.contains(message.number) {
             let isStale = filter.staleMessageNumberMax.map { message.number <= $0 } ?? false
-            switch evaluate(message, host) {
+            switch evaluate(message, on: host) {
             case .undecodable where !isStale:
                 run.stall("message \(message.number) of queue \"\(queue)\" cannot be decoded for a condition")
                 return nil

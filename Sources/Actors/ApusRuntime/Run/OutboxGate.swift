@@ -43,13 +43,15 @@ struct OutboxGate {
                 call.succeed()
                 return
             }
-            wait(in: scope, call)
+            wait(in: scope, resuming: call)
         }
     }
 
-    private func wait(in scope: WorkflowCore.Node, _ call: OpenOperation<Void>) {
+    private func wait(in scope: WorkflowCore.Node, resuming call: OpenOperation<Void>) {
         if let target = run.host.overflowTarget {
-            run.waits.waitForOutboxSpace(to: "\(target)", at: scope, call) { wait(in: scope, call) }
+            run.waits.waitForOutboxSpace(to: "\(target)", at: scope, resuming: call) {
+                wait(in: scope, resuming: call)
+            }
             return
         }
         refresh()

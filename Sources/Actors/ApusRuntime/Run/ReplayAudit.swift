@@ -33,15 +33,14 @@ struct ReplayAudit {
     /// so.
     /// - Throws: `RunClosed` if a replay is started.
     @concurrent func check(
-        _ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe = { [] }
+        _ name: String, in scope: WorkflowCore.Node, probe: @escaping Probe = { [] }
     ) async throws {
-        try await run.performImmediately { try compareOrReplay(name, in: scope, probe) }
+        try await run.performImmediately { try compareOrReplay(name, in: scope, probe: probe) }
     }
 
     /// On the first visit of a new operation, remembers it and replays. On the second, reports any
     /// difference. While another branch is busy, the operation is not checked.
-    private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe) throws
-    {
+    private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, probe: @escaping Probe) throws {
         try run.requireOpen(scope)
         guard run.isNewOperation(name, in: scope), !run.state.core.history.hasPassed(name, in: scope) else {
             return
@@ -54,12 +53,11 @@ struct ReplayAudit {
         if let first = state.expectedOperations[parent] {
             state.expectedOperations[parent] = nil
             state.checkedPaths.insert(path)
-            let finding = first.name == name ? difference(first.probe, probe) : "was \"\(first.name)\""
+            let finding =
+                first.name == name ? difference(between: first.probe, and: probe) : "was \"\(first.name)\""
             guard let finding else { return }
             state.hasFinding = true
-            run.host.settings.replayAudit?(
-                "\(run.host.address): \"\(path)\" \(finding) before a replay; \(Divergence.determinismAdvice)"
-            )
+            report(finding, at: path)
         } else if run.state.core.hasOneBusyBranch {
             // The other branches are waiting, so a replay interrupts no step.
             state.expectedOperations[parent] = (name, probe)
@@ -68,9 +66,14 @@ struct ReplayAudit {
         }
     }
 
+    private func report(_ finding: String, at path: HistoryPath) {
+        let message = "\(run.host.address): \"\(path)\" \(finding) before a replay"
+        run.host.settings.replayAudit?("\(message); \(Divergence.determinismAdvice)")
+    }
+
     /// Describes how the values of two executions differ, or returns nil if they match. Values that vary
     /// within one execution are ignored, because a turn may legitimately call `UUID()`.
-    private func difference(_ first: Probe, _ second: Probe) -> String? {
+    private func difference(between first: Probe, and second: Probe) -> String? {
         // Ignore the order of array elements, because equal sets can encode differently.
         func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
             one == other || FanOutItems([one]).order(of: [other]) != nil

@@ -11,26 +11,26 @@ struct RunCalls {
     let run: RunContext
 
     /// Sends a message to another actor's queue, unless the history shows that it was sent.
-    func send(_ name: String, in scope: Node, _ post: OutgoingPost, _ call: OpenOperation<Void>) throws {
+    func send(_ name: String, in scope: Node, post: OutgoingPost, resuming call: OpenOperation<Void>) throws {
         run.review?.call(name, in: scope, to: post.target, hasTimeout: false)
-        let (node, recorded) = try run.visit(name, .send, in: scope)
+        let (node, recorded) = try run.visit(name, kind: .send, in: scope)
         guard recorded == nil else {
             call.succeed()
             return
         }
         var post = post
         post.trace = run.traces.trace(at: node)
-        self.post(run.host.message(post), at: node, call) { sent, operation in
+        self.post(run.host.message(post), at: node, resuming: call) { sent, operation in
             run.host.record([operation, run.addEntry(.send(sent), at: node)], then: call.succeed)
         }
     }
 
     /// Calls an action on another actor. Returns its output, or nil if the call times out.
     @concurrent func call(
-        _ name: String, in scope: Node, _ outgoing: OutgoingCall, within: Duration?
+        _ name: String, in scope: Node, outgoing: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
         let reply = try await run.performUnlessStopped(name, in: scope) {
-            try start(name, in: scope, outgoing, within, $0)
+            try start(name, in: scope, outgoing: outgoing, timeout: within, resuming: $0)
         }
         guard let reply else { return nil }
         guard case .output(let output) = try ReplyRecord.decode(reply).get() else {
@@ -39,34 +39,35 @@ struct RunCalls {
         return output.bytes
     }
 
-    /// Returns the recorded response to a call, continues to wait for it, or sends a new call.
+    /// Returns the recorded response to a call, continues to wait for it, or sends a new call. The result is
+    /// nil after a timeout. Stalls the run if the history records a timeout that the code no longer has.
     private func start(
-        _ name: String, in scope: Node, _ outgoing: OutgoingCall, _ within: Duration?,
-        _ call: OpenOperation<[UInt8]?>
+        _ name: String, in scope: Node, outgoing: OutgoingCall, timeout: Duration?,
+        resuming call: OpenOperation<[UInt8]?>
     ) throws {
-        run.review?.call(name, in: scope, to: outgoing.target, hasTimeout: within != nil)
-        let (node, recorded) = try run.visit(name, .call, in: scope)
+        run.review?.call(name, in: scope, to: outgoing.target, hasTimeout: timeout != nil)
+        let (node, recorded) = try run.visit(name, kind: .call, in: scope)
         let needsRun = outgoing.needsRun
         switch recorded {
         case .call(_, _, .answered(let reply)): call.resume(.success(reply))
         case .call(_, _, .timedOut):
-            guard within != nil else { throw run.waits.stallForMissingTimeout(at: node) }
+            guard timeout != nil else { throw run.waits.stallForMissingTimeout(at: node) }
             call.resume(.success(nil))
         case .call(let sent, let recordedDeadline, .waiting):
             // Use the recorded deadline or lack of one, unless a deploy has removed the timeout (W107).
-            let deadline = within == nil ? nil : recordedDeadline
+            let deadline = timeout == nil ? nil : recordedDeadline
             if deadline != recordedDeadline {
                 run.host.record([run.addEntry(.call(sent, deadline: deadline, .waiting), at: node)])
             }
-            awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
+            awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
         default:
             let message = try makeMessage(for: outgoing, at: node, in: scope)
-            post(message, at: node, call) { sent, operation in
-                let deadline = within.map { (run.now + $0).rawValue }
+            post(message, at: node, resuming: call) { sent, operation in
+                let deadline = timeout.map { (run.now + $0).rawValue }
                 run.host.record([
                     operation, run.addEntry(.call(sent, deadline: deadline, .waiting), at: node),
                 ])
-                awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
+                awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
             }
         }
     }
@@ -75,7 +76,8 @@ struct RunCalls {
     private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) throws -> ActorMessage
     {
         if let options = OutgoingCall.request(in: outgoing.action)?.options {
-            let needed: FormatVersion = options == MessageOptions() ? .v3 : .v4
+            let hasDefaultOptions = options == MessageOptions()
+            let needed: FormatVersion = hasDefaultOptions ? .v3 : .v4
             try run.requireFormat(needed, for: "a request to another actor's queue")
         }
         let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
@@ -90,10 +92,10 @@ struct RunCalls {
         return message
     }
 
-    /// Adds a message to the outbox. While the outbox is full, tries again every 250 ms.
+    /// Adds a message to the outbox. While the outbox is full, tries again periodically.
     private func post(
-        _ message: ActorMessage, at node: Node, _ call: OpenCall,
-        _ then: @escaping (SentMessage, TurnOperation) -> Void
+        _ message: ActorMessage, at node: Node, resuming call: OpenCall,
+        then: @escaping (SentMessage, TurnOperation) -> Void
     ) {
         // Every rejection by the outbox makes the run wait, because an error would fail the run.
         let hasRoom = (try? run.host.checkRoom(for: [message])) != nil
@@ -102,15 +104,15 @@ struct RunCalls {
             then(sent, operation)
             return
         }
-        run.waits.waitForOutboxSpace(to: "\(message.target)", at: node, call) {
-            post(message, at: node, call, then)
+        run.waits.waitForOutboxSpace(to: "\(message.target)", at: node, resuming: call) {
+            post(message, at: node, resuming: call, then: then)
         }
     }
 
     /// Suspends the branch until the response arrives. At the deadline, records a timeout and returns nil.
     private func awaitResponse(
-        to sent: SentMessage, needsRun: Bool, _ deadline: UInt64?, at node: Node,
-        _ call: OpenOperation<[UInt8]?>
+        to sent: SentMessage, needsRun: Bool, until deadline: UInt64?, at node: Node,
+        resuming call: OpenOperation<[UInt8]?>
     ) {
         let timeOut = {
             let entry = run.addEntry(.call(sent, deadline: deadline, .timedOut), at: node)
@@ -122,29 +124,34 @@ struct RunCalls {
         }
         run.waits.begin(
             .answer(target: sent.target, needsRun: needsRun), at: node, until: deadline,
-            RunWaits.Wait(call: call, onDeadline: timeOut, onResponse: { call.resume(.success($0)) }))
+            callbacks: RunWaits.Wait(
+                call: call, onDeadline: timeOut, onResponse: { call.resume(.success($0)) }))
     }
 
     /// Records the response to a call, even if the replay has not reached the call yet or the run has ended.
     /// - Parameter extraOperation: Returns an additional operation to commit together with the response.
     /// - Returns: false if no call in the history awaits this response. In that case, nothing is recorded.
     func receiveResponse(
-        to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ extraOperation: () -> TurnOperation
+        to number: UInt64, from source: PartitionID, reply: [UInt8], extraOperation: () -> TurnOperation
     ) throws -> Bool {
         if run.state.core.record.status.hasEnded { try run.execution.loadHistory() }
         guard let call = run.state.core.history.waitingCall(partition: source.rawValue, number: number),
             case .call(let sent, let deadline, _) = call.operation
         else { return false }
-        let ticket = run.state.core.waits.first { _, wait in
-            guard case .answer = wait.goal else { return false }
-            return wait.node == call.node
-        }?.key
-        let wait = ticket.flatMap(run.waits.end)
+        let wait = endWaitForResponse(at: call.node)
         run.host.touch()
         let entry = run.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
         run.host.record([entry, extraOperation()]) { wait?.onResponse?(reply) }
         run.host.armTimer()
         return true
+    }
+
+    /// Ends the wait of the call at `node`. Returns nil if this execution is not waiting there.
+    private func endWaitForResponse(at node: Node) -> RunWaits.Wait? {
+        for (ticket, wait) in run.state.core.waits where wait.node == node {
+            if case .answer = wait.goal { return run.waits.end(ticket) }
+        }
+        return nil
     }
 }
 

@@ -4,9 +4,22 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
+/// Whether a management command has changed a run.
+enum RunCommandResult {
+    /// The change is recorded, and its commit sends the response.
+    case recorded
+    /// Nothing was recorded. The caller responds with `detail`.
+    case unchanged(detail: String)
+
+    var detailIfUnchanged: String? {
+        switch self {
+        case .recorded: nil
+        case .unchanged(let detail): detail
+        }
+    }
+}
+
 /// Performs a management command on a run, writing its effects in a single record.
-///
-/// Each command method returns nil if it changed the run, or a message that explains why nothing changed.
 struct RunCommands {
     /// The command, its origin, and the callbacks that complete it.
     struct Request {
@@ -31,12 +44,13 @@ struct RunCommands {
     let run: RunContext
     let request: Request
     private var reset: RunReset { RunReset(run: run) }
+    private var status: StoredRunStatus { run.state.core.record.status }
 
     private func claimActor(needsCode: Bool) throws { try request.claimActor(needsCode) }
 
-    /// Checks whether the run's status allows a command. Returns nil to proceed, or the reason that the
-    /// command has no effect.
-    private func admit(_ command: RunCore.Command) throws(ActorError) -> String? {
+    /// Returns why a command would have no effect, or nil if it can proceed. Throws if the run's state
+    /// forbids the command.
+    private func reasonToSkip(_ command: RunCore.Command) throws(ActorError) -> String? {
         switch run.state.core.decision(for: command) {
         case .perform, .compensateFirst: return nil
         case .noChange(let reason): return reason
@@ -53,15 +67,15 @@ struct RunCommands {
 
     /// Records the command together with `operations` and `change`, and replays the run.
     private func replay(
-        _ detail: String, with operations: [TurnOperation] = [], _ change: RunChange = RunChange()
+        _ detail: String, with operations: [TurnOperation] = [], and change: RunChange = RunChange()
     ) {
         let change = RunChange(operations: operations) + change + request.recordCommand(detail)
         run.execution.recordAndReplay(change, hasCode: request.hasCode)
     }
 
     /// Interrupts the running steps, and suspends the run until it is resumed.
-    func pause() throws -> String? {
-        if let reason = try admit(.pause) { return reason }
+    func pause() throws -> RunCommandResult {
+        if let reason = try reasonToSkip(.pause) { return .unchanged(detail: reason) }
         try claimActor(needsCode: false)
         run.steps.interrupt()
         run.state.core.pause(request.steering.describe("paused"), at: run.now)
@@ -69,22 +83,22 @@ struct RunCommands {
         run.execution.close()
         run.host.touch()
         run.host.armTimer()
-        return nil
+        return .recorded
     }
 
-    func resume() throws -> String? {
-        if let reason = try admit(.resume) { return reason }
+    func resume() throws -> RunCommandResult {
+        if let reason = try reasonToSkip(.resume) { return .unchanged(detail: reason) }
         try claimActor(needsCode: true)
         run.state.core.resume(at: run.now)
         replay("the run was resumed")
-        return nil
+        return .recorded
     }
 
     /// Ends the run. If `rollback` is true, a replay first compensates its finished steps.
-    func cancel(rollback: Bool) throws -> String? {
+    func cancel(rollback: Bool) throws -> RunCommandResult {
         let command: RunCore.Command =
             request.isFromRun ? .cancelByRun(rollback: rollback) : .cancel(rollback: rollback)
-        if let reason = try admit(command) { return reason }
+        if let reason = try reasonToSkip(command) { return .unchanged(detail: reason) }
         let compensates = run.state.core.decision(for: command) == .compensateFirst
         // Another run never repeats its command, so accept that even if the code cannot run yet.
         try claimActor(needsCode: compensates && !request.isFromRun)
@@ -94,22 +108,25 @@ struct RunCommands {
         if compensates {
             run.state.core.cancelWithRollback(request.steering.describe("cancelled"), at: run.now)
             run.host.report(.unstalled)
-            replay("the run will be rolled back and then cancelled" + interrupted, released)
+            replay("the run will be rolled back and then cancelled" + interrupted, and: released)
         } else {
             let confirmation = request.recordCommand("the run was cancelled" + interrupted)
             run.execution.close()
-            run.state.core.end(.cancelled, nil, at: run.now)
+            run.state.core.end(.cancelled, failure: nil, at: run.now)
             run.execution.recordEnd(released + confirmation)
         }
-        return nil
+        return .recorded
     }
 
     /// Ends the retry delays of all steps and compensations.
-    func retryNow() throws -> String? {
-        let status = run.state.core.record.status
-        guard !status.hasEnded, !status.isSuspended else { return "the run is \(status.name), not retrying" }
+    func retryNow() throws -> RunCommandResult {
+        guard !status.hasEnded, !status.isSuspended else {
+            return .unchanged(detail: "the run is \(status.name), not retrying")
+        }
         try run.execution.loadHistory()
-        guard run.state.core.hasDelayedRetries(at: run.now) else { return "no step is waiting for a retry" }
+        guard run.state.core.hasDelayedRetries(at: run.now) else {
+            return .unchanged(detail: "no step is waiting for a retry")
+        }
         try claimActor(needsCode: false)
         let entries = run.state.core.skipRetryDelays(at: run.now)
         let detail = "the run will retry \(Self.list(entries.map(\.path), upTo: Self.listedRetriesMax)) now"
@@ -117,18 +134,20 @@ struct RunCommands {
         guard request.hasCode else {
             // The next activation, which loads the code, performs the retries.
             replay(detail, with: operations)
-            return nil
+            return .recorded
         }
         // Do not replay, because that would interrupt running attempts in other branches.
         run.host.record(RunChange(operations: operations) + request.recordCommand(detail))
         run.host.armTimer()
-        return nil
+        return .recorded
     }
 
     /// Removes a message that a stalled run has taken but not used, and replays the run without it.
-    func cancelTakenMessage(_ number: UInt64, in queue: String, with error: ActorError) throws -> String? {
-        let notFound = "message \(number) is not in queue \"\(queue)\""
-        guard run.state.core.record.status == .stalled else { return notFound }
+    func cancelTakenMessage(
+        _ number: UInt64, in queue: String, with error: ActorError
+    ) throws -> RunCommandResult {
+        let notFound = RunCommandResult.unchanged(detail: "message \(number) is not in queue \"\(queue)\"")
+        guard status == .stalled else { return notFound }
         try run.execution.loadHistory()
         guard let (message, entry) = run.state.core.history.removingUnusedMessage(number),
             run.host.kind.storedNames.queue(message.queue) == queue
@@ -138,8 +157,9 @@ struct RunCommands {
         replay(
             "message \(number) in queue \"\(queue)\" was cancelled",
             with: reset.apply(RunRecovery(replacing: entry)) + reply,
-            RunChange(onCommit: { [host = run.host] in host.notifyWaiters(of: number, .failure(error)) }))
-        return nil
+            and: RunChange(onCommit: { [host = run.host] in host.notifyWaiters(of: number, .failure(error)) })
+        )
+        return .recorded
     }
 
     // MARK: Recovering
@@ -148,17 +168,9 @@ struct RunCommands {
     /// - Returns: nil if the run needs no recovery.
     func recover() throws -> (operations: [TurnOperation], detail: String)? {
         guard var recovery = try planRecovery() else { return nil }
-        let listedPaths = recovery.reopenedPaths.prefix(Self.listedRetriesMax)
-        let places = listedPaths.map { "\"\($0)\"" }.joined(separator: ", ")
-        let detail =
-            if recovery.isRollback {
-                "the rollback of \(places) will be retried"
-            } else if places.isEmpty {
-                "the run will replay its history"
-            } else {
-                "the run will retry \(places)"
-            }
-        if run.state.core.record.status == .failed {
+        let detail = Self.describe(recovery)
+        // Only a run that has ended has dead-lettered its messages and closed its streams.
+        if status == .failed {
             if !recovery.isRollback { recovery = reset.recallingDeadLetters(for: recovery) }
             try reset.resumeStreams(for: recovery)
         }
@@ -168,16 +180,21 @@ struct RunCommands {
 
     /// Plans the history changes that retry a failed run, or that reset the crash counts of a stalled run.
     private func planRecovery() throws -> RunRecovery? {
-        let status = run.state.core.record.status
-        let time = run.now.rawValue
         guard status == .failed || status == .stalled else { return nil }
+        let time = run.now.rawValue
         try run.execution.loadHistory()
-        guard status == .failed else {
-            let person = request.steering.by.isEmpty ? "an operator" : request.steering.by
-            let resetRecord = FailureRecord(type: "Recovered", message: "\(person) reset the step's attempts")
-            return run.state.core.history.resettingCrashes(
-                at: time, type: RunCore.crashFailureType, by: resetRecord)
-        }
+        return status == .failed ? try planRetry(at: time) : planCrashReset(at: time)
+    }
+
+    private func planCrashReset(at time: UInt64) -> RunRecovery {
+        let person = request.steering.by.isEmpty ? "an operator" : request.steering.by
+        let resetRecord = FailureRecord(type: "Recovered", message: "\(person) reset the step's attempts")
+        return run.state.core.history.resettingCrashes(
+            at: time, type: RunCore.crashFailureType, by: resetRecord)
+    }
+
+    /// Plans to repeat the operations that failed the run. Throws if its history does not allow that.
+    private func planRetry(at time: UInt64) throws -> RunRecovery {
         do throws(RecoveryRejection) {
             return try run.state.core.history.recovery(
                 at: time,
@@ -195,39 +212,47 @@ struct RunCommands {
     // MARK: Rewinding and restarting
 
     /// Discards the history from `step` onward, and replays the run. A preview only describes the effect.
-    func rewind(to step: String, isPreview: Bool) throws -> String? {
+    func rewind(to step: String, isPreview: Bool) throws -> RunCommandResult {
         // A preview interrupts nothing, so it is allowed even while a non-retryable step is running.
         let skipsAdmission = isPreview && run.state.core.runningUnretryableStep != nil
-        if !skipsAdmission, let reason = try admit(.rewind) { return reason }
+        if !skipsAdmission, let reason = try reasonToSkip(.rewind) { return .unchanged(detail: reason) }
         try run.execution.loadHistory()
         let entries = run.state.core.entriesIfInterrupted(at: run.now)
         let plan = try reset.plan(rewindTo: step, in: entries)
         var interrupted = InterruptedSteps(in: entries)
         interrupted.keepOnly(plan.recovery.deletedSequences)
-        let outcome =
-            "\"\(plan.target)\"" + summary(discarding: interrupted) + Self.describe(plan)
-            + childRunSummary(for: entries.filter { plan.recovery.deletedSequences.contains($0.sequence) })
-        if isPreview { return "the run would be rewound to \(outcome)" }
+        let discarded = entries.filter { plan.recovery.deletedSequences.contains($0.sequence) }
+        let consequences =
+            summary(discarding: interrupted) + Self.describe(plan) + childRunSummary(for: discarded)
+        let outcome = "\"\(plan.target)\"" + consequences
+        if isPreview { return .unchanged(detail: "the run would be rewound to \(outcome)") }
         let command = PendingCommand(.rewind(to: "\(plan.target)"), after: try rollbacks(of: interrupted))
         try claimActor(needsCode: true)
         run.steps.interrupt(isFinal: true)
         try perform(command, outcome: "rewound to \(outcome)")
-        return nil
+        return .recorded
     }
 
-    /// Starts the run again with an empty history, and with `input` if it is not nil.
-    func restart(input: [UInt8]?) throws -> String? {
+    /// Starts the run again with an empty history, and with `input` if it is not nil. The restart is
+    /// postponed while compensations must run first.
+    func restart(input: [UInt8]?) throws -> RunCommandResult {
         // A restarted parent cancels its child before it starts it again. Let that rollback finish.
-        let awaitsRollback = request.parent != nil && run.state.core.record.status == .rollingBack
-        if !awaitsRollback, let reason = try admit(.restart) { return reason }
+        let waitingParent: ParentLink? = status == .rollingBack ? request.parent : nil
+        if waitingParent == nil, let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
         if let input { try run.host.turns.validate { try run.host.kind.validate(input: input) } }
         try run.execution.loadHistory()
-        if awaitsRollback, let parent = request.parent {
-            try restartAfterRollback(input: input, by: parent)
-            return nil
+        if let waitingParent {
+            try restartAfterRollback(input: input, by: waitingParent)
+            return .recorded
         }
+        try interruptAndRestart(input: input)
+        return .recorded
+    }
+
+    /// Restarts the run. Unless it has ended, first interrupts its steps and requeues its messages.
+    private func interruptAndRestart(input: [UInt8]?) throws {
         let entries = run.state.core.entriesIfInterrupted(at: run.now)
-        let hasEnded = run.state.core.record.status.hasEnded
+        let hasEnded = status.hasEnded
         let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
         let outcome =
             (input == nil ? "" : " with new input") + summary(discarding: interrupted)
@@ -239,7 +264,6 @@ struct RunCommands {
         // Requeue uncompleted messages, so that the restarted run receives them.
         let returned = hasEnded ? [] : run.messages.requeue(from: run.forks.activeScopes)
         try perform(command, with: returned, outcome: "restarted" + outcome)
-        return nil
     }
 
     /// Postpones a restart until all pending compensations have run.
@@ -249,7 +273,7 @@ struct RunCommands {
         let due = Set(history.rollbacks(under: .root).compactMap(history.sequence))
         let command = PendingCommand(.restart(input: input), after: due)
         run.state.core.link(to: parent, isNew: false)
-        run.state.core.postpone(command, "the rollback ends before the restart", at: run.now)
+        run.state.core.postpone(command, reason: "the rollback ends before the restart", at: run.now)
         run.host.record(request.recordCommand("the run will be restarted after its rollback"))
     }
 
@@ -263,14 +287,14 @@ struct RunCommands {
             return
         }
         run.state.core.postpone(
-            command, "interrupted steps are compensated before the \(command.name)", at: run.now)
+            command, reason: "interrupted steps are compensated before the \(command.name)", at: run.now)
         replay("the run will be \(outcome); the interrupted steps are compensated first", with: operations)
     }
 
     /// Returns the sequence numbers of the compensations to run before a command discards the interrupted
     /// steps. Returns none for a stalled run, which cannot execute them.
     private func rollbacks(of interrupted: InterruptedSteps) throws(ActorError) -> Set<UInt64> {
-        let rollbacks = run.state.core.record.status == .stalled ? [] : declaredRollbacks(of: interrupted)
+        let rollbacks = status == .stalled ? [] : declaredRollbacks(of: interrupted)
         guard rollbacks.isEmpty || run.host.formatVersion >= .v3 else {
             throw .upgradePending("compensating an interrupted step before a rewind or a restart", needs: .v3)
         }
@@ -279,7 +303,7 @@ struct RunCommands {
 
     /// Returns the sequence numbers of the pending compensations of the interrupted steps.
     private func declaredRollbacks(of interrupted: InterruptedSteps) -> Set<UInt64> {
-        guard !run.state.core.record.status.hasEnded else { return [] }
+        guard !status.hasEnded else { return [] }
         let due = run.state.core.history.rollbacksOfOpenSteps(under: .root)
         let paths = Set(interrupted.entries.map(\.path.components))
         // A compensation's path is its step's path with one more component.
@@ -292,12 +316,13 @@ struct RunCommands {
     // MARK: Describing the outcome
 
     private func summary(for steps: InterruptedSteps) -> String {
-        steps.summary(run: run.host.runName(run.state.core.record.lineage), run.state.core.record.lineage)
+        steps.summary(
+            runName: run.host.runName(run.state.core.record.lineage), lineage: run.state.core.record.lineage)
     }
 
     /// Describes the interrupted steps that a rewind or restart discards, for the command's response.
     private func summary(discarding steps: InterruptedSteps) -> String {
-        let skipsRollbacks = run.state.core.record.status == .stalled && !declaredRollbacks(of: steps).isEmpty
+        let skipsRollbacks = status == .stalled && !declaredRollbacks(of: steps).isEmpty
         return summary(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
     }
 
@@ -315,7 +340,15 @@ struct RunCommands {
         return paths.count > count ? quoted + ", …" : quoted
     }
 
-    /// Lists the work that a rewind repeats.
+    /// Lists the work that a recovery retries.
+    private static func describe(_ recovery: RunRecovery) -> String {
+        let paths = recovery.reopenedPaths.prefix(listedRetriesMax)
+        let quoted = paths.map { "\"\($0)\"" }.joined(separator: ", ")
+        if recovery.isRollback { return "the rollback of \(quoted) will be retried" }
+        return paths.isEmpty ? "the run will replay its history" : "the run will retry \(quoted)"
+    }
+
+    /// Lists the work that a rewind repeats, as clauses to append to the response.
     private static func describe(_ rewind: RunRewind) -> String {
         var parts: [String] = []
         if !rewind.repeatedEffects.isEmpty {

@@ -69,7 +69,8 @@ struct RunContext: Sendable {
 
     // MARK: Operations
 
-    /// Starts an operation on the shard's thread, and waits until it resumes the call or throws.
+    /// Starts an operation on the shard's thread, and waits until it resumes the call or throws. Never
+    /// returns to a closed workflow that keeps calling operations, so that its loop stops.
     @concurrent func performOperation<Value: Sendable>(
         _ start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
     ) async throws -> Value {
@@ -93,10 +94,10 @@ struct RunContext: Sendable {
     /// Like `performOperation`, for operations with side effects. The operation does not start if a pending
     /// stop message is about to cancel its scope.
     @concurrent func performUnlessStopped<Value: Sendable>(
-        _ name: String, in scope: Node, _ start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
+        _ name: String, in scope: Node, start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
     ) async throws -> Value {
         try await performOperation { call in
-            stopGate.whenAllowed(name, in: scope, call) {
+            stopGate.whenAllowed(name, in: scope, resuming: call) {
                 do {
                     try start(call)
                 } catch {
@@ -153,20 +154,21 @@ struct RunContext: Sendable {
 
     // MARK: History
 
-    /// Looks up an operation in the history. A divergence stalls the run.
+    /// Advances the execution to an operation, and returns its node and its recorded state, if any.
+    /// - Throws: If the scope is closed or its replay ends here. A divergence, or a full history that cannot
+    ///   be trimmed, also stalls the run.
     func visit(
-        _ name: String, _ kind: OperationKind, in scope: Node
+        _ name: String, kind: OperationKind, in scope: Node
     ) throws(RunClosed) -> (node: Node, recorded: HistoryOperation?) {
         try requireOpen(scope)
         // Trim a full history only after the replay, which needs all of its entries.
-        if state.core.history.entryCount >= host.options.historyMax,
-            state.core.history.unvisitedEntryCount == 0
-        {
+        let isFull = state.core.history.entryCount >= host.options.historyMax
+        if isFull, state.core.history.unvisitedEntryCount == 0 {
             try ScopeRunner(run: self).trimFullHistory(in: scope)
         }
         let place: (node: Node, recorded: HistoryOperation?)?
         do {
-            place = try state.core.visit(name, kind, in: scope)
+            place = try state.core.visit(name, kind: kind, in: scope)
         } catch {
             throw stop(after: error, in: scope)
         }
@@ -179,7 +181,8 @@ struct RunContext: Sendable {
         return place
     }
 
-    /// Stalls the run after a divergence, unless the code has only retried an operation after its replay.
+    /// Returns the error that ends an execution after a divergence. Also stalls the run, except for the first
+    /// few times that the code retries an operation after its replay has ended.
     private func stop(after divergence: Divergence, in scope: Node) -> RunClosed {
         // Code that catches `RunClosed` in a replay-only scope and retries repeats its names.
         let mayBeRetry = divergence.reason == .nameReused && state.core.history.isReplayOnly(scope)
@@ -204,14 +207,14 @@ struct RunContext: Sendable {
 
     /// Adds the outcome of an operation to the history, and returns the operation that stores it.
     func addEntry(_ operation: HistoryOperation, at node: Node) -> TurnOperation {
-        put(state.core.recordOperation(operation, at: node, now), at: node)
+        put(state.core.recordOperation(operation, at: node, time: now), at: node)
     }
 
     /// Returns the identity of the run and of its input so far. A new operation in `scope` derives its
     /// idempotency key from these bytes and its own path.
     func executionName(in scope: Node) -> [UInt8] {
         let digest = state.core.history.inputDigest(in: state.core.history.branch(of: scope))
-        return digest.qualifying(state.core.record.lineage.stepKeySeed(state.execution.name, nil))
+        return digest.qualifying(state.core.record.lineage.newStepKeySeed(runName: state.execution.name))
     }
 
     /// Returns the operation that stores `entry`, which must already be in the in-memory history. Also

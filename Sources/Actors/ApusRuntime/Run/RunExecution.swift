@@ -21,6 +21,10 @@ struct RunExecution {
         fileprivate var isAbandoned = false
     }
 
+    /// The names of commands in a `CommandRecord`.
+    private static let pauseCommand: String = "pause"
+    private static let cancelCommand: String = "cancel"
+
     let run: RunContext
     private var host: any RunHost { run.host }
 
@@ -47,23 +51,15 @@ struct RunExecution {
 
     /// Continues a run that was loaded from storage, unless it has ended, is paused, or has already stalled
     /// in this process. Calls `wakeHook` before any workflow code runs.
-    func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
+    func wake(hasStalledHere: Bool, wakeHook: () -> Void) {
         let status = run.state.core.record.status
         let hasCrashed = host.durability.wake == .interrupted && !status.hasEnded
         let wouldStallAgain = status == .stalled && hasStalledHere
         if wouldStallAgain || status == .paused { run.state.core.deferExecution() }
         if !run.state.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
         // Write pending migration changes separately, to stay within the record size limit.
-        if !host.commit.isEmpty { host.record([]) }
-        if hasCrashed {
-            // Commit the crash count before starting the workflow, which may crash the process again (W13).
-            run.state.core.isChanged = true
-            host.record([]) {
-                host.whenOutsideTurn {
-                    if run.state.execution.task == nil { start() }
-                }
-            }
-        }
+        if !host.commit.isEmpty { host.recordStagedChanges() }
+        if hasCrashed { startAfterRecordingCrash() }
         wakeHook()
         if run.state.core.record.status.hasEnded || run.state.core.isClosed {
             host.armTimer()
@@ -72,7 +68,19 @@ struct RunExecution {
         if !hasCrashed { start() }
     }
 
+    /// Commits the crash count before starting the workflow, which may crash the process again (W13).
+    private func startAfterRecordingCrash() {
+        run.state.core.isChanged = true
+        host.recordStagedChanges {
+            host.whenOutsideTurn {
+                // A command may have started a replay during the commit.
+                if run.state.execution.task == nil { start() }
+            }
+        }
+    }
+
     /// Executes the code from its beginning. Recorded operations return their stored results (W2, W5).
+    /// Does nothing if the execution is closed, and pauses the run instead if the node pauses its kind.
     func start() {
         guard !run.state.core.isClosed else { return }
         guard !isPausedByNode else {
@@ -85,6 +93,12 @@ struct RunExecution {
         if host.settings.replayCheck != nil { run.state.core.history.restrictToReplay() }
         run.state.execution.name = host.runName(run.state.core.record.lineage)
         run.publishPosition(at: .root)
+        launchWorkflowTask()
+        host.armTimer()
+    }
+
+    /// Calls the workflow in a new task, and passes its outcome to `codeReturned` on the shard.
+    private func launchWorkflowTask() {
         let instance = host.instance
         let driver = WorkflowDriver(run, runName: run.state.execution.name)
         run.state.execution.task = Task(executorPreference: host) {
@@ -98,22 +112,21 @@ struct RunExecution {
             }
             host.onShard { codeReturned(result) }
         }
-        host.armTimer()
     }
 
     /// Whether the node was started with `--pause` for this kind, and no command has overridden that since.
     private var isPausedByNode: Bool {
         guard let since = host.pausedSince else { return false }
         guard let last = run.state.core.record.recentCommands.last else { return true }
-        return last.command == "pause" || last.time < since.rawValue
+        return last.command == Self.pauseCommand || last.time < since.rawValue
     }
 
     private func pauseAtStart() {
         let reason = "the node was started with --pause"
         run.state.core.pause(reason, at: run.now)
         run.state.core.addCommand(
-            CommandRecord(time: run.now.rawValue, by: "", command: "pause", outcome: reason))
-        host.record([])
+            CommandRecord(time: run.now.rawValue, by: "", command: Self.pauseCommand, outcome: reason))
+        host.recordStagedChanges()
         close()
         host.armTimer()
     }
@@ -148,19 +161,25 @@ struct RunExecution {
             host.executor.perform {
                 // A command may have ended, paused or replayed the run in the meantime.
                 guard host.isAwake, number == run.state.execution.replayCount, !isStopped else { return }
-                run.state.execution.isReplayPending = false
-                run.compensations.removeAll()
-                run.state.positions.keepBranches { _ in false }
-                run.state.core.reopen()
-                run.catchUp.begin()
-                start()
+                startPendingReplay()
             }
         }
     }
 
+    /// Discards what the closed execution has left in memory, and starts a new one.
+    private func startPendingReplay() {
+        run.state.execution.isReplayPending = false
+        run.compensations.removeAll()
+        run.state.positions.keepBranches { _ in false }
+        run.state.core.reopen()
+        run.catchUp.begin()
+        start()
+    }
+
     // MARK: Ending
 
-    /// Ends the run, or starts its rollback, after the workflow has returned or thrown.
+    /// Ends the run, or starts its rollback, after the workflow has returned or thrown. A deploy check only
+    /// reviews the result, and a closed execution ignores it.
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
         if let review = run.review {
             review.finish(with: result)
@@ -193,7 +212,7 @@ struct RunExecution {
         let failure = host.turns.failureRecord(of: error)
         let step = (error as? StepFailure)?.step
         if run.state.core.history.rollbacks(under: .root).isEmpty {
-            run.state.core.end(.failed, failure, thrownBy: step, at: run.now)
+            run.state.core.end(.failed, failure: failure, thrownBy: step, at: run.now)
             recordEnd(released)
         } else {
             unwind(because: failure, thrownBy: step)
@@ -203,9 +222,9 @@ struct RunExecution {
 
     /// Completes the run with `output`. Stalls the run instead if the output is too large or the history has
     /// diverged.
-    /// - Parameter last: The `endIfQueuesAreEmpty` operation that ends the run, or nil if the workflow
-    ///   returned.
-    func complete(with output: [UInt8], at last: WorkflowCore.Node? = nil) {
+    /// - Parameter endOperation: The `endIfQueuesAreEmpty` operation that ends the run, or nil if the
+    ///   workflow returned.
+    func complete(with output: [UInt8], at endOperation: WorkflowCore.Node? = nil) {
         do throws(Divergence) {
             try run.state.core.history.leaveRun()
         } catch {
@@ -222,12 +241,15 @@ struct RunExecution {
                 """)
             return
         }
-        let entry = last.map(run.leftovers.addEntry(at:))
-        run.state.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
+        var change = RunChange()
+        if let endOperation { change.operations = [run.leftovers.addEntry(at: endOperation)] }
+        let hasOutput = output != Payload.null.bytes
+        run.state.core.complete(with: hasOutput ? output : nil, at: run.now)
         // Release the task, because a finished task keeps its stack while it is referenced.
-        if last == nil { run.state.execution.task = nil }
+        let hasTaskFinished = endOperation == nil
+        if hasTaskFinished { run.state.execution.task = nil }
         run.steps.releaseMemory()
-        recordEnd(RunChange(operations: entry.map { [$0] } ?? []))
+        recordEnd(change)
     }
 
     /// Runs the compensations. Then performs the pending rewind or restart, if any, and otherwise ends the
@@ -237,7 +259,7 @@ struct RunExecution {
         let selection = run.state.core.record.pendingCommand?.rollbacks
         run.state.execution.task = Task(executorPreference: host) {
             do {
-                try await run.compensations.compensate(.root, among: selection, inCode: false)
+                try await run.compensations.compensate(.root, among: selection, initiator: .runtime)
             } catch {
                 // The execution was closed. The next one continues the rollback.
                 return
@@ -254,12 +276,13 @@ struct RunExecution {
         }
     }
 
-    /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks.
+    /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks. Also
+    /// ends its streams, and cancels the children that end with it.
     func recordEnd(_ change: RunChange = RunChange()) {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
         var hook: RecordableTurn?
         if let failure {
-            hook = runFailureHook(.run, failure)
+            hook = runFailureHook(for: .run, failure: failure)
         } else if run.state.core.record.status == .cancelled {
             hook = runCancelHook()
         }
@@ -268,7 +291,8 @@ struct RunExecution {
         // streams remain in use.
         let hasWorkflow = ended.status != .completed || run.state.core.history.entryCount > 0
         if hasWorkflow {
-            let turn = run.leftovers.handle(runsHook: hook?.destroysActor != true)
+            let isDestroyed = hook?.destroysActor == true
+            let turn = run.leftovers.handle(runsHook: !isDestroyed)
             if let turn {
                 hook = (hook ?? RecordableTurn()).followed(by: turn)
             }
@@ -288,7 +312,7 @@ struct RunExecution {
     }
 
     /// Calls `onFailure`, whose turn commits with the failure.
-    func runFailureHook(_ subject: RunFailure.Subject, _ failure: FailureRecord) -> RecordableTurn {
+    func runFailureHook(for subject: RunFailure.Subject, failure: FailureRecord) -> RecordableTurn {
         let failure = RunFailure(subject, type: failure.type, message: failure.message)
         return performHook("onFailure") { try host.instance.handleFailure(failure, now: run.now) }
     }
@@ -296,7 +320,7 @@ struct RunExecution {
     /// Calls `onCancel`, whose turn commits with the end of the run.
     private func runCancelHook() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
-        let command = run.state.core.record.recentCommands.last { $0.command == "cancel" }
+        let command = run.state.core.record.recentCommands.last { $0.command == Self.cancelCommand }
         let interrupted = InterruptedSteps(in: run.state.core.history.entries)
         let cancellation = RunCancellation(
             requestedBy: command?.requester ?? "", isRolledBack: run.state.core.record.failure != nil,
@@ -306,7 +330,7 @@ struct RunExecution {
 
     /// Runs a hook as a turn. A hook that fails returns an empty turn, so that the caller's record is written
     /// without its effects.
-    private func performHook(_ name: String, _ hook: () throws -> TurnEffects) -> RecordableTurn {
+    private func performHook(_ name: String, hook: () throws -> TurnEffects) -> RecordableTurn {
         // If the hook needs a newer format version, discard this activation so that the hook runs again after
         // the upgrade.
         let failed = { (error: any Error) in
@@ -315,8 +339,9 @@ struct RunExecution {
             }
         }
         let turn = host.turns.performHook(name, in: run.traces.trace(at: .root), failed: failed, hook)
-        if turn?.posts.isEmpty == false { run.outbox.markHookMessages() }
-        return turn ?? RecordableTurn()
+        guard let turn else { return RecordableTurn() }
+        if !turn.posts.isEmpty { run.outbox.markHookMessages() }
+        return turn
     }
 
     /// Stalls the run until compatible code is deployed (W7).
@@ -324,6 +349,7 @@ struct RunExecution {
     ///   wakes its actor.
     func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {
         host.replayCheck?.finish(reason)
+        // Without a deploy, a stall is a fault of the workflow, which the replay audit of tests reports.
         if host.isCodeUnchanged {
             host.settings.replayAudit?("the run of \(host.address) stalled: \(reason)")
         }
@@ -331,7 +357,7 @@ struct RunExecution {
         run.state.core.stall(reason, isQuarantined: isQuarantined, at: run.now)
         host.logger.error("the run of \(host.address) is stalled: \(reason)")
         host.report(.stalled(cause: cause))
-        host.record([])
+        host.recordStagedChanges()
         close()
         host.touch()
         host.armTimer()

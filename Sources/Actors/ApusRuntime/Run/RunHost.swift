@@ -95,6 +95,9 @@ extension RunHost {
 
     func record(_ operations: [TurnOperation], then: @escaping () -> Void = {}) { record(operations, then) }
 
+    /// Writes the run's status and the changes that wait for the actor's next record.
+    func recordStagedChanges(then: @escaping () -> Void = {}) { record([], then) }
+
     func record(_ change: RunChange) { record(change.operations, change.onCommit) }
 
     /// Runs `body` on the shard's thread, outside of the actor's turns. Callable from any thread.

@@ -16,13 +16,14 @@ struct RunMessages {
 
     // MARK: Taking
 
-    /// Returns the recorded messages of a `next` operation, or receives new ones.
-    func next(_ request: MessageWaitRequest, _ call: NextCall) throws {
+    /// Returns the recorded messages of a `next` operation, or receives new ones. Stalls the run if the
+    /// history records a timeout that the code no longer has.
+    func next(_ request: MessageWaitRequest, resuming call: NextCall) throws {
         run.review?.wait(request)
         // Ask before the visit, which removes the wait from the stored position.
         let beganWithoutTimeout =
             request.timeout != nil && run.state.core.wasWaiting(at: request.name, in: request.scope)
-        let (node, recorded) = try run.visit(request.name, .next, in: request.scope)
+        let (node, recorded) = try run.visit(request.name, kind: .next, in: request.scope)
         var deadline = request.timeout.map { (run.now + $0).rawValue }
         switch recorded {
         case .next(_, var taken?):
@@ -42,13 +43,13 @@ struct RunMessages {
             // A wait that began without a timeout does not get one from a deploy (W107).
             if beganWithoutTimeout { deadline = nil }
         }
-        try receive(request, at: node, recorded: recorded, until: deadline, call)
+        try receive(request, at: node, recorded: recorded, until: deadline, resuming: call)
     }
 
     /// Takes available messages, times out, or waits for either event.
     private func receive(
         _ request: MessageWaitRequest, at node: Node, recorded: HistoryOperation?, until deadline: UInt64?,
-        _ call: NextCall
+        resuming call: NextCall
     ) throws {
         // A wait with a filter or a batch window has exactly one queue.
         let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
@@ -56,9 +57,9 @@ struct RunMessages {
             BatchWindow($0, size: request.limit, in: request.queues[0], of: run.host)
         }
         // The fork that this wait stops, if it belongs to `Workflow.run(_:until:)`.
-        let stoppable = selector?.awaitsStopMessage == true ? run.forks.fork(stoppedBy: request.scope) : nil
+        let forkToStop = selector?.awaitsStopMessage == true ? run.forks.fork(stoppedBy: request.scope) : nil
         let didTake = { (messages: [TakenMessage]) in
-            if let stoppable { run.stopGate.block(stoppable) }
+            if let forkToStop { run.stopGate.block(forkToStop) }
             run.traces.didTake(messages, in: request.scope)
             record(taken: messages, at: node, deadline: deadline)
             run.waits.afterRecord { call.resume(.success((node, messages))) }
@@ -70,14 +71,13 @@ struct RunMessages {
         }
         queues.expire(in: request.queues, run.host)
         let isOverdue = deadline.map { $0 <= run.now.rawValue } ?? false
-        // After downtime, let the catch-up decide whether the timeout or the message came first.
-        let expiredDuringDowntime = run.state.catchUp != nil && recorded != nil && isOverdue
-        let isInOrder = run.catchUp.isAheadOfOtherEvents && !expiredDuringDowntime
         // A stop message takes effect before all overdue events.
-        let mayTakeNow = isInOrder || stoppable != nil
-        let isReady = mayTakeNow && collect(batch, at: run.now) == .ready
-        if isReady {
-            let messages = take(from: request.queues, upTo: request.limit, selector, at: run.now, for: node)
+        let mayTakeNow = forkToStop != nil || !mustAwaitCatchUp(hasExpiredEntry: recorded != nil && isOverdue)
+        if mayTakeNow { promoteDueMessages(of: batch, at: run.now) }
+        if mayTakeNow, !isCollecting(batch, at: run.now) {
+            let messages = take(
+                from: request.queues, upTo: request.limit, matching: selector, at: run.now, for: node)
+            // The filter may have stalled the run.
             try run.requireOpen(node)
             if !messages.isEmpty {
                 didTake(messages)
@@ -88,16 +88,26 @@ struct RunMessages {
                 return
             }
         }
-        // A pending wait needs an entry only to store or change its deadline.
+        recordDeadlineIfChanged(deadline, at: node, recorded: recorded)
+        run.waits.add(
+            .message(queues: request.queues, limit: request.limit), at: node, until: deadline,
+            callbacks: RunWaits.Wait(
+                call: call, onDeadline: timeOut, onMessages: didTake, selector: selector, batch: batch))
+        if let forkToStop { run.stopGate.unblock(forkToStop) }
+        run.host.report(.waitBegan)
+    }
+
+    /// Whether the catch-up must order a receive among other events. If its recorded deadline passed during
+    /// downtime, the catch-up also decides whether the timeout or a message came first.
+    private func mustAwaitCatchUp(hasExpiredEntry: Bool) -> Bool {
+        run.catchUp.isActive && (hasExpiredEntry || !run.catchUp.isAheadOfOtherEvents)
+    }
+
+    /// Records a pending wait, which needs an entry only to store or change its deadline.
+    private func recordDeadlineIfChanged(_ deadline: UInt64?, at node: Node, recorded: HistoryOperation?) {
         let pending = HistoryOperation.next(deadline: deadline, taken: nil)
         let needsEntry = recorded == nil ? deadline != nil : recorded != pending
         if needsEntry { run.host.record([run.addEntry(pending, at: node)]) }
-        run.waits.add(
-            .message(queues: request.queues, limit: request.limit), at: node, until: deadline,
-            RunWaits.Wait(
-                call: call, onDeadline: timeOut, onMessages: didTake, selector: selector, batch: batch))
-        if let stoppable { run.stopGate.unblock(stoppable) }
-        run.host.report(.waitBegan)
     }
 
     /// Dequeues messages and adds them to the history in the same record (W31).
@@ -109,27 +119,28 @@ struct RunMessages {
         run.host.record([entry] + removed.map { .deleteMessage($0.number) })
     }
 
-    private enum BatchStatus { case collecting, ready }
+    /// Adds the delayed messages that are due at `time` to a wait's batch, if it has one.
+    private func promoteDueMessages(of batch: BatchWindow?, at time: Timestamp) {
+        if let batch { queues.promoteDue(in: batch.queue, at: time.rawValue) }
+    }
 
-    /// Adds the delayed messages that are due at `time` to a batch. A wait is ready if its batch is full or
-    /// due, or if it has none.
-    private func collect(_ batch: BatchWindow?, at time: Timestamp) -> BatchStatus {
-        guard let batch else { return .ready }
-        queues.promoteDue(in: batch.queue, at: time.rawValue)
-        guard let due = batch.dueTime(in: queues.mailbox), due <= time.rawValue else { return .collecting }
-        return .ready
+    /// Whether a wait has a batch that is neither full nor due.
+    private func isCollecting(_ batch: BatchWindow?, at time: Timestamp) -> Bool {
+        guard let batch else { return false }
+        guard let due = batch.dueTime(in: queues.mailbox) else { return true }
+        return due > time.rawValue
     }
 
     /// Dequeues up to `limit` messages, or the first message that matches `selector`. During a catch-up, the
     /// selector ignores messages that arrived after `horizon`.
     private func take(
-        from names: [String], upTo limit: Int, _ selector: MessageSelector?, at time: Timestamp,
+        from names: [String], upTo limit: Int, matching selector: MessageSelector?, at time: Timestamp,
         horizon: Timestamp? = nil, for node: Node
     ) -> [TakenMessage] {
         guard let selector else {
             return queues.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
         }
-        let message = selector.select(at: time, run)
+        let message = selector.select(at: time, in: run)
         // Check that the scope is still open, because it can be closed while the user's filter runs.
         guard let message, run.isOpen(node) else { return [] }
         if let horizon, message.enqueuedAt > horizon.rawValue { return [] }
@@ -161,7 +172,7 @@ struct RunMessages {
     /// `horizon` are delivered.
     func offer(availableAt horizon: Timestamp? = nil) {
         // A catch-up delivers messages in the order of their times. Only stop messages bypass it.
-        let isDelayed = run.state.catchUp != nil && horizon == nil
+        let isDelayed = run.catchUp.isActive && horizon == nil
         let waits = waits.filter { !isDelayed || $0.awaitsStopMessage }
         if isDelayed { run.catchUp.continueIfReady() }
         // Run filters in a separate job. They are user code, and a trap must not fail the current request.
@@ -173,15 +184,16 @@ struct RunMessages {
     }
 
     /// Offers the messages in a later job of the shard, unless one is already queued for this selector.
-    private func scheduleOffer(_ first: MessageSelector) {
-        guard !first.isScheduled else { return }
-        first.isScheduled = true
+    private func scheduleOffer(_ selector: MessageSelector) {
+        guard !selector.isScheduled else { return }
+        selector.isScheduled = true
         // `unsafe` is acceptable because the selector is used only on the shard.
-        nonisolated(unsafe) let first = first
+        nonisolated(unsafe) let selector = selector
         run.host.executor.performNext {
             run.host.whenOutsideTurn {
-                first.isScheduled = false
-                let eligible = waits.filter { run.state.catchUp == nil || $0.awaitsStopMessage }
+                selector.isScheduled = false
+                // Only stop messages bypass a catch-up.
+                let eligible = waits.filter { !run.catchUp.isActive || $0.awaitsStopMessage }
                 offer(to: eligible, horizon: nil)
                 if run.host.isAwake { run.host.armTimer() }
             }
@@ -198,12 +210,16 @@ struct RunMessages {
                 guard let first, first <= horizon.rawValue else { continue }
             }
             let time = horizon ?? run.now
-            let status = collect(run.state.waits.batches[wait.ticket], at: time)
-            guard status == .ready else { continue }
+            let batch = run.state.waits.batches[wait.ticket]
+            promoteDueMessages(of: batch, at: time)
+            if isCollecting(batch, at: time) { continue }
             let messages = take(
-                from: wait.queues, upTo: wait.limit, wait.selector, at: time, horizon: horizon, for: wait.node
+                from: wait.queues, upTo: wait.limit, matching: wait.selector, at: time, horizon: horizon,
+                for: wait.node
             )
-            if !messages.isEmpty { run.waits.end(wait.ticket)?.onMessages?(messages) }
+            guard !messages.isEmpty else { continue }
+            let ended = run.waits.end(wait.ticket)
+            ended?.onMessages?(messages)
         }
     }
 
@@ -217,7 +233,7 @@ struct RunMessages {
 
     /// Passes a new message to the oldest wait without queuing it, and calls `then` after the commit. The
     /// run's next turns share that commit.
-    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+    func deliverDirectly(_ message: QueuedMessage, then: @escaping () -> Void) {
         run.waits.setRunsAhead(true)
         if let ticket = firstWait(on: message.queue) {
             run.waits.end(ticket)?.onMessages?([TakenMessage(message)])
@@ -256,13 +272,12 @@ struct RunMessages {
 
     /// Completes a message with `reply`. The call returns after the commit, or at once during a replay.
     func complete(
-        _ taken: TakenEntry, with reply: [UInt8], in branch: Node, _ call: OpenOperation<Void>
+        _ taken: TakenEntry, with reply: [UInt8], in branch: Node, resuming call: OpenOperation<Void>
     ) throws {
         try run.requireOpen(taken.node)
         try requireTaken(taken.message, at: taken.node, by: branch)
-        let change = try markCompleted(of: taken, reply)
-        let isAlreadyRecorded = change.operations.isEmpty
-        if isAlreadyRecorded {
+        let change = try markCompleted(taken, with: reply)
+        guard let change else {
             call.succeed()
             return
         }
@@ -276,14 +291,15 @@ struct RunMessages {
         }
     }
 
-    /// Marks a message as completed with `reply`. Returns an empty change if the completion is already
-    /// recorded.
-    func markCompleted(of taken: TakenEntry, _ reply: [UInt8]) throws -> RunChange {
-        let place = visitCompletion(taken.node, taken.index)
+    /// Marks a message as completed with `reply`.
+    /// - Returns: The change to record, or nil if this replays a recorded completion.
+    /// - Throws: `MessageAlreadyCompleted` if the code completes the message twice in one execution.
+    func markCompleted(_ taken: TakenEntry, with reply: [UInt8]) throws -> RunChange? {
+        let place = visitCompletion(at: taken.node, index: taken.index)
         guard let place else {
             throw MessageAlreadyCompleted(number: taken.message.number)
         }
-        if place.recorded != nil { return RunChange() }
+        if place.recorded != nil { return nil }
         let message = taken.message
         let result = ActorReply.completed(Payload(reply))
         let entry = run.addEntry(.completion(message: message.number), at: place.node)
@@ -295,7 +311,7 @@ struct RunMessages {
 
     /// Visits the history node for a message's completion. Returns nil if this execution has already visited
     /// it.
-    func visitCompletion(_ node: Node, _ index: Int) -> (node: Node, recorded: HistoryOperation?)? {
+    func visitCompletion(at node: Node, index: Int) -> (node: Node, recorded: HistoryOperation?)? {
         try? run.state.core.history.visit(.iteration(UInt64(index)), kind: .completion, in: node)
     }
 
@@ -303,8 +319,8 @@ struct RunMessages {
 
     /// Returns the operation that records the release of a received message, or nil if it is already
     /// recorded.
-    private func markReleased(_ message: TakenMessage, _ node: Node, _ index: Int) -> TurnOperation? {
-        guard let place = visitCompletion(node, index), place.recorded == nil else { return nil }
+    private func markReleased(_ message: TakenMessage, at node: Node, index: Int) -> TurnOperation? {
+        guard let place = visitCompletion(at: node, index: index), place.recorded == nil else { return nil }
         return run.addEntry(.completion(message: message.number), at: place.node)
     }
 
@@ -313,7 +329,7 @@ struct RunMessages {
         let taken = scopes.flatMap { run.state.core.history.takenMessages(in: $0) }
         var operations: [TurnOperation] = []
         for (node, index, message) in taken {
-            let release = markReleased(message, node, index)
+            let release = markReleased(message, at: node, index: index)
             if let release { operations += [release, reinsert(message)] }
         }
         return operations
@@ -325,9 +341,9 @@ struct RunMessages {
     }
 
     /// Redelivers or discards the messages that a failed scope has taken and not completed (W34).
-    /// - Parameter then: Called after the change is committed.
-    func release(takenIn scope: Node, _ error: any Error, then: @escaping () -> Void = {}) {
-        let change = release(scope, error, mayRedeliver: true) + RunChange(onCommit: then)
+    /// - Parameter then: Called after the change is committed, or at once if the scope holds no messages.
+    func release(takenIn scope: Node, because error: any Error, then: @escaping () -> Void = {}) {
+        let change = release(scope, because: error, mayRedeliver: true) + RunChange(onCommit: then)
         guard !change.operations.isEmpty else {
             then()
             return
@@ -341,22 +357,26 @@ struct RunMessages {
     func releaseAll(_ error: any Error) -> RunChange {
         // Release the messages of all active scopes, because a command can end the run inside a loop or
         // branch.
-        let held = run.forks.activeScopes.map { release($0, error, mayRedeliver: false) }
-        let returned = queues.removeRedelivered().map(TakenMessage.init)
-        let operations = held.flatMap(\.operations) + returned.map { .deleteMessage($0.number) }
-        let released = RunChange(operations: operations) {
+        var held: [RunChange] = []
+        for scope in run.forks.activeScopes {
+            held.append(release(scope, because: error, mayRedeliver: false))
+        }
+        let requeued = queues.removeRedelivered().map(TakenMessage.init)
+        let operations = held.flatMap(\.operations) + requeued.map { .deleteMessage($0.number) }
+        let released = RunChange(operations: operations) { [held] in
             for change in held { change.onCommit() }
         }
-        return released + discard(returned, error)
+        let discarded = discard(requeued, because: error)
+        return released + discarded
     }
 
     /// Requeues a scope's uncompleted messages if they may be delivered again, and discards the others.
-    private func release(_ scope: Node, _ error: any Error, mayRedeliver: Bool) -> RunChange {
+    private func release(_ scope: Node, because error: any Error, mayRedeliver: Bool) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in run.state.core.history.takenMessages(in: scope) {
             guard queues.requiresCompletion(message, run.host) else { continue }
-            let settled = markReleased(message, node, index)
+            let settled = markReleased(message, at: node, index: index)
             guard let settled else { continue }
             operations.append(settled)
             if mayRedeliver, let rules = run.host.kind.queues[message.queue]?.rules,
@@ -369,11 +389,12 @@ struct RunMessages {
                 lost.append(message)
             }
         }
-        return RunChange(operations: operations) + discard(lost, error)
+        let discarded = discard(lost, because: error)
+        return RunChange(operations: operations) + discarded
     }
 
     /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
-    private func discard(_ messages: [TakenMessage], _ error: any Error) -> RunChange {
+    private func discard(_ messages: [TakenMessage], because error: any Error) -> RunChange {
         let (operations, notify) = queues.fail(messages, error, run.host)
         return RunChange(operations: operations, onCommit: notify)
     }

@@ -17,6 +17,7 @@ struct RunReset {
         }
     }
 
+    /// Plans a rewind without changing the run. Throws if the run cannot be rewound to `step`.
     func plan(rewindTo step: String, in entries: [HistoryEntry]) throws -> RunRewind {
         // Rebuild the history from the entries, because the live history also contains unrecorded operations.
         var history = run.state.core.record.emptyHistory
@@ -80,13 +81,14 @@ struct RunReset {
     func recallingDeadLetters(for recovery: RunRecovery) -> RunRecovery {
         let letters = Dictionary(grouping: run.host.queues.mailbox.movedMessages, by: \.origin)
         guard !letters.isEmpty else { return recovery }
-        func letter(of message: TakenMessage) -> UInt64? {
+        // A dead letter has a higher number than the delivery that failed.
+        func deadLetterNumber(of message: TakenMessage) -> UInt64? {
             letters[message.firstNumber]?.first { $0.number > message.number }?.number
         }
         var extended = recovery
         let reopened = ReopenedMessages(in: run.state.core.history, by: recovery)
-        for (message, completion) in reopened.all(where: { letter(of: $0) != nil }) {
-            if let number = letter(of: message) { extended.reclaimedMessages.insert(number) }
+        for (message, completion) in reopened.all(where: { deadLetterNumber(of: $0) != nil }) {
+            if let number = deadLetterNumber(of: message) { extended.reclaimedMessages.insert(number) }
             extended.deletedSequences.insert(completion.sequence)
         }
         return extended

@@ -8,23 +8,24 @@ struct RunTurns {
     let run: RunContext
 
     /// Returns the recorded outcome of a turn, or executes the turn.
-    func perform(_ request: TurnRequest, _ call: OpenOperation<OperationResult>) throws {
-        let (node, recorded) = try run.visit(request.name, .turn, in: request.scope)
+    func perform(_ request: TurnRequest, resuming call: OpenOperation<OperationResult>) throws {
+        let (node, recorded) = try run.visit(request.name, kind: .turn, in: request.scope)
         switch recorded {
         case .turn(.completed(let value)):
-            if let (_, next, index) = request.messageToComplete {
+            if let (_, receiveNode, index) = request.messageToComplete {
                 // The turn also recorded the completion, which the replay must not leave unvisited.
-                _ = run.messages.visitCompletion(next, index)
+                _ = run.messages.visitCompletion(at: receiveNode, index: index)
             }
             call.resume(.success(.recorded(value)))
-        case .turn(.failed(let failure)): throw run.steps.error(at: node, failure)
-        default: try execute(request, at: node, call)
+        case .turn(.failed(let failure)): throw run.steps.error(at: node, failure: failure)
+        default: try execute(request, at: node, resuming: call)
         }
     }
 
     /// Runs a new turn, and records its changes together with its result and the message that it completes.
+    /// If the turn throws, its changes are discarded and `fail` handles the error.
     private func execute(
-        _ request: TurnRequest, at node: WorkflowCore.Node, _ call: OpenOperation<OperationResult>
+        _ request: TurnRequest, at node: WorkflowCore.Node, resuming call: OpenOperation<OperationResult>
     ) throws {
         let value: RecordedValue
         let turn: RecordableTurn
@@ -36,13 +37,14 @@ struct RunTurns {
                 try request.body(run.now)
             }
         } catch {
-            try fail(request, at: node, with: error, call)
+            try fail(request, at: node, with: error, resuming: call)
             return
         }
         let entry = run.addEntry(.turn(.completed(value: value.bytes)), at: node)
         var reply = RunChange()
         if let message = request.messageToComplete {
-            reply = try run.messages.markCompleted(of: message, value.bytes)
+            let completion = try run.messages.markCompleted(message, with: value.bytes)
+            if let completion { reply = completion }
         }
         run.host.record(turn, also: [entry] + reply.operations, reply.onCommit)
         if !turn.posts.isEmpty { run.outbox.refresh() }
@@ -52,13 +54,13 @@ struct RunTurns {
     /// Records a turn's error and passes it to the workflow, or stalls the run if a deploy can fix the error.
     private func fail(
         _ request: TurnRequest, at node: WorkflowCore.Node, with error: any Error,
-        _ call: OpenOperation<OperationResult>
+        resuming call: OpenOperation<OperationResult>
     ) throws(RunClosed) {
         if let reason = Self.stallReason(for: error, failsIfOversized: request.failsIfOversized) {
             throw run.stall(reason, cause: error)
         }
         let failure = run.host.turns.failureRecord(of: error)
-        let thrown = run.steps.error(at: node, failure)
+        let thrown = run.steps.error(at: node, failure: failure)
         let entry = run.addEntry(.turn(.failed(failure)), at: node)
         run.host.record([entry]) { call.resume(.failure(thrown)) }
     }

@@ -28,25 +28,31 @@ struct RunWaits {
         mutating func markWaiting(at wallTime: UInt64) { progressDeadline = wallTime &+ 20_000 }
     }
 
+    /// How long an operation waits before it checks a full outbox again.
+    static let outboxRetryDelay: Duration = .milliseconds(250)
+
     let run: RunContext
 
-    func begin(_ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, _ wait: Wait) {
-        add(goal, at: node, until: deadline, wait)
+    func begin(
+        _ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, callbacks wait: Wait
+    ) {
+        add(goal, at: node, until: deadline, callbacks: wait)
         run.host.report(.waitBegan)
     }
 
-    /// Calls `retry` after 250 ms, to give a full outbox time to drain.
+    /// Calls `retry` after a delay, to give a full outbox time to drain.
     func waitForOutboxSpace(
-        to target: String, at node: WorkflowCore.Node, _ call: OpenCall, retry: @escaping () -> Void
+        to target: String, at node: WorkflowCore.Node, resuming call: OpenCall, retry: @escaping () -> Void
     ) {
-        let deadline = (run.now + .milliseconds(250)).rawValue
-        begin(.room(target: target), at: node, until: deadline, Wait(call: call, onDeadline: retry))
+        let deadline = (run.now + Self.outboxRetryDelay).rawValue
+        begin(
+            .room(target: target), at: node, until: deadline, callbacks: Wait(call: call, onDeadline: retry))
     }
 
     /// Registers a wait and returns its ticket. Unlike `begin`, this does not notify the host.
     @discardableResult
     func add(
-        _ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, _ wait: Wait
+        _ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, callbacks wait: Wait
     ) -> RunCore.Ticket {
         let ticket = run.state.core.wait(for: goal, at: node, until: deadline)
         run.state.waits.activeWaits[ticket] = wait
@@ -77,22 +83,15 @@ struct RunWaits {
 
     /// Suspends a branch until a time. A replay keeps the recorded time, whatever `goal` is now.
     func sleep(
-        _ name: String, in scope: WorkflowCore.Node, until goal: SleepDeadline, _ call: OpenOperation<Void>
+        _ name: String, in scope: WorkflowCore.Node, until goal: SleepDeadline,
+        resuming call: OpenOperation<Void>
     ) throws {
-        let (node, recorded) = try run.visit(name, .sleep, in: scope)
-        let until: UInt64
-        if case .sleep(let recordedTime, let isDone) = recorded {
-            if isDone {
-                call.succeed()
-                return
-            }
-            until = recordedTime
-        } else {
-            switch goal {
-            case .after(let duration): until = (run.now + duration).rawValue
-            case .at(let time): until = time.rawValue
-            }
+        let (node, recorded) = try run.visit(name, kind: .sleep, in: scope)
+        if case .sleep(_, done: true) = recorded {
+            call.succeed()
+            return
         }
+        let until = endTime(of: goal, recorded: recorded)
         let wake = {
             run.host.record([run.addEntry(.sleep(until: until, done: true), at: node)], then: call.succeed)
         }
@@ -103,7 +102,15 @@ struct RunWaits {
             return
         }
         if recorded == nil { run.host.record([run.addEntry(.sleep(until: until, done: false), at: node)]) }
-        begin(.sleep, at: node, until: until, Wait(call: call, onDeadline: wake))
+        begin(.sleep, at: node, until: until, callbacks: Wait(call: call, onDeadline: wake))
+    }
+
+    private func endTime(of goal: SleepDeadline, recorded: HistoryOperation?) -> UInt64 {
+        if case .sleep(let recordedTime, _) = recorded { return recordedTime }
+        switch goal {
+        case .after(let duration): return (run.now + duration).rawValue
+        case .at(let time): return time.rawValue
+        }
     }
 
     /// Stalls the run because its history records a timeout for a wait that no longer specifies one.
@@ -117,33 +124,35 @@ struct RunWaits {
 
     var nextEventTime: UInt64? { run.state.core.nextEventTime(visible: run.messages.nextVisibility) }
 
-    /// Returns when the actor's timer must next fire. A catch-up handles waits and schedules itself, so this
-    /// continues it if possible, and uses only its deadline.
-    func nextDeadline() -> UInt64 {
-        run.catchUp.continueIfReady()
+    /// When the actor's timer must next fire. A catch-up handles waits and schedules itself, so its own
+    /// deadline replaces theirs.
+    var nextDeadline: UInt64 {
         let due =
             run.state.catchUp?.deadline
             ?? min(nextEventTime ?? .max, run.host.nextScheduleTime?.rawValue ?? .max)
         return min(due, run.state.core.nextTimeout ?? .max, run.attempts.deadline)
     }
 
-    /// Ends the waits that are due. Returns the time up to which it did so, or nil if a catch-up must first
-    /// wait for the workflow.
+    /// Delivers the available messages, and then ends the waits whose deadlines have passed.
+    /// - Returns: The time up to which it did so, or nil if a catch-up must first wait for the workflow.
     func endDue(at time: Timestamp) -> Timestamp? {
         let horizon = run.catchUp.advanceHorizon(at: time)
         guard let horizon else { return nil }
-        run.messages.offer(availableAt: run.state.catchUp == nil ? nil : horizon)
-        for ticket in run.state.core.dueWaits(at: horizon) {
-            let wasPending = run.state.core.endWait(ticket)
-            guard wasPending else { continue }
-            // Only the waits of steps have no callbacks.
-            if let wait = remove(ticket) {
-                wait.onDeadline()
-            } else {
-                run.steps.proceed(ticket)
-            }
-        }
+        run.messages.offer(availableAt: run.catchUp.isActive ? horizon : nil)
+        for ticket in run.state.core.dueWaits(at: horizon) { resume(ticket) }
         return horizon
+    }
+
+    /// Continues a wait as if its deadline had passed, unless it has already ended.
+    func resume(_ ticket: RunCore.Ticket) {
+        let wasPending = run.state.core.endWait(ticket)
+        guard wasPending else { return }
+        // Only the waits of steps have no callbacks.
+        if let wait = remove(ticket) {
+            wait.onDeadline()
+        } else {
+            run.steps.proceed(ticket)
+        }
     }
 
     // MARK: Sharing a commit

@@ -7,13 +7,16 @@ import Logging
 struct ScopeRunner {
     typealias Node = WorkflowCore.Node
 
+    private enum IterationEnd { case new, replayed }
+
     let run: RunContext
 
     // MARK: Loops
 
-    /// Returns the iteration at which a loop starts or continues, or its result if it has finished.
+    /// Enters the iteration at which a loop starts or continues. A finished loop returns its result instead,
+    /// unless it must replay iterations to register their compensations.
     func enterLoop(_ name: String, in scope: Node, state: [UInt8]) throws -> LoopEntryPoint {
-        let (loop, recorded) = try run.visit(name, .loop, in: scope)
+        let (loop, recorded) = try run.visit(name, kind: .loop, in: scope)
         guard case .loop(var iteration, let recordedState, let result) = recorded else {
             let first = run.state.core.history.enter(iteration: 0, of: loop)
             return LoopEntryPoint(loop: loop, scope: first, iteration: 0, state: state, result: nil)
@@ -36,13 +39,13 @@ struct ScopeRunner {
             loop: loop, scope: scope, iteration: iteration, state: startState ?? state, result: nil)
     }
 
-    /// Ends an iteration and enters the next one.
+    /// Ends an iteration and enters the next one. Except in a replay, stores `state` and prunes the loop.
     func advance(
-        _ loop: Node, after iteration: UInt64, _ scope: Node, state: [UInt8], keepsIterations: Bool,
-        _ call: OpenOperation<Node>
+        _ loop: Node, after iteration: UInt64, in scope: Node, state: [UInt8], keepsIterations: Bool,
+        resuming call: OpenOperation<Node>
     ) throws {
-        let isNewEnd = try leave(iteration, at: scope, of: loop)
-        guard isNewEnd else {
+        let iterationEnd = try leave(iteration, at: scope, of: loop)
+        guard iterationEnd == .new else {
             let next = run.state.core.history.reenter(iteration: iteration + 1, of: loop)
             run.publishPosition(at: loop)
             call.resume(.success(next.scope))
@@ -58,7 +61,7 @@ struct ScopeRunner {
             call.resume(.success(next))
             return
         }
-        run.host.record([]) { call.resume(.success(next)) }
+        run.host.recordStagedChanges { call.resume(.success(next)) }
     }
 
     private func warnOnceOfSetAsideValues(in state: [UInt8]) {
@@ -69,13 +72,13 @@ struct ScopeRunner {
             "\(run.host.address): unread properties of a loop's state were set aside; see its history")
     }
 
-    /// Ends the last iteration, and records the loop's result.
+    /// Ends the last iteration, and records the loop's result unless this is a replay.
     func end(
-        _ loop: Node, after iteration: UInt64, _ scope: Node, result: [UInt8], keepsIterations: Bool,
-        _ call: OpenOperation<Void>
+        _ loop: Node, after iteration: UInt64, in scope: Node, result: [UInt8], keepsIterations: Bool,
+        resuming call: OpenOperation<Void>
     ) throws {
-        let isNewEnd = try leave(iteration, at: scope, of: loop)
-        guard isNewEnd else {
+        let iterationEnd = try leave(iteration, at: scope, of: loop)
+        guard iterationEnd == .new else {
             run.leaveRecordedScope(loop)
             call.succeed()
             return
@@ -86,22 +89,23 @@ struct ScopeRunner {
         run.host.record([entry], then: call.succeed)
     }
 
-    /// Leaves an iteration's scope. Returns false if the end of the iteration is already recorded.
-    private func leave(_ iteration: UInt64, at scope: Node, of loop: Node) throws -> Bool {
+    /// Leaves an iteration's scope. Throws `RunClosed` if its end is new but the scope may only replay.
+    private func leave(_ iteration: UInt64, at scope: Node, of loop: Node) throws -> IterationEnd {
         try run.leave(scope)
         if case .loop(let current, _, let result) = run.state.core.history.recordedOperation(at: loop),
             current > iteration || result != nil
         {
-            return false
+            return .replayed
         }
         guard !run.state.core.history.isReplayOnly(scope) else { throw RunClosed() }
         // Save the iteration's initial state and time, which are needed to replay it for its compensations.
+        // The first iteration gets its state from the code.
         if iteration > 0, run.state.core.history.lastRollback(under: loop) != nil,
             let start = run.state.core.history.startOfIteration(of: loop)
         {
             stage(start, at: scope)
         }
-        return true
+        return .new
     }
 
     /// Deletes the entries of finished iterations, except for the recent ones that the kind retains.
@@ -142,22 +146,24 @@ struct ScopeRunner {
     // MARK: Scopes that fail
 
     /// Ends an iteration or an `attempt` whose code has thrown, and releases the messages that it took (W34).
-    func fail(_ scope: Node, _ error: any Error, _ call: OpenOperation<Void>) throws {
+    func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
         try run.leave(scope)
         if let loop = run.state.core.history.loop(of: scope) {
             switch run.state.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
+            // It stores no state, because the first iteration gets its state from the code.
             case nil: stage(.loop(iteration: 0, state: [], result: nil), at: loop)
             // This is the replay of such a failure.
             case .loop(iteration: 0, _, nil): run.leaveRecordedScope(loop)
+            // A later iteration has failed, so the loop already has its entry.
             default: break
             }
         }
-        run.messages.release(takenIn: scope, error, then: call.succeed)
+        run.messages.release(takenIn: scope, because: error, then: call.succeed)
     }
 
     /// Ends an `attempt` scope, and records its outcome unless it is being replayed.
-    func endAttempt(_ scope: Node, _ failure: (any Error)?) throws {
+    func endAttempt(_ scope: Node, failure: (any Error)?) throws {
         try run.leave(scope)
         guard run.state.core.history.recordedOperation(at: scope) == nil else {
             run.leaveRecordedScope(scope)
@@ -168,13 +174,14 @@ struct ScopeRunner {
 
     // MARK: Versions
 
-    /// Returns the code version that the run follows at a marker. A new marker records `latest`.
+    /// Returns the code version that the run follows at a marker. A new marker records `latest`. Stalls the
+    /// run if it has recorded a version that this code does not know.
     func version(_ name: String, in scope: Node, latest: UInt64) throws -> UInt64 {
         try run.requireOpen(scope)
         run.review?.requireKnownWaits(at: name, in: scope)
         // A run that passed this point before the marker existed uses version 1, which needs no entry.
         if run.state.core.hasPassed(name, in: scope) { return 1 }
-        let (node, recorded) = try run.visit(name, .version, in: scope)
+        let (node, recorded) = try run.visit(name, kind: .version, in: scope)
         guard case .version(let version) = recorded else {
             stage(.version(latest), at: node)
             return latest
@@ -204,16 +211,19 @@ struct ScopeRunner {
         run.publishPosition(at: scope)
     }
 
-    /// Skips the entries of an operation that a deploy has removed from the code.
+    /// Skips the entries of an operation that a deploy has removed from the code. A sleep in progress still
+    /// waits for its deadline. Stalls the run if the entries cannot be skipped.
     func skipRemoved(
-        _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool,
-        _ call: OpenOperation<Void>
+        _ name: String, kind: OperationKind, in scope: Node, abandonsAttempts: Bool,
+        resuming call: OpenOperation<Void>
     ) throws {
         try run.requireOpen(scope)
-        run.review?.declaration(of: name, in: scope, abandons: kind != .sleep && !abandonsAttempts)
+        let abandonsImplicitly = kind != .sleep && !abandonsAttempts
+        run.review?.declaration(of: name, in: scope, abandons: abandonsImplicitly)
         // A sleep that has begun keeps its deadline, so that its end does not depend on the next wake (W107).
         if kind == .sleep, run.state.core.isInProgress(name, in: scope) {
-            try run.waits.sleep(name, in: scope, until: .after(.zero), call)
+            // The recorded deadline replaces this duration.
+            try run.waits.sleep(name, in: scope, until: .after(.zero), resuming: call)
             return
         }
         // During a rollback, always abandon the removed step's attempts, because they would not be retried.

@@ -23,8 +23,8 @@ final class StepExecution: @unchecked Sendable {
     var attempt: UInt64 = 0
     /// Whether the latest attempt is running and its outcome is still needed.
     var isRunning = false
-    /// The number of the attempt that has started but not yet suspended; 0 if there is none.
-    var unsuspendedAttempt: UInt64 = 0
+    /// The number of the attempt that has started but not yet suspended.
+    var unsuspendedAttempt: UInt64?
     /// The number of the last abandoned attempt. Its outcome, and those of earlier attempts, are ignored.
     var lastAbandonedAttempt: UInt64 = 0
     /// When the step's body started running, in microseconds of `SystemClock.uptimeMicros`.
@@ -86,11 +86,14 @@ final class StepExecution: @unchecked Sendable {
         return runner.run.host.runUserCode(.value) { !retryIf(error) }
     }
 
-    /// Logs a retry, starting with the third failed attempt.
+    /// The first attempt whose failure is logged. Earlier failures are usually transient.
+    private static let firstLoggedAttempt: UInt64 = 3
+
+    /// Logs the retry of a step that keeps failing.
     func logRetry() {
         let run: RunContext = runner.run
         guard let progress = run.state.core.steps[ticket], let last = progress.log.lastFailure,
-            progress.attempts >= 3
+            progress.attempts >= Self.firstLoggedAttempt
         else { return }
         let path = run.state.core.history.path(of: node)
         let address = run.host.address
@@ -138,14 +141,15 @@ extension StepExecution: UserCode {
 
     func didTrap() { trappedAttempt = attempt }
 
-    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { runner.run.failures.attemptLost(self, loss) }
+    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { runner.run.failures.attemptLost(self, to: loss) }
 }
 
 extension StepExecution: AttemptControl {
     func heartbeat(attempt: Int) {
-        runner.run.host.executor.perform { self.runner.heartbeat(of: self, UInt64(attempt)) }
+        runner.run.host.executor.perform { self.runner.heartbeat(of: self, attempt: UInt64(attempt)) }
     }
 
+    /// Appends a value to a stream on the shard. Throws `CancellationError` if the call is lost.
     @concurrent func emit(_ value: [UInt8], to stream: StreamSettings, attempt: Int) async throws {
         try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<Void, any Error>) in
             runner.run.host.executor.perform { [self] in
@@ -157,6 +161,7 @@ extension StepExecution: AttemptControl {
         }
     }
 
+    /// Performs a blob request of an attempt at `address`, or at the step's own actor if it is nil.
     @concurrent func perform(
         _ request: BlobRequest, at address: ActorAddress?, attempt: Int
     ) async throws -> Payload {

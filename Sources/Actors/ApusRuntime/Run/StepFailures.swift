@@ -6,10 +6,13 @@ import Logging
 
 /// Handles the errors, timeouts and traps of step attempts, and records the final failure of a step.
 struct StepFailures {
+    /// The failure type of an attempt that lost its thread.
+    private static let lostThreadType: String = "Trapped"
+
     let run: RunContext
 
     /// Fails an attempt, following the error's retry advice and the step's `retryIf`.
-    func attemptThrew(_ step: StepExecution, _ error: any Error) {
+    func attemptThrew(_ step: StepExecution, error: any Error) {
         let host = run.host
         run.state.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
@@ -20,27 +23,27 @@ struct StepFailures {
         var delay: Duration?
         if case .after(let advised)? = advice { delay = advised }
         let isFinal = advice == .never || step.rejectsRetry(error)
-        attemptFailed(step, failure, isFinal: isFinal, after: delay)
+        attemptFailed(step, with: failure, isFinal: isFinal, after: delay)
     }
 
     /// Releases a failed attempt's permit and output, and then retries or fails the step. `delay` replaces
     /// the policy's delay, and also pauses the step's limit.
     func attemptFailed(
-        _ step: StepExecution, _ failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
+        _ step: StepExecution, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
         after delay: Duration? = nil
     ) {
         run.host.report(.attemptFailed)
         run.permits.release(step, pause: delay)
         run.steps.emitter.end(step, .failed)
-        let move = run.state.core.fail(
-            step.ticket, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
+        let decision = run.state.core.fail(
+            step.ticket, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
             chance: run.host.random, at: run.now)
-        if let move { run.steps.perform(move, of: step) }
+        if let decision { run.steps.perform(decision, of: step) }
     }
 
     /// Handles the timers of running attempts: records the slow ones, and fails those whose timeout has
     /// passed.
-    func timeOut(at time: Timestamp) {
+    func handleDeadlines(at time: Timestamp) {
         if run.attempts.deadline <= time.rawValue { run.attempts.record() }
         // Extend the deadlines by the pauses of the process first. Fewer steps may then be overdue.
         for ticket in run.state.core.overdueSteps(at: time) {
@@ -48,85 +51,97 @@ struct StepFailures {
         }
         for ticket in run.state.core.overdueSteps(at: time) {
             guard let step = run.steps[ticket], step.isRunning else { continue }
-            run.steps.abandonAttempt(of: step, "timeout")
-            var message = "the attempt timed out"
-            if let timeout = step.request.timeout { message += " after \(timeout)" }
-            if step.lastHeartbeat != nil { message += " without progress" }
-            attemptFailed(
-                step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
+            run.steps.abandonAttempt(of: step, reason: "timeout")
+            attemptFailed(step, with: Self.timeoutFailure(of: step), isTimeout: true)
             run.host.report(.attemptAbandoned(step))
         }
     }
 
-    /// Fails an attempt that trapped, and counts the trap toward quarantine. The retry policy applies.
-    func attemptLost(_ step: StepExecution, _ loss: ThreadLoss) {
+    private static func timeoutFailure(of step: StepExecution) -> FailureRecord {
+        var message = "the attempt timed out"
+        if let timeout = step.request.timeout { message += " after \(timeout)" }
+        if step.lastHeartbeat != nil { message += " without progress" }
+        return FailureRecord(type: FailureRecord.timedOut, message: message)
+    }
+
+    /// Fails an attempt that trapped or blocked its thread, and counts the lost thread toward quarantine. The
+    /// retry policy applies. If the attempt has already ended, only a trap counts.
+    func attemptLost(_ step: StepExecution, to loss: ThreadLoss) {
         let reason = "\(step.describe(isTurn: false)) \(loss.description)"
         run.host.logger.critical("\(reason)")
         // Fail the attempt only if it did not already time out while the trap was being symbolized.
-        if run.steps.isRunning(step, step.trappedAttempt ?? step.attempt) {
+        let wasRunning = run.steps.isRunning(step, attempt: step.trappedAttempt ?? step.attempt)
+        if wasRunning {
             step.endAttempt(error: "trapped")
-            attemptFailed(step, FailureRecord(type: "Trapped", message: loss.description))
-        } else if step.trappedAttempt == nil {
-            // The attempt has already ended, and did not trap, so it does not count toward quarantine.
-            return
+            attemptFailed(step, with: FailureRecord(type: Self.lostThreadType, message: loss.description))
         }
-        run.host.report(.threadLost(reason: reason))
+        let hasTrapped = step.trappedAttempt != nil
+        if wasRunning || hasTrapped { run.host.report(.threadLost(reason: reason)) }
     }
 
-    /// Records a step's final failure and throws it to the workflow. A replay throws the same error.
+    /// Records a step's final failure with its compensation and the effects of `onFailure`, and throws it to
+    /// the workflow. Waits for a running turn first, because the hook is a turn too.
     /// - Parameter result: The result of the step's body, if only the commit turn failed.
     func fail(
-        _ step: StepExecution, _ failure: FailureRecord, timedOut: Bool,
+        _ step: StepExecution, with failure: FailureRecord, timedOut: Bool,
         after result: (bytes: [UInt8], value: OperationResult)? = nil
     ) {
         guard !run.host.isInTurn else {
-            run.host.whenOutsideTurn { fail(step, failure, timedOut: timedOut, after: result) }
+            run.host.whenOutsideTurn { fail(step, with: failure, timedOut: timedOut, after: result) }
             return
         }
         var failure = failure
         var state = StepState.failed(failure, timedOut: timedOut)
         if let result, step.request.rollback != nil {
-            // Drop the error's value, which this entry cannot store, so that a replay throws an identical
-            // error.
+            // Keep the result for the compensation. Such an entry cannot store the error's value, so drop
+            // that now, and a replay throws an identical error.
             failure.value = nil
             state = .uncommitted(value: result.bytes, failure)
         }
         guard let progress = run.state.core.steps[step.ticket] else { return }
-        let entry = run.steps.end(step, state)
+        let entry = run.steps.end(step, as: state)
         guard let entry else { return }
         let value = result?.value ?? step.unstoredResult
         // A body that returned a value has taken effect, even though the step fails.
         let needsCompensation = value != nil || step.request.rollsBackFailure
-        let compensation = needsCompensation ? run.compensations.add(step, value) : []
-        let path = run.state.core.history.path(of: step.node)
-        let subject: RunFailure.Subject =
-            step.request.isRollback
-            ? .rollback(of: "\(HistoryPath(path.components.dropLast()))") : .step("\(path)")
+        let compensation = needsCompensation ? run.compensations.add(step, result: value) : []
+        let subject = subject(of: step)
         let error = run.steps.error(
-            at: step.node, failure, timedOut: timedOut, progress.attempts, progress.log.failures)
-        let hook = run.execution.runFailureHook(subject, failure)
+            at: step.node, failure: failure, timedOut: timedOut, attempts: progress.attempts,
+            failures: progress.log.failures)
+        let hook = run.execution.runFailureHook(for: subject, failure: failure)
         run.host.record(hook, also: [run.put(entry, at: step.node)] + compensation) {
             step.call.resume(.failure(error))
         }
     }
 
+    /// Identifies a failed step or compensation to `onFailure`.
+    private func subject(of step: StepExecution) -> RunFailure.Subject {
+        let path = run.state.core.history.path(of: step.node)
+        guard step.request.isRollback else { return .step("\(path)") }
+        let compensatedStep = HistoryPath(path.components.dropLast())
+        return .rollback(of: "\(compensatedStep)")
+    }
+
     /// Stalls the run or fails the step after its commit turn threw. The step's body is never repeated.
     func commitFailed(
-        _ step: StepExecution, _ error: any Error, _ bytes: [UInt8], _ result: OperationResult
+        _ step: StepExecution, with error: any Error, encodedResult bytes: [UInt8], result: OperationResult
     ) {
         // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
         if error is RunClosed { return }
         let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
         guard let reason else {
             fail(
-                step, run.host.turns.failureRecord(of: error), timedOut: false, after: (bytes, result))
+                step, with: run.host.turns.failureRecord(of: error), timedOut: false, after: (bytes, result))
             return
         }
+        // Store the result, so that the replay after the stall repeats only the commit turn.
         let pending = FailureRecord(type: FailureRecord.commitPending, message: reason)
-        let entry = run.steps.end(step, .uncommitted(value: bytes, pending))
+        let entry = run.steps.end(step, as: .uncommitted(value: bytes, pending))
         guard let entry else { return }
-        let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
+        let operations = [TurnOperation(entry)] + run.compensations.add(step, result: result)
         run.host.addToCommit(operations)
-        step.call.resume(.failure(run.stall(reason, cause: error)))
+        let closed = run.stall(reason, cause: error)
+        step.call.resume(.failure(closed))
     }
 }

@@ -18,6 +18,7 @@ struct StepPermits {
     }
 
     enum Access {
+        /// The step may start. It has no claim if it has no limit and did not have to wait.
         case granted(StepClaim?)
         case queued(StepClaim)
         case outboxFull
@@ -55,6 +56,7 @@ struct StepPermits {
     /// Starts the step's attempt if a limit slot and node capacity are available. Otherwise queues the step.
     /// An invalid limit fails the step without a retry.
     func request(for step: StepExecution) {
+        // A remote step waits in its task's queue, which is a limit too.
         let limit = step.request.job?.queue ?? step.request.limit
         let path = Self.truncatedPath(run.state.core.history.path(of: step.node))
         if let fault = limit?.validationError {
@@ -64,7 +66,7 @@ struct StepPermits {
         }
         let access: Access
         do {
-            access = try requestAccess(for: path, limit, ticket: step.ticket)
+            access = try requestAccess(for: path, limit: limit, ticket: step.ticket)
         } catch {
             // The run has stalled, which ends the step.
             return
@@ -73,16 +75,19 @@ struct StepPermits {
         case .granted(let claim):
             if let claim { run.host.claims?.start(claim) }
             step.claim = claim
-            let move = run.state.core.admit(step.ticket, at: run.now)
-            if let move { run.steps.perform(move, of: step) }
+            let decision = run.state.core.admit(step.ticket, at: run.now)
+            if let decision { run.steps.perform(decision, of: step) }
         case .queued, .outboxFull, .deferred:
-            let goal: RunCore.Wait.Goal =
-                limit?.task.map { .worker(step: path, task: $0) }
-                ?? .permit(step: path, limits: limit?.keys ?? [])
+            let goal = Self.waitGoal(ofStep: path, limit: limit)
             _ = run.state.core.wait(
-                for: goal, at: step.request.scope, until: deadline(access), as: step.ticket)
-            didBeginWait(step.ticket, access)
+                for: goal, at: step.request.scope, until: retryTime(for: access), as: step.ticket)
+            didBeginWait(step.ticket, for: access)
         }
+    }
+
+    private static func waitGoal(ofStep path: String, limit: StepLimit?) -> RunCore.Wait.Goal {
+        if let task = limit?.task { return .worker(step: path, task: task) }
+        return .permit(step: path, limits: limit?.keys ?? [])
     }
 
     /// Waits until the named step can start immediately, and reserves its claim.
@@ -90,7 +95,7 @@ struct StepPermits {
     ///   wait is skipped.
     func reserve(
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: WorkflowCore.Node,
-        _ call: OpenOperation<Void>
+        resuming call: OpenOperation<Void>
     ) throws {
         try run.requireOpen(scope)
         // Leave an invalid limit to the step, which fails because of it.
@@ -100,7 +105,7 @@ struct StepPermits {
         }
         let path = Self.truncatedPath(
             HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
-        let access = try requestAccess(for: path, limit, ticket: nil)
+        let access = try requestAccess(for: path, limit: limit, ticket: nil)
         if case .granted = access {
             call.succeed()
             return
@@ -109,14 +114,14 @@ struct StepPermits {
             // Detach the claim from this wait, so that it is found again by its path.
             if case .queued(let claim) = access { claim.ticket = nil }
             do {
-                try reserve(limit, forStep: name, after: earlier, in: scope, call)
+                try reserve(limit, forStep: name, after: earlier, in: scope, resuming: call)
             } catch {
                 call.resume(.failure(error))
             }
         }
         let goal = RunCore.Wait.Goal.permit(step: path, limits: limit?.keys ?? [])
-        let ticket = run.waits.add(goal, at: scope, until: deadline(access), wait)
-        didBeginWait(ticket, access)
+        let ticket = run.waits.add(goal, at: scope, until: retryTime(for: access), callbacks: wait)
+        didBeginWait(ticket, for: access)
     }
 
     /// Returns the last 200 Unicode scalars of a step's path, which identify its claim. A collision is
@@ -125,10 +130,13 @@ struct StepPermits {
         String(String.UnicodeScalarView(path.description.unicodeScalars.suffix(200)))
     }
 
-    /// Decides whether a step may start now. If it must wait and has no claim yet, adds one.
+    /// Decides whether a step may start now. If it must wait and has no claim yet, adds one, unless the
+    /// backlog or the outbox is full. `ticket` is nil for a reservation, whose step is not open yet.
+    /// - Throws: After stalling the run, if the limit needs a newer format.
     private func requestAccess(
-        for step: String, _ limit: StepLimit?, ticket: RunCore.Ticket?
+        for step: String, limit: StepLimit?, ticket: RunCore.Ticket?
     ) throws(RunClosed) -> Access {
+        // A host without claims does not limit its steps.
         guard let claims = run.host.claims else { return .granted(nil) }
         let keys = limit?.keys ?? []
         let known = existingClaim(of: step, keys: keys, ticket: ticket)
@@ -139,13 +147,20 @@ struct StepPermits {
         // Replace a claim whose limit keys differ from the step's. Either the limit is new, or the limit's
         // partition lost the request. Remove the old claim last, so that the step always has a stored claim.
         defer { if let known { claims.remove(known) } }
+        return try addClaimIfNeeded(for: step, limit: limit, to: claims)
+    }
+
+    /// Queues a step that has no matching claim. A step without a limit starts at once if the node has room.
+    private func addClaimIfNeeded(
+        for step: String, limit: StepLimit?, to claims: StepClaims
+    ) throws(RunClosed) -> Access {
         if let limit {
             try requireFormat(of: limit)
         } else if claims.capacity.hasRoom || run.host.formatVersion < .v3 {
             // Older formats cannot store claims, so node capacity is not enforced.
             return .granted(nil)
         }
-        let key = Self.deferralKey(for: keys)
+        let key = Self.deferralKey(for: limit?.keys ?? [])
         let isDeferred = deferBehindOwnClaim(for: key)
         if isDeferred { return .deferred(key: key) }
         let claim = claims.add(step: step, limit: limit, of: run.host.id, at: run.host.address)
@@ -204,17 +219,17 @@ struct StepPermits {
     }
 
     /// Returns when a waiting step repeats its request, or nil if its claim wakes it.
-    private func deadline(_ access: Access) -> UInt64? {
+    private func retryTime(for access: Access) -> UInt64? {
         switch access {
         case .granted, .queued: nil
-        case .outboxFull: (run.now + .milliseconds(250)).rawValue
+        case .outboxFull: (run.now + RunWaits.outboxRetryDelay).rawValue
         // A fallback that wakes the run if the node crashes between removing one claim and adding the next.
         case .deferred: (run.now + .minutes(10)).rawValue
         }
     }
 
-    /// Connects a new wait to the claim or the queue that will resume it.
-    func didBeginWait(_ ticket: RunCore.Ticket, _ access: Access) {
+    /// Connects a new wait to the claim or the queue that will resume it, and stores the wake time.
+    func didBeginWait(_ ticket: RunCore.Ticket, for access: Access) {
         switch access {
         case .queued(let claim):
             claim.ticket = ticket
@@ -228,14 +243,7 @@ struct StepPermits {
     }
 
     /// Resumes a waiting step or reservation, so that it tries again to obtain its permit.
-    func resume(_ ticket: RunCore.Ticket) {
-        guard run.state.core.waits[ticket] != nil else { return }
-        if let wait = run.waits.end(ticket) {
-            wait.onDeadline()
-        } else {
-            run.steps.proceed(ticket)
-        }
-    }
+    func resume(_ ticket: RunCore.Ticket) { run.waits.resume(ticket) }
 
     // MARK: Running
 
@@ -247,7 +255,8 @@ struct StepPermits {
     }
 
     /// Releases an attempt's node capacity and limit slot. The change is written with the next record.
-    /// - Parameter pause: The delay that the external service requested, for which the limit is paused.
+    /// - Parameter pause: The delay that the external service requested, for which the limit is paused. A
+    ///   pause that the attempt has requested explicitly takes precedence.
     func release(_ step: StepExecution, pause: Duration? = nil) {
         guard step.occupiesNode else { return }
         step.occupiesNode = false

@@ -35,14 +35,15 @@ struct StepRunner {
 
     // MARK: Opening a step
 
-    /// Handles a call of `Workflow.step`. The continuation receives the step's final outcome.
-    func visit(_ request: StepRequest, _ continuation: StepContinuation) {
+    /// Handles a call of `Workflow.step`. The continuation receives the step's final outcome. It is never
+    /// resumed if a closed workflow keeps calling steps, so that its loop stops.
+    func visit(_ request: StepRequest, resuming continuation: StepContinuation) {
         let isAbandoned = run.execution.abandonCallIfLooping()
         if isAbandoned { return }
         do {
             if let former = request.formerName { try ScopeRunner(run: run).reserve(former, for: request) }
-            let (node, recorded) = try run.visit(name(of: request), .step, in: request.scope)
-            replayOrOpen(request, at: node, recorded, continuation)
+            let (node, recorded) = try run.visit(name(of: request), kind: .step, in: request.scope)
+            replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
         } catch {
             // The execution ends here, but a deploy check or a rollback still needs the step's declaration.
             run.review?.step(request)
@@ -57,13 +58,14 @@ struct StepRunner {
         return run.state.core.name(ofStep: request.name, formerly: former, in: request.scope)
     }
 
-    /// Returns the recorded outcome of a step or compensation, or continues it from its recorded state.
+    /// Resumes `continuation` with the recorded outcome of a step or compensation. If there is none, opens
+    /// the step to repeat its commit turn, to run on a worker, or to run in this process.
     func replayOrOpen(
-        _ request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation?,
-        _ continuation: StepContinuation
+        _ request: StepRequest, at node: WorkflowCore.Node, recorded: HistoryOperation?,
+        resuming continuation: StepContinuation
     ) {
         if let recorded {
-            let outcome = replay(request, at: node, recorded)
+            let outcome = replay(request, at: node, recorded: recorded)
             if let outcome {
                 continuation.resume(with: outcome)
                 return
@@ -71,36 +73,45 @@ struct StepRunner {
         }
         if case .step(.uncommitted(let value, _), _, _, _) = recorded {
             // The step's body already succeeded before the run stalled, so repeat only its commit turn.
-            let ticket = run.state.core.reopenForCommit(node, in: request.scope, request.retry)
-            let step = register(request, at: node, ticket, continuation)
-            finish(step, value, .recorded(value))
+            let ticket = run.state.core.reopenForCommit(node, in: request.scope, retry: request.retry)
+            let step = register(request, at: node, ticket: ticket, resuming: continuation)
+            finish(step, encodedResult: value, result: .recorded(value))
             return
         }
         if let job = request.job {
             let ticket = run.state.core.open(
-                remote: node, in: request.scope, request.retry, recorded: recorded)
-            let step = register(request, at: node, ticket, continuation)
+                remote: node, in: request.scope, retry: request.retry, recorded: recorded)
+            let step = register(request, at: node, ticket: ticket, resuming: continuation)
             run.jobs.open(step, as: job)
             return
         }
+        openLocal(request, at: node, recorded: recorded, resuming: continuation)
+    }
+
+    /// Opens a step whose body runs in this process, and starts, queues or delays its next attempt.
+    @inline(__always)
+    private func openLocal(
+        _ request: StepRequest, at node: WorkflowCore.Node, recorded: HistoryOperation?,
+        resuming continuation: StepContinuation
+    ) {
         let isHeld = run.host.defersSteps
-        let (ticket, move) = run.state.core.open(
-            node, in: request.scope, request.retry, isRollback: request.isRollback,
+        let (ticket, decision) = run.state.core.open(
+            node, in: request.scope, retry: request.retry, isRollback: request.isRollback,
             compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
             recorded: recorded, isHeld: isHeld,
             needsPermit: run.permits.areNeeded(for: request, isHeld: isHeld), at: run.now)
-        let step = register(request, at: node, ticket, continuation)
+        let step = register(request, at: node, ticket: ticket, resuming: continuation)
         if case .step(_, let attempts, _, _) = recorded, attempts > 0 {
             // An earlier attempt may have taken effect, so its compensation is needed before the next one.
             let compensation = run.compensations.addBeforeAttempt(of: step)
             run.host.addToCommit(compensation)
         }
-        if let move { perform(move, of: step) }
+        if let decision { perform(decision, of: step) }
     }
 
     private func register(
-        _ request: StepRequest, at node: WorkflowCore.Node, _ ticket: RunCore.Ticket,
-        _ continuation: StepContinuation
+        _ request: StepRequest, at node: WorkflowCore.Node, ticket: RunCore.Ticket,
+        resuming continuation: StepContinuation
     ) -> StepExecution {
         let step = StepExecution(request, of: self, at: node, ticket, continuation)
         run.state.steps.activeSteps[ticket] = step
@@ -110,7 +121,7 @@ struct StepRunner {
     /// Returns the recorded outcome of a step and registers its compensation, or returns nil if the step has
     /// not ended.
     private func replay(
-        _ request: StepRequest, at node: WorkflowCore.Node, _ recorded: HistoryOperation
+        _ request: StepRequest, at node: WorkflowCore.Node, recorded: HistoryOperation
     ) -> Result<OperationResult, any Error>? {
         switch recorded {
         case .step(let state, let attempts, let log, _),
@@ -118,14 +129,20 @@ struct StepRunner {
             switch state {
             // Only tests switch this rule off, which makes a completed step run again.
             case .completed(let value) where run.host.settings.rules.contains(.recordedSteps):
-                run.compensations.register(request, at: node, .recorded(value))
+                run.compensations.register(request, at: node, result: .recorded(value))
                 return .success(.recorded(value))
             case .failed(let failure, let timedOut):
-                run.compensations.register(request, at: node, nil)
-                return .failure(error(at: node, failure, timedOut: timedOut, attempts, log.failures))
+                run.compensations.register(request, at: node, result: nil)
+                return .failure(
+                    error(
+                        at: node, failure: failure, timedOut: timedOut, attempts: attempts,
+                        failures: log.failures))
             case .uncommitted(let value, let failure) where !failure.isCommitPending:
-                run.compensations.register(request, at: node, .recorded(value))
-                return .failure(error(at: node, failure, timedOut: false, attempts, log.failures))
+                run.compensations.register(request, at: node, result: .recorded(value))
+                return .failure(
+                    error(
+                        at: node, failure: failure, timedOut: false, attempts: attempts,
+                        failures: log.failures))
             case .started, .retrying, .leased, .completed, .uncommitted: return nil
             }
         default: return nil
@@ -135,23 +152,23 @@ struct StepRunner {
     /// Continues a step that has no attempt: a new remote step, or a step whose wait has ended.
     func proceed(_ ticket: RunCore.Ticket) {
         guard let step = run.state.steps.activeSteps[ticket] else { return }
-        let move = run.state.core.proceed(
+        let decision = run.state.core.proceed(
             ticket, isHeld: run.host.defersSteps, needsPermit: true, at: run.now)
-        if let move { perform(move, of: step) }
+        if let decision { perform(decision, of: step) }
     }
 
     /// Starts the attempts that a partition handover or `StopGate` had deferred.
     func releaseHeld() {
         guard run.host.isAwake, !run.host.defersSteps else { return }
-        for (ticket, move) in run.state.core.releaseHeldSteps(at: run.now) {
-            if let step = run.state.steps.activeSteps[ticket] { perform(move, of: step) }
+        for (ticket, decision) in run.state.core.releaseHeldSteps(at: run.now) {
+            if let step = run.state.steps.activeSteps[ticket] { perform(decision, of: step) }
         }
     }
 
     /// Carries out a decision of `RunCore`, and stores the history entry that it contains.
-    func perform(_ move: RunCore.StepDecision, of step: StepExecution) {
+    func perform(_ decision: RunCore.StepDecision, of step: StepExecution) {
         let host = run.host
-        switch move {
+        switch decision {
         case .attempt:
             run.permits.occupyCapacity(step)
             prepareAttempt(step)
@@ -174,7 +191,7 @@ struct StepRunner {
             if let entry { host.addToCommit([run.put(entry, at: step.node)]) }
             // Store the step as due, in case the node crashes before the handover completes.
             if entry != nil || !host.durability.wake.isNow { host.recordWake(isLeaving: false) {} }
-        case .fail(let failure, let timedOut): run.failures.fail(step, failure, timedOut: timedOut)
+        case .fail(let failure, let timedOut): run.failures.fail(step, with: failure, timedOut: timedOut)
         case .quarantine(_, let entry) where isAnotherActorCrashing(than: step):
             // Another actor is ending the processes, so retry the step (D55).
             host.record([run.put(entry, at: step.node)])
@@ -196,11 +213,13 @@ struct StepRunner {
     /// Begins an attempt as soon as its side effects are safe.
     private func prepareAttempt(_ step: StepExecution) {
         let (wake, isCommitted) = run.host.durability
-        if wake != .interrupted {
+        let hasCrashMarker = wake == .interrupted
+        if !hasCrashMarker {
             // Store the crash marker first, so that a restarted node detects the interrupted attempt (W13).
             deferAttempt(step) { onCommit in run.host.recordWake(isLeaving: false, onCommit) }
         } else if !isCommitted || run.stopGate.blocks(step.node) {
             // Do not start external side effects until the actor's earlier records are committed (A12, W13).
+            // `deferAttempt` also holds a step that the stop gate blocks.
             deferAttempt(step, until: run.host.whenCommitted)
         } else {
             beginAttempt(step, by: run.host.executor.performNext)
@@ -211,9 +230,12 @@ struct StepRunner {
     private func deferAttempt(_ step: StepExecution, until commit: (@escaping () -> Void) -> Void) {
         run.state.core.markCommitting(step.ticket)
         commit {
-            let isHeld = run.host.defersSteps || run.stopGate.blocks(step.node)
-            let mayBegin = run.state.core.mayBegin(step.ticket, isHeld: isHeld)
-            if mayBegin { beginAttempt(step, by: run.host.executor.post) }
+            guard run.state.core.isCommitting(step.ticket) else { return }
+            if run.host.defersSteps || run.stopGate.blocks(step.node) {
+                run.state.core.hold(step.ticket)
+            } else {
+                beginAttempt(step, by: run.host.executor.post)
+            }
         }
     }
 
@@ -227,18 +249,18 @@ struct StepRunner {
         step.pauseBaseline = run.host.executor.runningClock.pauseBaseline
         run.host.report(.attemptStarted)
         // Post the body instead of calling it, because it may block the thread.
-        post { step.runner.runBody(step, number) }
+        post { step.runner.runBody(step, attempt: number) }
         run.catchUp.continueIfReady()
     }
 
     /// Runs the step's body on this thread until it first suspends. Most bodies return without suspending.
-    private func runBody(_ step: StepExecution, _ number: UInt64) {
-        guard isRunning(step, number) else { return }
+    private func runBody(_ step: StepExecution, attempt number: UInt64) {
+        guard isRunning(step, attempt: number) else { return }
         var attempt = attempt(number, at: step.node)
         attempt.control = step
         attempt.timeout = step.request.timeout
         let effect = step.request.effect
-        let before = run.host.settings.beforeEffect
+        let beforeEffect = run.host.settings.beforeEffect
         step.unsuspendedAttempt = number
         step.effectStart = SystemClock.uptimeMicros
         let span = run.traces.startSpan(of: step)
@@ -249,12 +271,13 @@ struct StepRunner {
                 Task.immediate(executorPreference: step) {
                     let result: Result<RecordedValue, any Error>
                     do {
-                        try await before?()
+                        try await beforeEffect?()
+                        // An untraced attempt avoids the cost of another asynchronous call.
                         result = .success(span == nil ? try await effect() : try await span.asCurrent(effect))
                     } catch {
                         result = .failure(error)
                     }
-                    step.runner.effectReturned(step, number, result)
+                    step.runner.effectReturned(step, attempt: number, result: result)
                 }
             }
         }
@@ -264,16 +287,24 @@ struct StepRunner {
             executor.post { Canceller.shared.cancel(task) }
             return
         }
-        if step.unsuspendedAttempt == number { step.unsuspendedAttempt = 0 }
+        superviseIfSuspended(task, of: step, attempt: number)
+    }
+
+    /// Takes over the task of a body that has returned or suspended. A body that is still running gets its
+    /// timeout, and one that was abandoned meanwhile is cancelled.
+    @inline(__always)
+    private func superviseIfSuspended(
+        _ task: Task<Void, Never>, of step: StepExecution, attempt number: UInt64
+    ) {
+        if step.unsuspendedAttempt == number { step.unsuspendedAttempt = nil }
         // Cancel the task if the attempt was abandoned before `step.task` could be set.
         guard step.lastAbandonedAttempt < number else {
             run.host.cancel(task)
             return
         }
-        guard isRunning(step, number) else { return }
-        // The body has suspended, so it now needs a timeout and a way to cancel it.
+        guard isRunning(step, attempt: number) else { return }
         step.task = task
-        step.marker = executor.exits?.markSuspended(step.exitMark)
+        step.marker = run.host.executor.exits?.markSuspended(step.exitMark)
         run.host.report(.descriptionChanged)
         startTimeout(of: step)
     }
@@ -286,21 +317,21 @@ struct StepRunner {
     }
 
     /// Whether an attempt is running and its outcome is still needed.
-    func isRunning(_ step: StepExecution, _ number: UInt64) -> Bool {
+    func isRunning(_ step: StepExecution, attempt number: UInt64) -> Bool {
         step.isRunning && step.attempt == number && !run.state.core.isClosed
     }
 
     /// Arms the timers of an attempt that has suspended or is blocking its thread.
     func startTimeout(of step: StepExecution) {
-        guard isRunning(step, step.attempt) else { return }
+        guard isRunning(step, attempt: step.attempt) else { return }
         if let timeout = step.request.timeout { run.state.core.setAttemptTimeout(step.ticket, to: timeout) }
         run.attempts.stepDidSuspend()
         run.host.armTimer()
     }
 
     /// Restarts an attempt's timeout. The actor's timer keeps the old deadline, and is rearmed when it fires.
-    func heartbeat(of step: StepExecution, _ number: UInt64) {
-        guard let timeout = step.request.timeout, isRunning(step, number) else { return }
+    func heartbeat(of step: StepExecution, attempt number: UInt64) {
+        guard let timeout = step.request.timeout, isRunning(step, attempt: number) else { return }
         step.lastHeartbeat = run.now
         step.pauseBaseline = run.host.executor.runningClock.pauseBaseline
         run.state.core.setAttemptTimeout(step.ticket, to: timeout, since: run.now)
@@ -308,66 +339,73 @@ struct StepRunner {
 
     // MARK: Outcomes
 
-    /// Forwards an attempt's result from the thread that ran its body to the shard.
+    /// Forwards an attempt's result from the thread that ran its body to the shard. If that is the shard's
+    /// thread and no turn is running, handles the result immediately.
     private func effectReturned(
-        _ step: StepExecution, _ number: UInt64, _ result: Result<RecordedValue, any Error>
+        _ step: StepExecution, attempt number: UInt64, result: Result<RecordedValue, any Error>
     ) {
         let executor = run.host.executor
         let entry = executor.enterRuntime()
         guard entry.ownsExecutor, !run.host.isInTurn else {
             executor.leaveRuntime(entry)
-            executor.post { run.host.whenOutsideTurn { attemptEnded(step, number, result) } }
+            executor.post { run.host.whenOutsideTurn { attemptEnded(step, attempt: number, result: result) } }
             return
         }
-        attemptEnded(step, number, result)
+        attemptEnded(step, attempt: number, result: result)
         executor.leaveRuntime(entry)
     }
 
     /// Handles the outcome of an attempt, unless it has already timed out or been cancelled.
     private func attemptEnded(
-        _ step: StepExecution, _ number: UInt64, _ result: Result<RecordedValue, any Error>
+        _ step: StepExecution, attempt number: UInt64, result: Result<RecordedValue, any Error>
     ) {
-        guard isRunning(step, number) else { return }
+        guard isRunning(step, attempt: number) else { return }
         if case .failure(let error) = result { step.span?.end(throwing: error) }
         step.endAttempt()
         run.host.touch()
         switch result {
         case .success(let value):
             run.permits.release(step)
-            guard step.request.commit == nil, step.request.rollback == nil, !step.request.isEphemeral else {
-                finish(step, value.bytes, .fresh(value.value))
+            let isPlainStep =
+                step.request.commit == nil && step.request.rollback == nil && !step.request.isEphemeral
+            guard isPlainStep else {
+                finish(step, encodedResult: value.bytes, result: .fresh(value.value))
                 return
             }
             // The common case needs neither a turn nor a closure. Unwrapping the entry would copy it.
-            let entry = end(step, .completed(value: value.bytes))
+            let entry = end(step, as: .completed(value: value.bytes))
             if case .none = entry { return }
             run.host.record([], noting: entry, .step(step.call, value: value.value))
-        case .failure(let error): run.failures.attemptThrew(step, error)
+        case .failure(let error): run.failures.attemptThrew(step, error: error)
         }
     }
 
-    /// Records the result of a step together with its commit turn and its compensation.
-    func finish(_ step: StepExecution, _ bytes: [UInt8], _ result: OperationResult) {
+    /// Records the result of a step together with its commit turn and its compensation, and returns it to the
+    /// workflow. If the commit turn throws, the step fails or the run stalls instead.
+    func finish(_ step: StepExecution, encodedResult bytes: [UInt8], result: OperationResult) {
         run.state.core.endAttempt(step.ticket)
         var turn = RecordableTurn()
         if let commitTurn = step.request.commit {
+            // Leave room in the record for the step's entry, with a margin.
+            let reservedBytes = 2 * bytes.count
             do {
                 turn = try run.host.streams.withCommitTurn(step.streamWriter) {
                     try run.host.turns.perform(
                         .commit(step.request.name), in: run.traces.trace(at: step.node),
-                        others: 2 * bytes.count, mayExceedOutboxLimit: true
+                        others: reservedBytes, mayExceedOutboxLimit: true
                     ) {
                         ((), try commitTurn(result, run.now))
                     }.turn
                 }
             } catch {
-                run.failures.commitFailed(step, error, bytes, result)
+                run.failures.commitFailed(step, with: error, encodedResult: bytes, result: result)
                 return
             }
         }
-        guard let entry = end(step, .completed(value: bytes)) else { return }
-        let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
-        // An ephemeral step does not wait for a commit. Its result joins the actor's next record.
+        let entry = end(step, as: .completed(value: bytes))
+        guard let entry else { return }
+        let operations = [TurnOperation(entry)] + run.compensations.add(step, result: result)
+        // An ephemeral step does not wait for a commit if its result fits in the actor's next record.
         if step.request.isEphemeral,
             run.host.pendingByteCount + operations.byteCount <= ActorCommit.pendingBytesMax
         {
@@ -380,19 +418,19 @@ struct StepRunner {
     }
 
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
-    func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
+    func end(_ step: StepExecution, as state: StepState) -> HistoryEntry? {
         run.state.steps.activeSteps[step.ticket] = nil
         // The attempt's stream values and blobs are kept only together with its result.
         if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }
-        let entry = run.state.core.end(step.ticket, state, at: run.now)
+        let entry = run.state.core.end(step.ticket, as: state, at: run.now)
         run.publishPosition(at: step.node)
         return entry
     }
 
     /// The error that a failed step or turn throws.
     func error(
-        at node: WorkflowCore.Node, _ failure: FailureRecord, timedOut: Bool = false, _ attempts: UInt64 = 1,
-        _ failures: [AttemptRecord] = []
+        at node: WorkflowCore.Node, failure: FailureRecord, timedOut: Bool = false, attempts: UInt64 = 1,
+        failures: [AttemptRecord] = []
     ) -> StepFailure {
         StepFailure(
             step: run.state.core.history.path(of: node).description, type: failure.type,
@@ -425,14 +463,14 @@ struct StepRunner {
                 step.clearExitMarker()
                 continue
             }
-            abandonAttempt(of: step, "cancelled")
+            abandonAttempt(of: step, reason: "cancelled")
             if run.host.isAwake { emitter.end(step, .cancelled) }
             step.call.failAtEpochEnd()
         }
     }
 
     /// Cancels the running attempt and ignores its outcome. `reason` is recorded on its span.
-    func abandonAttempt(of step: StepExecution, _ reason: String) {
+    func abandonAttempt(of step: StepExecution, reason: String) {
         run.host.cancel(step.task)
         step.endAttempt(error: reason)
         step.lastAbandonedAttempt = step.attempt

@@ -43,14 +43,15 @@ struct StopGate {
     }
 
     /// Calls `start` now or when the scope is unblocked. If the scope is cancelled first, the call throws.
-    func whenAllowed(_ name: String, in scope: Node, _ call: OpenCall, _ start: @escaping () -> Void) {
+    func whenAllowed(_ name: String, in scope: Node, resuming call: OpenCall, start: @escaping () -> Void) {
         guard blocks(scope), run.isOpen(scope), run.isNewOperation(name, in: scope) else {
             start()
             return
         }
         // The wait has no deadline. `unblock` ends it, and calls `onDeadline`.
-        let wait = RunWaits.Wait(call: call, onDeadline: { whenAllowed(name, in: scope, call, start) })
-        let ticket = run.waits.add(.sleep, at: scope, until: nil, wait)
+        let wait = RunWaits.Wait(
+            call: call, onDeadline: { whenAllowed(name, in: scope, resuming: call, start: start) })
+        let ticket = run.waits.add(.sleep, at: scope, until: nil, callbacks: wait)
         run.state.stopGate.waitingTickets.append(ticket)
         run.catchUp.continueIfReady()
     }

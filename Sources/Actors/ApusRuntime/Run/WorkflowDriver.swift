@@ -54,18 +54,19 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
-    /// Equivalent to `RunContext.performOperation`, with fewer closures, because steps are the hot path.
+    /// Visits a step on the shard: immediately if this is the shard's thread and no turn is running, and
+    /// otherwise in a later job. Steps are the hot path, so this avoids the closures of `performOperation`.
     func startStep(_ request: StepRequest, _ continuation: StepContinuation) {
         let executor = run.host.executor
         let entry = executor.enterRuntime()
         guard entry.ownsExecutor, !run.host.isInTurn else {
             executor.leaveRuntime(entry)
             executor.post { [run] in
-                run.host.whenOutsideTurn { run.steps.visit(request, continuation) }
+                run.host.whenOutsideTurn { run.steps.visit(request, resuming: continuation) }
             }
             return
         }
-        run.steps.visit(request, continuation)
+        run.steps.visit(request, resuming: continuation)
         executor.leaveRuntime(entry)
     }
 
@@ -73,34 +74,36 @@ final class WorkflowDriver: RunDriver {
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: Node
     ) async throws {
         try await run.performOperation {
-            try self.run.permits.reserve(limit, forStep: name, after: earlier, in: scope, $0)
+            try self.run.permits.reserve(limit, forStep: name, after: earlier, in: scope, resuming: $0)
         }
     }
 
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
-        if let audit { try await audit.check(request.name, in: request.scope, audit.probe(request)) }
+        if let audit { try await audit.check(request.name, in: request.scope, probe: audit.probe(request)) }
         if run.outbox.isClosed { try await run.outbox.waitUntilOpen(request.name, in: request.scope) }
         return try await run.performUnlessStopped(request.name, in: request.scope) {
-            try RunTurns(run: self.run).perform(request, $0)
+            try RunTurns(run: self.run).perform(request, resuming: $0)
         }
     }
 
     @concurrent func sleep(_ name: String, in scope: Node, until goal: SleepDeadline) async throws {
         try await audit?.check(name, in: scope)
-        try await run.performOperation { try self.run.waits.sleep(name, in: scope, until: goal, $0) }
+        try await run.performOperation {
+            try self.run.waits.sleep(name, in: scope, until: goal, resuming: $0)
+        }
     }
 
     @concurrent func nextMessages(
         _ request: MessageWaitRequest
     ) async throws -> (node: Node, taken: [TakenMessage]) {
         try await audit?.check(request.name, in: request.scope)
-        return try await run.performOperation { try self.run.messages.next(request, $0) }
+        return try await run.performOperation { try self.run.messages.next(request, resuming: $0) }
     }
 
     @concurrent func complete(_ message: TakenMessage, node: Node, index: Int, reply: [UInt8]) async throws {
         let branch = ForkRunner.currentBranch
         try await run.performOperation {
-            try self.run.messages.complete((message, node, index), with: reply, in: branch, $0)
+            try self.run.messages.complete((message, node, index), with: reply, in: branch, resuming: $0)
         }
     }
 
@@ -115,7 +118,8 @@ final class WorkflowDriver: RunDriver {
     ) async throws -> Node {
         try await run.performOperation {
             try self.scopes.advance(
-                loop, after: iteration, scope, state: state, keepsIterations: keepsIterations, $0)
+                loop, after: iteration, in: scope, state: state, keepsIterations: keepsIterations,
+                resuming: $0)
         }
     }
 
@@ -124,30 +128,33 @@ final class WorkflowDriver: RunDriver {
     ) async throws {
         try await run.performOperation {
             try self.scopes.end(
-                loop, after: iteration, scope, result: result, keepsIterations: keepsIterations, $0)
+                loop, after: iteration, in: scope, result: result, keepsIterations: keepsIterations,
+                resuming: $0)
         }
     }
 
     @concurrent func enterScope(_ name: String, in scope: Node) async throws -> Node {
-        try await run.performImmediately { try self.run.visit(name, .attempt, in: scope).node }
+        try await run.performImmediately { try self.run.visit(name, kind: .attempt, in: scope).node }
     }
 
     @concurrent func failScope(_ scope: Node, _ error: any Error) async throws {
         // `RunClosed` only ends the execution, so do not record it as a failure.
         if error is RunClosed { throw error }
-        try await run.performOperation { try self.scopes.fail(scope, error, $0) }
+        try await run.performOperation { try self.scopes.fail(scope, with: error, resuming: $0) }
     }
 
     @concurrent func endScope(_ scope: Node, _ failure: (any Error)?, rollsBack: Bool) async throws {
         if let failure {
             try await failScope(scope, failure)
-            if rollsBack { try await run.compensations.compensate(scope, inCode: true) }
+            if rollsBack { try await run.compensations.compensate(scope, initiator: .workflowCode) }
         }
-        try await run.performImmediately { try self.scopes.endAttempt(scope, failure) }
+        try await run.performImmediately { try self.scopes.endAttempt(scope, failure: failure) }
     }
 
     @concurrent func checkpoint(_ name: String, in scope: Node) async throws {
-        try await run.performOperation { try self.run.compensations.checkpoint(name, in: scope, $0) }
+        try await run.performOperation {
+            try self.run.compensations.checkpoint(name, in: scope, resuming: $0)
+        }
     }
 
     @concurrent func remainingOperations(in scope: Node) async throws -> [String: OperationKind] {
@@ -176,7 +183,8 @@ final class WorkflowDriver: RunDriver {
         _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool
     ) async throws {
         try await run.performOperation {
-            try self.scopes.skipRemoved(name, kind, in: scope, abandonsAttempts: abandonsAttempts, $0)
+            try self.scopes.skipRemoved(
+                name, kind: kind, in: scope, abandonsAttempts: abandonsAttempts, resuming: $0)
         }
     }
 
@@ -187,16 +195,16 @@ final class WorkflowDriver: RunDriver {
     @concurrent func endIfQueuesAreEmpty(_ name: String, in scope: Node, output: [UInt8]) async throws {
         try await audit?.check(name, in: scope) { [output] }
         try await run.performOperation {
-            try self.run.leftovers.endRunIfEmpty(name, in: scope, output: output, $0)
+            try self.run.leftovers.endRunIfEmpty(name, in: scope, output: output, resuming: $0)
         }
     }
 
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
         try await audit?.check(request.name, in: request.scope)
-        let end = try await run.performOperation { try self.run.forks.start(request, $0) }
+        let end = try await run.performOperation { try self.run.forks.start(request, resuming: $0) }
         // Compensate the steps that the fork interrupted, because their outcomes will never be known.
         if !end.interrupted.isEmpty {
-            try await run.compensations.compensate(end.node, among: end.interrupted, inCode: true)
+            try await run.compensations.compensate(end.node, among: end.interrupted, initiator: .workflowCode)
         }
         return end.results
     }
@@ -205,7 +213,7 @@ final class WorkflowDriver: RunDriver {
         try ActorError.checkSize(post.body.count, "the message", limit: ActorMessage.payloadBytesMax)
         try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
         try await run.performUnlessStopped(name, in: scope) {
-            try RunCalls(run: self.run).send(name, in: scope, post, $0)
+            try RunCalls(run: self.run).send(name, in: scope, post: post, resuming: $0)
         }
     }
 
@@ -214,7 +222,7 @@ final class WorkflowDriver: RunDriver {
     ) async throws -> [UInt8]? {
         try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
         try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
-        return try await RunCalls(run: run).call(name, in: scope, call, within: within)
+        return try await RunCalls(run: run).call(name, in: scope, outgoing: call, within: within)
     }
 
     @concurrent func startChild(
@@ -222,7 +230,7 @@ final class WorkflowDriver: RunDriver {
     ) async throws {
         try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
         try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
-        try await ChildRuns(run: run).start(name, in: scope, call, endsWithParent: endsWithParent)
+        try await ChildRuns(run: run).start(name, in: scope, call: call, endsWithParent: endsWithParent)
     }
 
     @concurrent func releaseChild(_ child: ActorAddress) async throws {

@@ -109,7 +109,8 @@ enum DescribedActor {
             $0.steering = run?.commandDocuments
             $0.entries = entries.filter { !$0.operation.kind.isHidden }.map {
                 EntryDocument(
-                    $0, run: lineage.stepKeySeed(name, $0.sequence), cancelled: cancelled, runStatus: status)
+                    $0, run: lineage.stepKeySeed(runName: name, sequence: $0.sequence), cancelled: cancelled,
+                    runStatus: status)
             }
         }
     }

@@ -14,7 +14,7 @@ struct StepEmitter {
         _ value: [UInt8], to stream: StreamSettings, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Void>
     ) {
-        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number else {
+        guard runner.isRunning(step, attempt: number), step.lastStreamClosedAttempt < number else {
             return call.failAtEpochEnd()
         }
         guard host.formatVersion >= .v3 else {
@@ -24,7 +24,7 @@ struct StepEmitter {
             runner.run.execution.stall(error.stallReason, cause: error)
             return call.failAtEpochEnd()
         }
-        runner.heartbeat(of: step, number)
+        runner.heartbeat(of: step, attempt: number)
         let writer =
             step.streamWriter
             ?? StreamRegistry.Writer(
@@ -44,10 +44,10 @@ struct StepEmitter {
         _ request: BlobRequest, at address: ActorAddress?, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Payload>
     ) {
-        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number else {
+        guard runner.isRunning(step, attempt: number), step.lastStreamClosedAttempt < number else {
             return call.failAtEpochEnd()
         }
-        runner.heartbeat(of: step, number)
+        runner.heartbeat(of: step, attempt: number)
         guard case .write(var write) = request else {
             return BlobService.perform(request, at: address, for: host, call)
         }

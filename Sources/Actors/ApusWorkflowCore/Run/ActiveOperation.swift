@@ -51,7 +51,7 @@ package struct ActiveOperation: Hashable, Sendable {
         path.write(to: &writer)
         writer.byte(kind.rawValue)
         writer.byte(status.rawValue)
-        // Every detail is stored as a number and a time.
+        // Every detail is stored as a number and a time. Unused fields are zero.
         var number: UInt64 = 0
         var time: UInt64 = 0
         switch detail {
@@ -66,7 +66,9 @@ package struct ActiveOperation: Hashable, Sendable {
         writer.varint(time)
     }
 
-    private static func readDetail(of kind: Kind, _ reader: inout ByteReader) throws(WireError) -> Detail? {
+    /// Reads the number and the time that every operation stores. A wait without terms stores zero.
+    private static func readDetail(of kind: Kind, from reader: inout ByteReader) throws(WireError) -> Detail?
+    {
         let number = try reader.varint()
         let time = try reader.varint()
         switch kind {
@@ -89,7 +91,7 @@ package struct ActiveOperation: Hashable, Sendable {
             guard let status = Status(rawValue: rawStatus) else {
                 throw .unknown(what: "status of open operation", value: UInt64(rawStatus))
             }
-            let detail = try readDetail(of: kind, &reader)
+            let detail = try readDetail(of: kind, from: &reader)
             operations.append(ActiveOperation(kind, at: path, status, detail: detail))
         }
         return operations

@@ -45,6 +45,11 @@ package struct ChildCall: Hashable, Sendable {
     package static let action = "apus:child"
     package static let version: UInt8 = 1
 
+    private enum RequestTag {
+        static let start: UInt8 = 0
+        static let cancel: UInt8 = 1
+    }
+
     package enum Request: Hashable, Sendable {
         /// Creates the child, or restarts it if an earlier execution of the same operation created it.
         case start(input: [UInt8])
@@ -65,9 +70,9 @@ package struct ChildCall: Hashable, Sendable {
         parent.write(to: &writer)
         switch request {
         case .start(let input):
-            writer.byte(0)
+            writer.byte(RequestTag.start)
             writer.blob(input)
-        case .cancel: writer.byte(1)
+        case .cancel: writer.byte(RequestTag.cancel)
         }
         return writer.bytes
     }
@@ -78,8 +83,8 @@ package struct ChildCall: Hashable, Sendable {
         let parent = try ParentLink(from: &reader)
         let request: Request
         switch try reader.byte() {
-        case 0: request = .start(input: try reader.blob())
-        case 1: request = .cancel
+        case RequestTag.start: request = .start(input: try reader.blob())
+        case RequestTag.cancel: request = .cancel
         case let tag: throw .unknown(what: "child request", value: UInt64(tag))
         }
         try reader.finish()

@@ -12,6 +12,11 @@ package struct PendingCommand: Hashable, Sendable {
         case restart(input: [UInt8]?)
     }
 
+    private enum ActionTag {
+        static let rewind: UInt8 = 0
+        static let restart: UInt8 = 1
+    }
+
     package var action: Action
     /// The sequence numbers of the compensations that must run before the command.
     package var rollbacks: Set<UInt64>
@@ -31,10 +36,10 @@ package struct PendingCommand: Hashable, Sendable {
     func write(to writer: inout ByteWriter) {
         switch action {
         case .rewind(let path):
-            writer.byte(0)
+            writer.byte(ActionTag.rewind)
             writer.string(path)
         case .restart(let input):
-            writer.byte(1)
+            writer.byte(ActionTag.restart)
             writer.optional(input) { $0.blob($1) }
         }
         writer.varint(rollbacks.count)
@@ -44,8 +49,8 @@ package struct PendingCommand: Hashable, Sendable {
     static func read(_ reader: inout ByteReader) throws(WireError) -> PendingCommand {
         let action: Action
         switch try reader.byte() {
-        case 0: action = .rewind(to: try reader.string())
-        case 1:
+        case ActionTag.rewind: action = .rewind(to: try reader.string())
+        case ActionTag.restart:
             action = .restart(input: try reader.optional { reader throws(WireError) in try reader.blob() })
         case let tag: throw .unknown(what: "pending command", value: UInt64(tag))
         }

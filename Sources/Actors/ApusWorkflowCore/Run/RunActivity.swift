@@ -42,11 +42,11 @@ struct RunActivity {
         forks: [WorkflowCore.Node: Fork], history: WorkflowCore
     ) {
         startedAt = history.replayTime()
-        let activeBranches = Self.activeBranches(steps, waits)
+        let activeBranches = Self.activeBranches(steps: steps, waits: waits)
         if let main = activeBranches.first {
             status = Self.status(of: main)
             startedAt = Self.startTime(of: main)
-            detail = Self.text(of: main, history)
+            detail = Self.text(of: main, in: history)
             // The current step of `run(until:)` is in its work, not in the wait for the stop message.
             let work = activeBranches.count == 1 ? main : activeBranches.first { !$0.awaitsStop(history) }
             // A failing step explains the run best, so it takes precedence.
@@ -54,17 +54,17 @@ struct RunActivity {
             diagnosis.step = history.path(of: focus.node).name
             diagnosis.error = focus.failure?.abridged
         }
-        if activeBranches.count > 1 { listWaits(activeBranches, history) }
+        if activeBranches.count > 1 { listWaits(activeBranches, in: history) }
         for case .wait(let wait, _) in activeBranches
         where diagnosis.awaitedRuns.count < RunDiagnosis.countMax {
             if case .answer(let target, needsRun: true) = wait.goal { diagnosis.awaitedRuns.append(target) }
         }
-        if !forks.isEmpty { listFailedBranches(of: forks, history) }
+        if !forks.isEmpty { listFailedBranches(of: forks, in: history) }
     }
 
     /// Returns the running attempts, then the retry waits, then the other waits, each in start order.
     private static func activeBranches(
-        _ steps: TicketTable<StepProgress>, _ waits: [RunCore.Ticket: RunCore.Wait]
+        steps: TicketTable<StepProgress>, waits: [RunCore.Ticket: RunCore.Wait]
     ) -> [ActiveBranch] {
         let attempts = steps.filter { $0.value.attemptState == .running }.sorted { $0.key < $1.key }
         func rank(_ wait: RunCore.Wait) -> Int { wait.goal == .retry ? 0 : 1 }
@@ -92,13 +92,18 @@ struct RunActivity {
     }
 
     /// Describes a running attempt, or the event that a branch waits for.
-    private static func text(of activeBranch: ActiveBranch, _ history: WorkflowCore) -> String {
-        let wait: RunCore.Wait
+    private static func text(of activeBranch: ActiveBranch, in history: WorkflowCore) -> String {
         switch activeBranch {
-        case .attempt(let step): return "step \"\(history.path(of: step.node))\", attempt \(step.attempts)"
-        case .wait(let pending, _): wait = pending
+        case .attempt(let step): "step \"\(history.path(of: step.node))\", attempt \(step.attempts)"
+        case .wait(let wait, _): describe(wait.goal, of: activeBranch, in: history)
         }
-        switch wait.goal {
+    }
+
+    /// Returns a phrase that completes "waiting for".
+    private static func describe(
+        _ goal: RunCore.Wait.Goal, of activeBranch: ActiveBranch, in history: WorkflowCore
+    ) -> String {
+        switch goal {
         case .sleep: return "a timer"
         case .retry: return "the next attempt of step \"\(history.path(of: activeBranch.node))\""
         case .message(let queues, _):
@@ -119,16 +124,16 @@ struct RunActivity {
         }
     }
 
-    private mutating func listWaits(_ activeBranches: [ActiveBranch], _ history: WorkflowCore) {
+    private mutating func listWaits(_ activeBranches: [ActiveBranch], in history: WorkflowCore) {
         diagnosis.waits = activeBranches.prefix(RunDiagnosis.countMax).map { activeBranch in
             let place = activeBranch.step == nil ? " at \"\(history.path(of: activeBranch.node))\"" : ""
-            return (Self.text(of: activeBranch, history) + place).prefix(bytes: RunDiagnosis.textBytesMax)
+            return (Self.text(of: activeBranch, in: history) + place).prefix(bytes: RunDiagnosis.textBytesMax)
         }
         diagnosis.omittedWaitCount = UInt64(activeBranches.count - diagnosis.waits.count)
     }
 
     /// Lists the failed branches of unfinished forks. The first one supplies the error if no step has one.
-    private mutating func listFailedBranches(of forks: [WorkflowCore.Node: Fork], _ history: WorkflowCore) {
+    private mutating func listFailedBranches(of forks: [WorkflowCore.Node: Fork], in history: WorkflowCore) {
         // Exclude finished forks, which a replay reenters only to register compensations.
         let open = forks.filter { $0.value.hasFailedBranch && history.recordedOperation(at: $0.key) == nil }
         for (node, fork) in open.sorted(by: { $0.key.index < $1.key.index }) {

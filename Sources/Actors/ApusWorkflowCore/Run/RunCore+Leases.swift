@@ -8,7 +8,7 @@ extension RunCore {
 
     /// Registers an unfinished remote step. Call `proceed` next, unless its attempt is leased.
     package mutating func open(
-        remote node: Node, in scope: Node, _ retry: RetryPolicy, recorded: HistoryOperation?
+        remote node: Node, in scope: Node, retry: RetryPolicy, recorded: HistoryOperation?
     ) -> Ticket {
         let ticket: Ticket = newTicket()
         steps[ticket] = StepProgress(
@@ -16,7 +16,8 @@ extension RunCore {
         return ticket
     }
 
-    /// Begins an attempt on a worker, and returns the entry to store.
+    /// Begins an attempt on a worker, and makes the step wait for it.
+    /// - Returns: The entry to store, or nil if the step has ended or is already leased.
     package mutating func lease(_ ticket: Ticket, to worker: String, at time: Timestamp) -> HistoryEntry? {
         guard var step = steps[ticket], step.attemptState != .leased else { return nil }
         assert(step.isRemote, "only a remote step is leased")
@@ -31,7 +32,7 @@ extension RunCore {
     }
 
     /// Replaces the checkpoint of a leased step, and returns the entry to store.
-    package mutating func checkpoint(_ ticket: Ticket, _ json: [UInt8], at time: Timestamp) -> HistoryEntry? {
+    package mutating func checkpoint(_ ticket: Ticket, json: [UInt8], at time: Timestamp) -> HistoryEntry? {
         guard var step = steps[ticket], step.attemptState == .leased, let lease = history.lease(at: step.node)
         else { return nil }
         step.log.checkpoint = json
@@ -44,7 +45,7 @@ extension RunCore {
     ) -> HistoryEntry {
         let lease = AttemptLease(worker: worker, startedAt: step.attemptStartedAt, updatedAt: time.rawValue)
         let state = StepState.leased(lease, interruptions: step.interruptions)
-        return recordOperation(step.operation(state), at: step.node, time)
+        return recordOperation(step.operation(state), at: step.node, time: time)
     }
 
     /// Ends a leased attempt that has an outcome, so that it counts against the retry limit. Call `fail`
@@ -59,8 +60,9 @@ extension RunCore {
 
     /// Ends a leased attempt whose outcome is unknown, and queues the step again without using up a retry.
     /// Fails the step instead if it allows only one attempt, or has lost `lostWorkersMax` workers in a row.
+    /// Returns nil if the step is not leased.
     package mutating func loseLease(
-        _ ticket: Ticket, _ failure: FailureRecord, at time: Timestamp
+        _ ticket: Ticket, with failure: FailureRecord, at time: Timestamp
     ) -> StepDecision? {
         guard var step = steps[ticket], step.attemptState == .leased else { return nil }
         step.endAttempt()

@@ -23,7 +23,7 @@ extension RunCore {
         let due = unrecorded.filter { Timestamp(rawValue: $1.attemptStartedAt) + age <= time }
         var entries: [HistoryEntry] = []
         for (_, step) in due.sorted(by: { $0.key < $1.key }) {
-            entries.append(recordOperation(step.operation(.started), at: step.node, time))
+            entries.append(recordOperation(step.operation(.started), at: step.node, time: time))
         }
         return (entries, due.count < unrecorded.count)
     }

@@ -25,6 +25,7 @@ extension RunCore {
 
 extension WorkflowCore {
     /// Reschedules retries to `time`. Unlike `record`, it preserves input digests and thus idempotency keys.
+    /// - Returns: The changed entries, in sequence order.
     fileprivate mutating func advanceRetries(to time: UInt64, onlyRollbacks: Bool) -> [HistoryEntry] {
         var changed: [HistoryEntry] = []
         var unvisited: [Int32] = [Node.root.index]

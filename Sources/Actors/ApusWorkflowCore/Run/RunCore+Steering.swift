@@ -42,13 +42,16 @@ extension RunCore {
         }
     }
 
+    /// Decides whether a cancellation ends the run at once, compensates first, or cannot take effect.
     private func cancelDecision(rollback: Bool) -> CommandDecision {
         let status = record.status
         guard !status.hasEnded else { return .noChange("the run is already \(status.name)") }
         // Ignore a cancellation if a rollback is already in progress. As an exception, a paused or stalled
         // run can be cancelled without compensation.
         let abandonsRollback = !rollback && status.isSuspended
-        if let failure = rollbackCause ?? record.failure, record.pendingCommand == nil, !abandonsRollback {
+        // A rollback before a rewind or a restart does not end the run, so a cancellation replaces it.
+        let rollbackEndsRun = record.pendingCommand == nil
+        if let failure = rollbackCause ?? record.failure, rollbackEndsRun, !abandonsRollback {
             let cause = failure.isCancellation ? "was cancelled" : "has failed"
             return .noChange("the run \(cause) and is already being rolled back")
         }

@@ -7,7 +7,7 @@ extension RunCore {
     package indirect enum StepDecision: Hashable, Sendable {
         /// Start an attempt with `beginAttempt`.
         case attempt
-        /// Commit the entry, and then call `mayBegin`.
+        /// Commit the entry, and then call `beginAttempt` or `hold` if the step still `isCommitting`.
         case attemptAfter(HistoryEntry)
         /// Wait for the retry delay. The step's ticket is in `waits`.
         case wait(HistoryEntry?)
@@ -36,32 +36,35 @@ extension RunCore {
     /// Registers an unfinished step that the code has reached, and returns the next action. `recorded` is its
     /// history entry, if any. See `proceed` for `isHeld` and `needsPermit`.
     package mutating func open(
-        _ node: Node, in scope: Node, _ retry: RetryPolicy, isRollback: Bool,
+        _ node: Node, in scope: Node, retry: RetryPolicy, isRollback: Bool,
         compensatesFailure: Bool = false, isRenamed: Bool = false, recorded: HistoryOperation?, isHeld: Bool,
         needsPermit: Bool = false, at time: Timestamp
-    ) -> (ticket: Ticket, move: StepDecision?) {
+    ) -> (ticket: Ticket, decision: StepDecision?) {
         let ticket = newTicket()
         var step = StepProgress(
             at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
             recorded: recorded)
         step.isRenamed = isRenamed
-        let isReady = step.attempts == 0 && !step.recordsStart
+        let isPlainFirstAttempt = step.attempts == 0 && !step.recordsStart
         steps[ticket] = step
         // Fast path for the common case: a new step that can start immediately.
-        if !isHeld, !needsPermit, isReady, history.crashCount(at: scope) == 0 { return (ticket, .attempt) }
-        let move = proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time)
-        return (ticket, move)
+        if !isHeld, !needsPermit, isPlainFirstAttempt, history.crashCount(at: scope) == 0 {
+            return (ticket, .attempt)
+        }
+        let decision = proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time)
+        return (ticket, decision)
     }
 
     /// Reopens a step whose body has succeeded, so that only its commit turn is retried.
-    package mutating func reopenForCommit(_ node: Node, in scope: Node, _ retry: RetryPolicy) -> Ticket {
+    package mutating func reopenForCommit(_ node: Node, in scope: Node, retry: RetryPolicy) -> Ticket {
         let ticket = newTicket()
         steps[ticket] = StepProgress(
             at: node, in: scope, retry, isRollback: false, recorded: history.recordedOperation(at: node))
         return ticket
     }
 
-    /// Returns the next action for a step that was just opened or has finished waiting.
+    /// Advances a step that was just opened or has finished waiting: begins its retry delay, or accounts for
+    /// a preceding crash. Returns the host's next action, or nil if the step has ended.
     ///
     /// `isHeld` defers the attempt because the partition may change owner. `needsPermit` indicates that it
     /// may have to wait for a limit or for node capacity.
@@ -82,17 +85,18 @@ extension RunCore {
             let quarantine = quarantineIfCrashing(ticket, at: time)
             if let quarantine { return quarantine }
         }
-        return decideStart(ticket, isHeld: isHeld, at: time)
+        return arrangeStart(ticket, isHeld: isHeld, at: time)
     }
 
     /// Returns the next action for a queued step that has obtained its limit slot and node capacity.
     package mutating func admit(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         steps[ticket]?.needsPermit = false
-        return decideStart(ticket, isHeld: false, at: time)
+        return arrangeStart(ticket, isHeld: false, at: time)
     }
 
-    /// Decides whether a due attempt is held, is queued, starts after a commit, or starts immediately.
-    private mutating func decideStart(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepDecision? {
+    /// Holds or queues a due attempt, or allows it to start, and records the entry that must precede it.
+    /// Returns nil if the step has ended.
+    private mutating func arrangeStart(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
         if isHeld {
             heldStepCount += 1
@@ -113,7 +117,7 @@ extension RunCore {
             step.attemptState = .committing
             steps[ticket] = step
             let operation = step.operation(.started, attempts: step.attempts + 1)
-            let startEntry = recordOperation(operation, at: step.node, time)
+            let startEntry = recordOperation(operation, at: step.node, time: time)
             return .attemptAfter(startEntry)
         }
         guard step.hasUnrecordedCrash else { return .attempt }
@@ -188,18 +192,18 @@ extension RunCore {
         step.retryAt = (next ?? time).rawValue
         steps[ticket] = step
         let state = StepState.retrying(at: step.retryAt, interruptions: step.interruptions)
-        return recordOperation(step.operation(state), at: step.node, time)
+        return recordOperation(step.operation(state), at: step.node, time: time)
     }
 
-    /// Returns the next action for each held step, for example after a handover is cancelled.
-    package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, move: StepDecision)] {
+    /// Makes the held steps due again, for example after a cancelled handover, and returns their actions.
+    package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, decision: StepDecision)] {
         heldStepCount = 0
         let held = steps.filter { $0.value.attemptState == .held }.map(\.key).sorted()
-        var decisions: [(ticket: Ticket, move: StepDecision)] = []
+        var decisions: [(ticket: Ticket, decision: StepDecision)] = []
         for ticket in held {
             steps[ticket]?.attemptState = .due
-            let move = decideStart(ticket, isHeld: false, at: time)
-            if let move { decisions.append((ticket, move)) }
+            let decision = arrangeStart(ticket, isHeld: false, at: time)
+            if let decision { decisions.append((ticket, decision)) }
         }
         return decisions
     }
@@ -207,15 +211,14 @@ extension RunCore {
     /// Marks the step as waiting for a commit before its attempt starts.
     package mutating func markCommitting(_ ticket: Ticket) { steps[ticket]?.attemptState = .committing }
 
-    /// Call this when the record that an attempt waits for is committed.
-    /// - Returns: false if the attempt must not start, because the step is held or was abandoned.
-    package mutating func mayBegin(_ ticket: Ticket, isHeld: Bool) -> Bool {
-        guard steps[ticket]?.attemptState == .committing else { return false }
-        if isHeld {
-            steps[ticket]?.attemptState = .held
-            heldStepCount += 1
-        }
-        return !isHeld
+    /// Whether the step's attempt waits for a commit. False if the step was abandoned meanwhile.
+    package func isCommitting(_ ticket: Ticket) -> Bool { steps[ticket]?.attemptState == .committing }
+
+    /// Defers the attempt of a committing step until `releaseHeldSteps` is called.
+    package mutating func hold(_ ticket: Ticket) {
+        assert(isCommitting(ticket), "only a step that is about to start is held")
+        steps[ticket]?.attemptState = .held
+        heldStepCount += 1
     }
 
     /// Starts the step's next attempt and returns its number.
@@ -227,7 +230,12 @@ extension RunCore {
     package func identity(
         ofStep node: Node, inRun name: [UInt8]
     ) -> (run: [UInt8], digest: InputDigest, path: HistoryPath) {
-        let seed = record.lineage.stepKeySeed(name, history.sequence(of: node))
+        let seed: [UInt8] =
+            if let sequence = history.sequence(of: node) {
+                record.lineage.stepKeySeed(runName: name, sequence: sequence)
+            } else {
+                record.lineage.newStepKeySeed(runName: name)
+            }
         return (seed, history.inputDigest(ofStep: node), history.path(of: node))
     }
 
@@ -257,9 +265,9 @@ extension RunCore {
     /// Records a failed attempt, and decides whether and when to retry (W12, W15).
     ///
     /// `isFinal` marks a non-retryable error. `delay` overrides the policy's delay. `chance` returns a random
-    /// number in `0..<1` for the jitter.
+    /// number in `0..<1` for the jitter. Returns nil if the step has already ended.
     package mutating func fail(
-        _ ticket: Ticket, _ failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
+        _ ticket: Ticket, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
         after delay: Duration? = nil, chance: () -> Double, at time: Timestamp
     ) -> StepDecision? {
         endAttempt(ticket)
@@ -269,16 +277,17 @@ extension RunCore {
         guard isRetryable, !step.isExhausted else {
             return .fail(failure, timedOut: isTimeout)
         }
-        let next = time + (delay ?? step.retry.delay(after: step.countedAttempts, chance: chance()))
+        let retryDelay = delay ?? step.retry.delay(after: step.countedAttempts, chance: chance())
+        let next = time + retryDelay
         let entry = recordRetry(step, as: ticket, at: time, until: next)
         _ = wait(for: .retry, at: step.scope, until: next.rawValue, as: ticket)
         return .wait(entry)
     }
 
     /// Finishes the step, and returns the entry to store.
-    package mutating func end(_ ticket: Ticket, _ state: StepState, at time: Timestamp) -> HistoryEntry? {
+    package mutating func end(_ ticket: Ticket, as state: StepState, at time: Timestamp) -> HistoryEntry? {
         guard let step = remove(step: ticket) else { return nil }
-        return recordOperation(step.operation(state), at: step.node, time)
+        return recordOperation(step.operation(state), at: step.node, time: time)
     }
 
     /// Stops tracking a step and its retry wait.
@@ -322,7 +331,7 @@ extension RunCore {
         for ticket in tickets(under: scope) {
             guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal: isFinal)
             else { continue }
-            entries.append(recordOperation(operation, at: step.node, time))
+            entries.append(recordOperation(operation, at: step.node, time: time))
         }
         return entries
     }
@@ -373,6 +382,7 @@ extension RunCore {
                     type: FailureRecord.interrupted,
                     message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
                 at: time)
+            // A single attempt stays started, because `.retrying` would allow another one.
             if step.isSingleAttempt { return step.operation(.started) }
             step.interruptions += 1
         case .held, .committing:
@@ -381,7 +391,7 @@ extension RunCore {
             guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else {
                 return nil
             }
-            step.startedAt = 0
+            step.startedAt = StepProgress.notStarted
         }
         return step.operation(.retrying(at: time.rawValue, interruptions: step.interruptions))
     }

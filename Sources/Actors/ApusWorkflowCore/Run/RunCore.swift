@@ -98,7 +98,7 @@ package struct RunCore: ~Copyable, Sendable {
     /// Records an operation in the history.
     /// - Returns: the entry to store.
     package mutating func recordOperation(
-        _ operation: HistoryOperation, at node: Node, _ time: Timestamp
+        _ operation: HistoryOperation, at node: Node, time: Timestamp
     ) -> HistoryEntry {
         if record.crashWakeCount > 0 {
             // The run made progress, so the count of consecutive crashes restarts.
@@ -119,10 +119,10 @@ package struct RunCore: ~Copyable, Sendable {
         return (branch, history.replayTime(in: branch), history.inputDigest(in: branch))
     }
 
-    /// Looks up an operation that the code has reached.
+    /// Marks an operation as reached in the history and the stored position, and returns its recorded state.
     /// - Returns: nil if the execution may only replay, and the operation has no recorded outcome.
     package mutating func visit(
-        _ name: String, _ kind: OperationKind, in scope: Node
+        _ name: String, kind: OperationKind, in scope: Node
     ) throws(Divergence) -> (node: Node, recorded: HistoryOperation?)? {
         let place = try history.visit(.name(name), kind: kind, in: scope)
         var mayVisit: Bool = history.mayVisit(place.node, place.recorded)
@@ -133,7 +133,7 @@ package struct RunCore: ~Copyable, Sendable {
             let path = history.path(of: place.node)
             // A scope without entries is not new if the run was waiting inside it.
             if kind.isScope, storedPosition.waits(under: path) { mayVisit = true }
-            storedPosition.reach(path, kind, executes: mayVisit)
+            storedPosition.reach(path, kind: kind, executes: mayVisit)
         }
         return mayVisit ? place : nil
     }
@@ -142,7 +142,9 @@ package struct RunCore: ~Copyable, Sendable {
     package mutating func begin() {
         needsReplay = false
         storedPosition = StoredPosition()
-        guard record.status == .rollingBack || record.failure != nil else {
+        // A rollback that was paused or stalled has another status, but keeps its failure.
+        let continuesRollback = record.status == .rollingBack || record.failure != nil
+        guard continuesRollback else {
             storedPosition = StoredPosition(record, history)
             record.status = .running
             return
@@ -240,7 +242,7 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Records the outcome of a branch that returned or threw.
     package mutating func finishBranch(
-        _ branch: Int, of fork: Node, _ outcome: BranchOutcome
+        _ branch: Int, of fork: Node, as outcome: BranchOutcome
     ) -> [Fork.Effect] { forks[fork]?.finishBranch(branch, outcome) ?? [] }
 
     /// Ends a join or race, and closes the branches that are still running.
@@ -282,11 +284,14 @@ package struct RunCore: ~Copyable, Sendable {
 
     // MARK: Status
 
+    /// The availability time of a message that is ready for delivery.
+    package static var availableNow: UInt64 { 0 }
+
     /// Returns the wake time to store, for use after a restart or failover.
     /// - Parameters:
     ///   - stored: the currently stored wake time.
     ///   - isLeaving: whether the execution is about to be stopped gracefully.
-    ///   - visible: returns when the next message in the given queues becomes available, or 0 for now.
+    ///   - visible: returns when the next message in the given queues is available, or `availableNow`.
     package func wakeTime(
         after stored: WakeTime, isLeaving: Bool = false, visible: ([String]) -> UInt64? = { _ in nil }
     ) -> WakeTime {
@@ -297,14 +302,15 @@ package struct RunCore: ~Copyable, Sendable {
         if isClosed { return stored }
         if isWaiting {
             guard let next = nextEventTime(visible: visible) else { return .never }
-            return next == 0 ? .atOnce : .at(next)
+            return next == Self.availableNow ? .atOnce : .at(next)
         }
         // Held steps have not started an attempt, so a crash would not interrupt them.
         let isHeld = heldStepCount > 0 && waits.count + heldStepCount == activeBranchCount
         return isLeaving || isHeld ? .atOnce : .interrupted
     }
 
-    /// Updates the record's status, detail and time from the current activity (W80).
+    /// Updates the record's status, diagnosis and open operations from the current activity (W80). An ended
+    /// or suspended run keeps them.
     package mutating func updateStatus() {
         guard !record.status.hasEnded, !record.status.isSuspended else { return }
         let activity = RunActivity(steps: steps, waits: waits, forks: forks, history: history)
@@ -324,13 +330,13 @@ extension RunCore {
     /// Completes the run with its JSON-encoded output, if it has any.
     package mutating func complete(with output: [UInt8]?, at time: Timestamp) {
         record.output = output
-        end(.completed, nil, at: time)
+        end(.completed, failure: nil, at: time)
     }
 
     /// Ends the run permanently (W6).
     /// - Parameter step: The path of the step that threw `failure`, if the caller knows it.
     package mutating func end(
-        _ status: StoredRunStatus, _ failure: FailureRecord?, thrownBy step: String? = nil, at time: Timestamp
+        _ status: StoredRunStatus, failure: FailureRecord?, thrownBy step: String? = nil, at time: Timestamp
     ) {
         assert(status.hasEnded, "a run ends with a final status")
         transition(to: status, at: time, failure: failure)
@@ -354,7 +360,7 @@ extension RunCore {
     /// Ends the run after its rollback.
     package mutating func endRollback(thrownBy step: String? = nil, at time: Timestamp) {
         guard let failure = rollbackCause else { return }
-        end(failure.isCancellation ? .cancelled : .failed, failure, thrownBy: step, at: time)
+        end(failure.isCancellation ? .cancelled : .failed, failure: failure, thrownBy: step, at: time)
     }
 
     /// Stalls the run until different code is deployed (W7). Pass `isQuarantined` if the run has repeatedly
@@ -396,7 +402,7 @@ extension RunCore {
     }
 
     /// Defers a rewind or a restart until the steps that it interrupted have been compensated.
-    package mutating func postpone(_ command: PendingCommand, _ why: String, at time: Timestamp) {
+    package mutating func postpone(_ command: PendingCommand, reason why: String, at time: Timestamp) {
         transition(to: .rollingBack, at: time, failure: FailureRecord(type: command.name, message: why))
         record.crashWakeCount = 0
         record.pendingCommand = command
@@ -408,7 +414,7 @@ extension RunCore {
         history = record.emptyHistory
     }
 
-    /// Applies the history changes of a recovery or rewind, and resumes the run.
+    /// Applies the history changes of a recovery or rewind, and resumes the run or its rollback.
     package mutating func apply(_ recovery: RunRecovery, at time: Timestamp) {
         restore(recovery.applied(to: history.entries))
         rollbackCause = nil

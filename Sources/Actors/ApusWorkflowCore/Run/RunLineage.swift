@@ -50,13 +50,22 @@ package struct RunLineage: Hashable, Sendable {
         return rewinds.count { $0 <= sequence }
     }
 
-    /// Returns the run's identity extended by a step's rewind count, as input to its idempotency key.
-    package func stepKeySeed(_ run: [UInt8], _ sequence: UInt64?) -> [UInt8] {
-        guard !rewinds.isEmpty else { return run }
-        let generation = generation(of: sequence)
-        guard generation > 0 else { return run }
+    /// Returns the input to the idempotency key of the operation whose entry has this sequence number.
+    package func stepKeySeed(runName: [UInt8], sequence: UInt64) -> [UInt8] {
+        guard !rewinds.isEmpty else { return runName }
+        return Self.seed(runName: runName, generation: generation(of: sequence))
+    }
+
+    /// Returns the input to the idempotency key of an operation that has no entry yet.
+    package func newStepKeySeed(runName: [UInt8]) -> [UInt8] {
+        Self.seed(runName: runName, generation: rewinds.count)
+    }
+
+    /// Appends the number of preceding rewinds, if there are any, to the run's name.
+    private static func seed(runName: [UInt8], generation: Int) -> [UInt8] {
+        guard generation > 0 else { return runName }
         var writer = ByteWriter()
-        writer.raw(run)
+        writer.raw(runName)
         writer.string("rewound")
         writer.varint(generation)
         return writer.bytes

@@ -3,6 +3,9 @@ import ApusBase
 /// The in-memory attempt and retry state of an unfinished step or compensation.
 package struct StepProgress: Hashable, Sendable {
 
+    /// The stored start time of a step without attempts.
+    static var notStarted: UInt64 { 0 }
+
     package let node: WorkflowCore.Node
     /// The scope that contains the step.
     package let scope: WorkflowCore.Node
@@ -16,8 +19,8 @@ package struct StepProgress: Hashable, Sendable {
     /// ownership change, and those made before an operator recovered the run.
     package internal(set) var interruptions: UInt64 = 0
     package internal(set) var log: AttemptLog = AttemptLog()
-    /// When the first attempt started, in microseconds since 1970, or 0 if it has not.
-    package internal(set) var startedAt: UInt64 = 0
+    /// When the first attempt started, in microseconds since 1970, or `notStarted`.
+    package internal(set) var startedAt: UInt64 = StepProgress.notStarted
     var attemptStartedAt: UInt64 = 0
     /// When the running attempt times out.
     var deadline: UInt64?
@@ -56,6 +59,7 @@ package struct StepProgress: Hashable, Sendable {
         }
     }
 
+    /// Restores the retry time, the lease and the interruptions of an unfinished step.
     private mutating func restore(_ state: StepState) {
         switch state {
         case .started:
@@ -98,7 +102,7 @@ package struct StepProgress: Hashable, Sendable {
         assert(attemptState != .running && attemptState != .leased, "a step has one attempt at a time")
         attempts += 1
         attemptStartedAt = time.rawValue
-        if startedAt == 0 { startedAt = time.rawValue }
+        if startedAt == Self.notStarted { startedAt = time.rawValue }
         attemptState = .running
         return attempts
     }

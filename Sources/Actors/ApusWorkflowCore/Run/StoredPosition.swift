@@ -21,12 +21,13 @@ package struct StoredPosition: Sendable {
     func waits(under path: HistoryPath) -> Bool { unreachedWaits.contains { $0.mayBeUnder(path) } }
 
     /// Removes the wait at a new operation. If that executes, also removes the waits that it replaces.
-    mutating func reach(_ path: HistoryPath, _ kind: OperationKind, executes: Bool) {
+    mutating func reach(_ path: HistoryPath, kind: OperationKind, executes: Bool) {
         let scope = HistoryPath(path.components.dropLast())
         unreachedWaits.removeAll { wait in
             // The replay can still reach a wait inside the scope that it enters.
             if kind.isScope, wait.mayBeUnder(path) { return false }
             let hasSamePath = wait.path == path || wait.isUnnamed
+            // A stored wait shows only whether it is a receive.
             let hasSameKind = (wait.kind == .next) == (kind == .next)
             let isReplaced = executes && wait.mayBeUnder(scope)
             return (hasSamePath && hasSameKind) || isReplaced

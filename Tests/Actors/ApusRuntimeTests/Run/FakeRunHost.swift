@@ -96,12 +96,12 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     }
 
     /// Performs a management command, and returns the detail of its outcome.
-    func command(_ perform: (RunCommands) throws -> String?) rethrows -> String {
+    func command(_ perform: (RunCommands) throws -> RunCommandResult) rethrows -> String {
         var outcome = ""
         let request = RunCommands.Request(
             steering: Steering(.resume, by: "ada"), claimActor: { _ in },
             recordCommand: { detail in RunChange { outcome = detail } })
-        if let reason = try perform(run.commands(request)) { return reason }
+        if case .unchanged(let reason) = try perform(run.commands(request)) { return reason }
         settle()
         return outcome
     }
@@ -130,7 +130,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         done(.failure(.stopping))
     }
     func whenOutsideTurn(_ body: @escaping () -> Void) { body() }
-    func armTimer() { _ = run.nextDeadline() }
+    func armTimer() { run.continueCatchUpIfReady() }
     func recordWake(isLeaving: Bool, _ then: @escaping () -> Void) { record([], then) }
     func recordPendingIfUnsafe() {}
     func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(UnownedJob(job), of: self) }

@@ -15,7 +15,7 @@ struct LeasedAttemptTests {
 
     private func open(in run: inout RunCore) throws -> RunCore.Ticket {
         let (node, recorded) = try run.history.visit(.name("s"), kind: .step, in: .root)
-        return run.open(remote: node, in: .root, .default, recorded: recorded)
+        return run.open(remote: node, in: .root, retry: .default, recorded: recorded)
     }
 
     private func expectEntry(of run: borrowing RunCore, version: UInt8, endsWith parts: [UInt8]...) throws {
@@ -37,20 +37,20 @@ struct LeasedAttemptTests {
             run = RunCoreTests.run(run.history.entries)
             ticket = try open(in: &run)
         }
-        _ = run.checkpoint(ticket, [55], at: Timestamp(rawValue: 4))
+        _ = run.checkpoint(ticket, json: [55], at: Timestamp(rawValue: 4))
         try expectEntry(of: run, version: 13, endsWith: [1, 3, 1], Self.leaseBytes, [1, 1, 55], [1, 4, 1])
         let end = Timestamp(rawValue: 5)
         switch ending {
         case .success:
             run.endLease(ticket, isSuccess: true)
-            _ = run.end(ticket, .completed(value: [56]), at: end)
+            _ = run.end(ticket, as: .completed(value: [56]), at: end)
             try expectEntry(of: run, version: 1, endsWith: [1, 3, 0], [0, 1, 56])
         case .failure:
             run.endLease(ticket, isSuccess: false)
-            _ = run.fail(ticket, Self.failure, after: .microseconds(2), chance: { 0 }, at: end)
+            _ = run.fail(ticket, with: Self.failure, after: .microseconds(2), chance: { 0 }, at: end)
             try expectEntry(of: run, version: 13, endsWith: [1, 3, 1], Self.failureBytes, [1, 7, 0])
         case .loss:
-            _ = run.loseLease(ticket, Self.failure, at: end)
+            _ = run.loseLease(ticket, with: Self.failure, at: end)
             try expectEntry(of: run, version: 13, endsWith: [1, 3, 1], Self.failureBytes, [1, 5, 1])
         }
     }
@@ -77,7 +77,7 @@ struct LeasedAttemptTests {
         for losses in UInt8(0)...25 {
             _ = run.lease(ticket, to: "w", at: time)
             try expectEntry(of: run, version: 4, endsWith: Self.leaseBytes, [1, 3, losses + 1])
-            _ = run.loseLease(ticket, Self.failure, at: time)
+            _ = run.loseLease(ticket, with: Self.failure, at: time)
         }
     }
 }

@@ -18,10 +18,10 @@ struct RunCommandTests {
     private static func completePayStep(_ run: inout RunCore) throws {
         let (node, _) = try run.history.visit(.name("pay"), kind: .step, in: .root)
         _ = run.recordOperation(
-            .step(.completed(value: []), attempts: 1, log: AttemptLog(), startedAt: 1), at: node, now)
+            .step(.completed(value: []), attempts: 1, log: AttemptLog(), startedAt: 1), at: node, time: now)
         let (undo, _) = try run.history.visit(.iteration(0), kind: .rollback, in: node)
         _ = run.recordOperation(
-            .rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0), at: undo, now)
+            .rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0), at: undo, time: now)
     }
 
     static let rows = [
@@ -51,7 +51,7 @@ struct RunCommandTests {
         Row(testDescription: "went back too often", expectedDecisions: "do - do do never do") { run in
             for number in 0..<RunLineage.rewindsMax {
                 let (node, _) = try run.history.visit(.name("\(number)"), kind: .checkpoint, in: .root)
-                _ = run.recordOperation(.checkpoint, at: node, now)
+                _ = run.recordOperation(.checkpoint, at: node, time: now)
                 run.recordRewind()
             }
         },

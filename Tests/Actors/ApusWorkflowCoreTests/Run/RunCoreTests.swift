@@ -21,10 +21,10 @@ struct RunCoreTests {
     static func openStep(
         _ run: inout RunCore, _ retry: RetryPolicy = .default, in scope: RunCore.Node = .root,
         isHeld: Bool = false, at time: Timestamp = start
-    ) throws -> (ticket: RunCore.Ticket, move: RunCore.StepDecision?) {
+    ) throws -> (ticket: RunCore.Ticket, decision: RunCore.StepDecision?) {
         let (node, recorded) = try run.history.visit(.name("pay"), kind: .step, in: scope)
         return run.open(
-            node, in: scope, retry, isRollback: false, recorded: recorded, isHeld: isHeld, at: time)
+            node, in: scope, retry: retry, isRollback: false, recorded: recorded, isHeld: isHeld, at: time)
     }
 
     // MARK: Steps
@@ -168,15 +168,15 @@ struct RunCoreTests {
             if run.waits[ticket] == nil || isOver { _ = run.endWait(ticket) }
             return describe(run.proceed(ticket, isHeld: false, at: now), ticket, run, now)
         case .proceedHeld: return describe(run.proceed(ticket, isHeld: true, at: now), ticket, run, now)
-        case .release: return describe(run.releaseHeldSteps(at: now).first?.move, ticket, run, now)
+        case .release: return describe(run.releaseHeldSteps(at: now).first?.decision, ticket, run, now)
         case .begin: return "attempt \(run.beginAttempt(ticket, at: now))"
         case .fail(let isFinal, let delay):
-            let move = run.fail(ticket, oops, isFinal: isFinal, after: delay, chance: { 0 }, at: now)
+            let move = run.fail(ticket, with: oops, isFinal: isFinal, after: delay, chance: { 0 }, at: now)
             return describe(move, ticket, run, now)
         case .timeOut:
             return describe(
-                run.fail(ticket, oops, isTimeout: true, chance: { 0 }, at: now), ticket, run, now)
-        case .complete: return describe(run.end(ticket, .completed(value: []), at: now)) ?? "nothing"
+                run.fail(ticket, with: oops, isTimeout: true, chance: { 0 }, at: now), ticket, run, now)
+        case .complete: return describe(run.end(ticket, as: .completed(value: []), at: now)) ?? "nothing"
         case .stop: return run.interrupt(at: now).compactMap(describe).joined(separator: ", ")
         }
     }
@@ -233,7 +233,7 @@ struct RunCoreTests {
                     reason == "quarantined: the process crashed 10 times in a row during step \"pay\"")
             } else if execution == failingExecution {
                 _ = run.beginAttempt(ticket, at: now)
-                _ = run.fail(ticket, FailureRecord(type: "Oops", message: ""), chance: { 0 }, at: now)
+                _ = run.fail(ticket, with: FailureRecord(type: "Oops", message: ""), chance: { 0 }, at: now)
             } else {
                 guard case .attemptAfter? = move else {
                     Issue.record("life \(execution): \(String(describing: move))")
@@ -301,7 +301,7 @@ struct RunCoreTests {
             let ticket = try openStep(&run).ticket
             _ = run.beginAttempt(ticket, at: start)
             _ = run.fail(
-                ticket, FailureRecord(type: "", message: ""), chance: { 1 }, at: start)
+                ticket, with: FailureRecord(type: "", message: ""), chance: { 1 }, at: start)
         },
         WakeRow(name: "a step is held", wake: .atOnce) { run in
             _ = try openStep(&run, isHeld: true)
@@ -325,7 +325,7 @@ struct RunCoreTests {
             run.resume(at: start)
             run.scheduleReplay()
         },
-        WakeRow(name: "completed", wake: .never) { $0.end(.completed, nil, at: start) },
+        WakeRow(name: "completed", wake: .never) { $0.end(.completed, failure: nil, at: start) },
         WakeRow(name: "its actor is parked", wake: .never) { run in
             run.park(Parking(cause: .byHand, reason: "", since: 1))
         },
@@ -350,7 +350,7 @@ struct RunCoreTests {
         var run = Self.run(wake: .interrupted)
         #expect(run.record.crashWakeCount == 1)
         let (turn, _) = try run.history.visit(.name("a"), kind: .turn, in: .root)
-        _ = run.recordOperation(.turn(.completed(value: [])), at: turn, Self.start)
+        _ = run.recordOperation(.turn(.completed(value: [])), at: turn, time: Self.start)
         #expect(run.record.crashWakeCount == 0 && run.isChanged)
         #expect(Self.run(wake: .at(7)).record.crashWakeCount == 0)
     }
@@ -375,8 +375,8 @@ struct RunCoreTests {
         var run = Self.run()
         let failure = FailureRecord(type: "Oops", message: "declined")
         let ticket = try Self.openStep(&run).ticket
-        _ = run.end(ticket, .failed(failure, timedOut: false), at: Self.start)
-        run.end(.failed, failure, thrownBy: "pay", at: Self.start)
+        _ = run.end(ticket, as: .failed(failure, timedOut: false), at: Self.start)
+        run.end(.failed, failure: failure, thrownBy: "pay", at: Self.start)
         #expect(run.record.diagnosis.step == "pay")
     }
 

@@ -24,14 +24,15 @@ struct RunLineageTests {
     @Test("A step recorded before a rewind keeps its idempotency key")
     func stepKeepsKeyAcrossRewind() {
         var lineage = RunLineage()
-        #expect(lineage.stepKeySeed([1], nil) == [1])
+        #expect(lineage.newStepKeySeed(runName: [1]) == [1])
         lineage.rewind(to: 10)
         lineage.rewind(to: 20)
-        #expect(lineage.stepKeySeed([1], 9) == [1])
+        #expect(lineage.stepKeySeed(runName: [1], sequence: 9) == [1])
         let names = Set([
-            lineage.stepKeySeed([1], 9), lineage.stepKeySeed([1], 10), lineage.stepKeySeed([1], nil),
+            lineage.stepKeySeed(runName: [1], sequence: 9), lineage.stepKeySeed(runName: [1], sequence: 10),
+            lineage.newStepKeySeed(runName: [1]),
         ])
         #expect(names.count == 3)
-        #expect(lineage.stepKeySeed([1], 25) == lineage.stepKeySeed([1], nil))
+        #expect(lineage.stepKeySeed(runName: [1], sequence: 25) == lineage.newStepKeySeed(runName: [1]))
     }
 }
