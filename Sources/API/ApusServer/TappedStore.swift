@@ -60,9 +60,9 @@ final class TappedStore: StoreOnDisk {
                 for event in events {
                     switch event {
                     case .lead(let partition, let epoch, let end):
-                        tap.beginEpoch(partition, epoch, after: end.position)
-                    case .serve(let partition, let epoch): tap.serve(partition, epoch)
-                    case .standDown(let partition, let epoch): tap.endOwnership(partition, epoch)
+                        tap.beginEpoch(partition, epoch: epoch, after: end.position)
+                    case .serve(let partition, let epoch): tap.serve(partition, epoch: epoch)
+                    case .standDown(let partition, let epoch): tap.endOwnership(partition, epoch: epoch)
                     case .committed(let partition, let position): tap.commit(partition, through: position)
                     }
                 }

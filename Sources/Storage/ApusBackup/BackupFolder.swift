@@ -13,6 +13,10 @@ package struct BackupFolder: Sendable {
     /// How long a temporary file is kept after its last change, because a backup may still be writing it.
     private static let temporaryFileGraceSeconds: TimeInterval = 4
 
+    private static let manifestSuffix: String = ".json"
+    /// The name by which a store refers to the folder itself.
+    private static let root: String = ""
+
     package let store: any BackupStore
 
     package init(store: any BackupStore) { self.store = store }
@@ -24,19 +28,21 @@ package struct BackupFolder: Sendable {
 
     /// Returns the names of the backups, oldest first.
     package func backupNames() async throws(OperatorFailure) -> [String] {
-        try await store.list("").keys.filter { $0.hasSuffix("Z.json") }.map {
-            String($0.dropLast(".json".count))
-        }
-        .sorted()
+        let files = try await store.list(Self.root)
+        // A backup's name is a UTC time, so it ends with "Z".
+        let manifests = files.keys.filter { $0.hasSuffix("Z" + Self.manifestSuffix) }
+        return manifests.map { String($0.dropLast(Self.manifestSuffix.count)) }.sorted()
     }
 
+    static func manifestFile(of backup: String) -> String { backup + manifestSuffix }
+
     package func manifest(_ name: String) async throws(OperatorFailure) -> BackupManifest {
-        let file = name + ".json"
+        let file = Self.manifestFile(of: name)
         guard let bytes = try await store.read(file) else { throw .ended("cannot read \(store.path(file))") }
         return try BackupManifest.decode(bytes, path: store.path(file))
     }
 
-    /// Returns all backups, oldest first.
+    /// Returns all backups, oldest first, including those whose manifests are unreadable.
     package func backups() async throws(OperatorFailure) -> [Entry] {
         var entries: [Entry] = []
         for name in try await backupNames() {
@@ -59,6 +65,7 @@ package struct BackupFolder: Sendable {
 
     /// Returns the name of the newest backup at or before `time`. A partial time, such as a date alone,
     /// includes that whole period. `cluster` restricts the search to cluster IDs with that prefix.
+    /// A nil `time` selects the newest backup. Throws if no backup matches.
     package func backupName(
         at time: String?, of cluster: String? = nil
     ) async throws(OperatorFailure) -> String {
@@ -76,13 +83,9 @@ package struct BackupFolder: Sendable {
             let upperBound = try Self.upperBoundOfNames(at: time)
             candidates = known.filter { $0 <= upperBound }
         }
-        guard let name = candidates.last else {
-            throw .ended(
-                known.isEmpty
-                    ? "there is no backup in \(path)" : "the earliest backup in \(path) is \(known[0])"
-            )
-        }
-        return name
+        if let newest = candidates.last { return newest }
+        guard let earliest = known.first else { throw .ended("there is no backup in \(path)") }
+        throw .ended("the earliest backup in \(path) is \(earliest)")
     }
 
     /// Returns a string that sorts directly after the names of all backups at or before `time`.
@@ -102,12 +105,13 @@ package struct BackupFolder: Sendable {
         RestorePoint.parseTime(name).map { Date(timeIntervalSince1970: Double($0) / 1e6) }
     }
 
-    /// The IDs of the clusters that have valid backups here, sorted. Throws if a manifest is inaccessible.
+    /// Returns the sorted IDs of the clusters that have a continuous backup or a valid manifest here.
+    /// Throws if the backup key does not match, or if a manifest is inaccessible.
     package func clusters() async throws(OperatorFailure) -> [String] {
         try await store.requireMatchingKey()
         var clusters = Set(try await Timeline.all(in: store).map(\.cluster))
         for name in try await backupNames() {
-            let bytes = try await store.read(name + ".json")
+            let bytes = try await store.read(Self.manifestFile(of: name))
             // A deleted or damaged manifest must not prevent the restore of another backup.
             guard let bytes, let manifest = try? BackupManifest.decode(bytes, path: name) else { continue }
             clusters.insert(manifest.cluster)
@@ -117,18 +121,19 @@ package struct BackupFolder: Sendable {
 
     /// Converts a possibly partial time to the format of backup names. Returns `nil` if it is invalid.
     static func normalizedTime(_ time: String) -> String? {
-        let form = Array("0000-00-00T00-00-00")
+        // In the template, "0" stands for any digit. A space can replace "T", and a colon a later hyphen.
+        let template = Array("0000-00-00T00-00-00")
         var text = Array(time.uppercased().trimmingCharacters(in: .whitespaces))
         if text.last == "Z" { text.removeLast() }
         let dateLength = "0000-00-00".count
         // The text can end after the day, the hour, the minute or the second.
-        let validLengths = stride(from: dateLength, through: form.count, by: "-00".count)
+        let validLengths = stride(from: dateLength, through: template.count, by: "-00".count)
         guard validLengths.contains(text.count) else { return nil }
-        for (place, wanted) in form.prefix(text.count).enumerated() {
-            switch (wanted, text[place]) {
+        for (index, expected) in template.prefix(text.count).enumerated() {
+            switch (expected, text[index]) {
             case ("0", "0"..."9"), ("-", "-"), ("T", "T"): continue
-            case ("T", " "): text[place] = "T"
-            case ("-", ":") where place > dateLength: text[place] = "-"
+            case ("T", " "): text[index] = "T"
+            case ("-", ":") where index > dateLength: text[index] = "-"
             default: return nil
             }
         }
@@ -145,21 +150,16 @@ package struct BackupFolder: Sendable {
         guard let data = try? encoder.encode(manifest) else { throw .ended("cannot encode the manifest") }
         try await store.sync(PartitionArchive.directory)
         while true {
-            // Check that all files still exist. Another command's `--keep`, or a bucket lifecycle rule, can
-            // delete files during a backup.
-            let stored = try await store.list(PartitionArchive.directory)
-            if let file = manifest.files.first(where: { stored[$0] == nil }) {
-                throw .ended("the backup failed: \(file) disappeared from \(path); try again")
-            }
+            try await requireFiles(of: manifest)
             let now = Date()
             let name = now.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
             let takenNames = try await backupNames()
             if !takenNames.contains(name) {
-                try await store.write(Array(data), to: name + ".json")
-                try await store.sync("")
+                try await store.write(Array(data), to: Self.manifestFile(of: name))
+                try await store.sync(Self.root)
                 return name
             }
-            // Wait for the next second, because `--at` would not find a backup with a future name.
+            // The name is taken. Wait for the next second, because `--at` would not find a future name.
             let wait: Duration = .seconds(1 - now.timeIntervalSince1970.truncatingRemainder(dividingBy: 1))
             do {
                 try await Task.sleep(for: wait)
@@ -169,8 +169,17 @@ package struct BackupFolder: Sendable {
         }
     }
 
+    /// Throws unless all files of a backup exist. Another command's `--keep`, or a bucket lifecycle rule, can
+    /// delete files during a backup.
+    private func requireFiles(of manifest: BackupManifest) async throws(OperatorFailure) {
+        let stored = try await store.list(PartitionArchive.directory)
+        if let file = manifest.files.first(where: { stored[$0] == nil }) {
+            throw .ended("the backup failed: \(file) disappeared from \(path); try again")
+        }
+    }
+
     /// Deletes all but the newest `count` backups of a cluster, and then the files that no remaining backup
-    /// uses.
+    /// uses. Throws without deleting anything if any manifest in the folder is unreadable.
     func pruneToNewest(_ count: Int, of cluster: String) async throws {
         var all: [(name: String, manifest: BackupManifest)] = []
         for entry in try await backups() {
@@ -194,9 +203,9 @@ package struct BackupFolder: Sendable {
         }
         // Delete manifests first, so that an interruption cannot leave a backup with missing files.
         for name in expired.sorted() {
-            try await store.delete(name + ".json")
+            try await store.delete(Self.manifestFile(of: name))
         }
-        try await store.sync("")
+        try await store.sync(Self.root)
         try await deleteParts(released: released, except: used)
     }
 
@@ -209,7 +218,7 @@ package struct BackupFolder: Sendable {
             return released.contains(name) || ageSeconds > PartitionArchive.unlistedFileGraceSeconds
         }
         _ = try await Array(unused.keys).mapConcurrently {
-            try await store.delete(PartitionArchive.directory + "/" + $0)
+            try await store.delete(archive.path(of: $0))
         }
     }
 
@@ -220,7 +229,7 @@ package struct BackupFolder: Sendable {
             let ageSeconds = -file.modifiedAt.timeIntervalSinceNow
             if ageSeconds > Self.temporaryFileGraceSeconds {
                 // The backup is already complete, and the next backup repeats a failed deletion.
-                try? await store.delete(PartitionArchive.directory + "/" + name)
+                try? await store.delete(archive.path(of: name))
             }
         }
     }

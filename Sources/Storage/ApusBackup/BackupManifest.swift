@@ -10,6 +10,7 @@ package struct BackupManifest: Codable, Sendable {
     /// The format number of a partial backup. It exceeds `newestFormat` so that earlier releases reject the
     /// backup instead of restoring it as if it were complete.
     package static let partialFormat: Int = 3
+    private static let readableFormatMax: Int = max(newestFormat, partialFormat)
 
     package struct Part: Codable, Hashable, Sendable {
         package var partition: UInt32
@@ -30,6 +31,9 @@ package struct BackupManifest: Codable, Sendable {
             index.map { "\(partition)-\($0).index" } ?? "\(partition)-\(position)-\(hash).db"
         }
         package var files: [String] { [mainFile] + (packs ?? []).map(packFile) }
+
+        /// Whether the state store is saved as packs of pages, instead of as the single file of format 1.
+        var isPacked: Bool { index != nil }
 
         package func packFile(_ digest: String) -> String { "\(partition)-\(digest).pages" }
 
@@ -74,7 +78,7 @@ package struct BackupManifest: Codable, Sendable {
         struct Head: Decodable { var format: Int }
         let data = Data(bytes)
         // Check the format first, because a newer manifest may not decode. The full decoding reports damage.
-        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > partialFormat {
+        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > readableFormatMax {
             throw .ended("\(path) was created by a newer release; use that release's `apus` tool")
         }
         let manifest: BackupManifest
@@ -84,7 +88,8 @@ package struct BackupManifest: Codable, Sendable {
             throw .ended("\(path) is not a valid backup: \(error)")
         }
         let parts = manifest.parts
-        guard parts.allSatisfy(\.isValid), Set(parts.map(\.partition)).count == parts.count else {
+        let hasDuplicates = Set(parts.map(\.partition)).count < parts.count
+        guard parts.allSatisfy(\.isValid), !hasDuplicates else {
             throw .ended("\(path) is not a valid backup: its list of partitions is damaged")
         }
         return manifest

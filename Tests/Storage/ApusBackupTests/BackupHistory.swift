@@ -117,8 +117,8 @@ final class BackupHistory {
     }
 
     func serve(_ partition: Int, on node: ContinuousBackup) {
-        node.tap.beginEpoch(PartitionID(partition), epoch, after: ends[partition].position)
-        node.tap.serve(PartitionID(partition), epoch)
+        node.tap.beginEpoch(PartitionID(partition), epoch: epoch, after: ends[partition].position)
+        node.tap.serve(PartitionID(partition), epoch: epoch)
     }
 
     /// Advances both clocks, and then steps the system clock by `step` seconds.
@@ -165,7 +165,7 @@ final class BackupHistory {
             serve(lost, on: nodes[1 - node])
         }
         try await ship()
-        nodes[1 - node].tap.endOwnership(PartitionID(partition), epoch)
+        nodes[1 - node].tap.endOwnership(PartitionID(partition), epoch: epoch)
         epoch.rawValue += 1
         owners[partition] = node
         serve(partition, on: nodes[node])

@@ -54,8 +54,8 @@ private final class ShippingNode {
             return (now, now)
         }
         for index in partitions {
-            backup?.tap.beginEpoch(PartitionID(index), Epoch(rawValue: 1), after: ends[index].position)
-            backup?.tap.serve(PartitionID(index), Epoch(rawValue: 1))
+            backup?.tap.beginEpoch(PartitionID(index), epoch: Epoch(rawValue: 1), after: ends[index].position)
+            backup?.tap.serve(PartitionID(index), epoch: Epoch(rawValue: 1))
         }
         backup?.start { (nil, nil, nil) }
         try await flush()

@@ -75,11 +75,11 @@ package struct ActorRestore: Sendable {
         } catch {
             throw OperatorFailure.ended("\(error)")
         }
-        guard let image, image.head != nil, image.run?.status != .destroyed else {
+        guard let image, image.actorExists, image.run?.status != .destroyed else {
             throw OperatorFailure.ended(
                 "backup \(name) does not contain actor \(address); choose another backup with --at")
         }
-        guard image.run?.parking?.reason.hasPrefix(Steering.restoringPrefix) != true else {
+        guard !image.isPartlyRestored else {
             throw OperatorFailure.ended(
                 "\(address) was only partly restored in backup \(name); choose an earlier backup with --at")
         }
@@ -99,7 +99,7 @@ package struct ActorRestore: Sendable {
     }
 
     private func replacedImages() async throws(OperatorFailure) -> ReplacedImages {
-        ReplacedImages(of: address, inCluster: try await fetchClusterID(), folder)
+        ReplacedImages(of: address, inCluster: try await fetchClusterID(), folder: folder)
     }
 
     /// Downloads the current image of the actor, which must be parked.
@@ -115,7 +115,7 @@ package struct ActorRestore: Sendable {
                     release
                     """)
             }
-            image.head = image.head ?? piece.head
+            if image.head == nil { image.head = piece.head }
             image.items += piece.items
             if piece.isLast { break }
         }
@@ -140,28 +140,33 @@ package struct ActorRestore: Sendable {
 
     // MARK: Restoring
 
-    /// Replaces the actor's data with `image`. `createdAt` is the time of the backup that contains the image.
+    /// Replaces the actor's data with `image`, or destroys the actor if the image is empty.
+    /// - Parameters:
+    ///   - image: The data to restore.
+    ///   - source: The name of the image's origin, for the node.
+    ///   - createdAt: The time of the image's backup, or nil to skip the check for lost messages.
+    ///   - isUndo: Whether the image is the one that the last restore replaced.
     /// - Returns: True if the actor was already parked before the restore, and therefore remains parked.
     package func apply(
         _ image: ActorImage, from source: String, createdAt: Date? = nil, isUndo: Bool = false
     ) async throws(OperatorFailure) -> Bool {
-        let pieces = try Self.encodedChunks(of: image)
+        let chunks = try Self.encodedChunks(of: image)
         let replaced = try await replacedImages()
         let preparation = try await parkAndSave(in: replaced, isUndo: isUndo) {
             (current) throws(OperatorFailure) in
-            if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt) }
+            if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt: createdAt) }
         }
-        guard image.head != nil else {
+        guard image.actorExists else {
             // The image is empty when undoing the restore of an actor that did not exist.
             _ = try await performOnce(.destroy)
             try await replaced.finish()
             return false
         }
-        for (number, piece) in pieces.enumerated() {
+        for (number, chunk) in chunks.enumerated() {
             // The last chunk completes the restore, so the blobs must precede it.
-            if number == pieces.count - 1 { try await restoreBlobs(of: image) }
+            if number == chunks.count - 1 { try await restoreBlobs(of: image) }
             do {
-                _ = try await sendCommand(.restore(piece: Data(piece).base64EncodedString(), source: source))
+                _ = try await sendCommand(.restore(piece: Data(chunk).base64EncodedString(), source: source))
             } catch {
                 // If the node rejected the first chunk, this attempt has replaced no data.
                 if number == 0, case .refused(let refusal) = error, refusal.is(.notRestorable) {
@@ -198,13 +203,10 @@ package struct ActorRestore: Sendable {
             for record in blobs.records {
                 var part = BlobWrite(record.reference(in: address), from: .trusted)
                 repeat {
-                    part.advance(
-                        to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes))
-                    let reply = Payload(
-                        try await node.perform(.blob(.write(part)), on: address, key: nil, onceWithin: nil))
-                    // The node returns the blob as soon as it has all of it.
-                    let storedBlob = reply["output"].flatMap { Blob($0) }
-                    if storedBlob != nil { break }
+                    let bytes = try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes)
+                    part.advance(to: bytes)
+                    let completeBlob = try await upload(part)
+                    if completeBlob != nil { break }
                 } while !part.isLast
             }
         } catch {
@@ -212,9 +214,16 @@ package struct ActorRestore: Sendable {
         }
     }
 
+    /// Sends one part of a blob.
+    /// - Returns: The blob if the node now has all of it, possibly from before the restore, or else nil.
+    private func upload(_ part: BlobWrite) async throws(OperatorFailure) -> Blob? {
+        let reply = try await node.perform(.blob(.write(part)), on: address, key: nil, onceWithin: nil)
+        return Payload(reply)["output"].flatMap { Blob($0) }
+    }
+
     /// Throws if restoring `image`, from a backup of the time `createdAt`, would delete newer messages.
     private func requireNoLoss(
-        of current: ActorImage, byRestoring image: ActorImage, _ createdAt: Date
+        of current: ActorImage, byRestoring image: ActorImage, createdAt: Date
     ) throws(OperatorFailure) {
         let count = ImageMessages(current).countLost(byRestoring: ImageMessages(image), createdAt: createdAt)
         guard count > 0 else { return }
@@ -226,29 +235,31 @@ package struct ActorRestore: Sendable {
             """)
     }
 
-    /// Splits an image into the chunks of the `restore` command. Throws if a chunk is too large to send.
+    /// Splits an image into the chunks of the `restore` command. Omits its pending calls, and throws if a
+    /// chunk is too large to send.
     private static func encodedChunks(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
         var image = image
         // Drop pending calls so that the run repeats them. Their replies may already have been consumed, in
         // which case the run would wait forever.
         image.items.removeAll { $0.pendingCallTarget != nil }
-        var parts = image.chunks
-        if parts.count == 1 {
+        var chunks = image.chunks
+        if chunks.count == 1 {
             // Use at least two chunks, because blobs are uploaded after the first chunk has created the actor
             // and before the last chunk completes the restore.
-            parts[0].isLast = false
-            parts.append(ActorImage())
+            chunks[0].isLast = false
+            chunks.append(ActorImage())
         }
-        let pieces = parts.map { $0.encoded() }
-        guard pieces.allSatisfy({ $0.count <= chunkBytesMax }) else {
+        let encoded = chunks.map { $0.encoded() }
+        guard encoded.allSatisfy({ $0.count <= chunkBytesMax }) else {
             throw .ended(
                 "cannot restore the actor: an input, a message or a result exceeds the limit of 3 MB")
         }
-        return pieces
+        return encoded
     }
 
     /// Parks the actor and saves its current image for `--undo`. `check` can throw to abort the restore.
     /// For an actor that does not exist, saves an empty image, so that `--undo` destroys the actor again.
+    /// After an interrupted restore, skips `check` and saves nothing, because the original image is saved.
     private func parkAndSave(
         in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> Preparation {
@@ -262,12 +273,9 @@ package struct ActorRestore: Sendable {
         }
         // Resume an unfinished restore only if the actor is still parked by a restore. If an operator has
         // released the actor since, the marker file is stale.
-        let isParkedByRestore = [Self.parkingReason, Steering.restoringPrefix, Steering.restoredPrefix]
-            .contains {
-                parked.detail.contains($0)
-            }
-        if !parked.changed, isParkedByRestore, let unfinished = try await replaced.unfinishedRestore() {
-            return Preparation(staysParked: unfinished.staysParked, didSaveImage: false)
+        if Self.wasAlreadyParkedByRestore(parked) {
+            let unfinished = try await replaced.unfinishedRestore()
+            if let unfinished { return Preparation(staysParked: unfinished.staysParked, didSaveImage: false) }
         }
         // The detail ends with the reason for which the actor is parked, which can be an earlier one.
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
@@ -289,6 +297,12 @@ package struct ActorRestore: Sendable {
         return Preparation(staysParked: staysParked, didSaveImage: true)
     }
 
+    /// Interprets the outcome of a `park` command. Released nodes state the earlier reason only in its text.
+    private static func wasAlreadyParkedByRestore(_ outcome: SteeringOutcome) -> Bool {
+        let restoreReasons = [parkingReason, Steering.restoringPrefix, Steering.restoredPrefix]
+        return !outcome.changed && restoreReasons.contains { outcome.detail.contains($0) }
+    }
+
     private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
         let json = try await performOnce(.steer(Steering(command, by: operatorName)))
         // A command that has no HTTP route is sent as an action, which returns its result under the `output`
@@ -303,6 +317,14 @@ package struct ActorRestore: Sendable {
 
 extension ActorImage {
     package var run: RunRecord? { head.flatMap { try? RunRecord.decode($0.run) } }
+
+    fileprivate var actorExists: Bool { head != nil }
+
+    /// Whether the image was taken between the first and the last chunk of a restore.
+    fileprivate var isPartlyRestored: Bool {
+        guard let parking = run?.parking else { return false }
+        return parking.reason.hasPrefix(Steering.restoringPrefix)
+    }
 }
 
 extension ActorImage.Item {

@@ -18,7 +18,7 @@ struct ReplacedImages {
     private let store: any BackupStore
     private let filePrefix: String
 
-    init(of address: ActorAddress, inCluster cluster: String, _ folder: BackupFolder) {
+    init(of address: ActorAddress, inCluster cluster: String, folder: BackupFolder) {
         store = folder.store
         filePrefix = String(XXH64.hash(Array("\(cluster)/\(address)".utf8)), radix: 16)
     }
@@ -63,9 +63,11 @@ struct ReplacedImages {
     /// retry that finds the marker saves no image.
     func save(_ image: ActorImage, isUndo: Bool, staysParked: Bool) async throws(OperatorFailure) {
         do {
-            let restore = UnfinishedRestore(
-                undoes: isUndo ? try await numberToUndo() : nil, staysParked: staysParked)
-            try await store.write(image.encoded(), to: imagePath(await count() + 1))
+            // An undo saves an image too, so a retry needs the number of the image that it was restoring.
+            let undoneNumber = isUndo ? try await numberToUndo() : nil
+            let restore = UnfinishedRestore(undoes: undoneNumber, staysParked: staysParked)
+            let number = try await count() + 1
+            try await store.write(image.encoded(), to: imagePath(number))
             try await store.sync(Self.directory)
             try await store.write(Array(JSONEncoder().encode(restore)), to: markerPath)
             try await store.sync(Self.directory)

@@ -12,6 +12,12 @@ struct Auditor {
 
         /// Orders files for verification: missing files first, and then the newest.
         var priority: Date { listing?.modifiedAt ?? .distantFuture }
+
+        /// The amount that verifying the file counts against `readBytesMax`.
+        var readCost: Int {
+            guard let listing else { return Auditor.fileCostMin }
+            return max(listing.bytes, Auditor.fileCostMin)
+        }
     }
 
     /// The files of one audit, by path.
@@ -30,10 +36,14 @@ struct Auditor {
         var retention: UInt64
     }
 
+    private enum ExpectedSize: Equatable {
+        case bytes(Int)
+        /// The segment was damaged, so no size shows that it is intact.
+        case untrusted
+    }
+
     /// The least that a file counts against `readBytesMax`, which bounds the number of requests.
     private static let fileCostMin: Int = 64 << 10
-    /// A size that matches no listing, so that a damaged segment is never trusted because of its size.
-    private static let damagedSize: Int = -1
     /// The most data that one audit downloads in order to verify it.
     private static let readBytesMax: Int = 64 << 20
 
@@ -42,7 +52,7 @@ struct Auditor {
     /// The listings of the needed files at the time that they were verified.
     private var verified: [String: StoredFile] = [:]
     /// The sizes of the needed segments that the node has uploaded or seen.
-    private var segmentSizes: [Segment.Name: Int] = [:]
+    private var segmentSizes: [Segment.Name: ExpectedSize] = [:]
     /// The lost generations for which a repair has been requested.
     private var replacedGenerations: Set<Generation.Name> = []
     /// For each other timeline of the cluster, the time of its newest heartbeat at the previous audit.
@@ -54,38 +64,41 @@ struct Auditor {
         timeline = backup.timeline
     }
 
-    /// Performs one audit, and deletes expired files if the backup is healthy.
+    /// Performs one audit, unless the node ships no partition. If the backup is healthy and this node is
+    /// responsible for retention, also deletes expired files, at most once in each `baseInterval`.
     mutating func run() async throws {
         guard let (generation, entries) = backup.shipped, !entries.isEmpty else { return }
         for (name, bytes) in backup.takeUploadedSegments() {
-            segmentSizes[name] = bytes
+            segmentSizes[name] = .bytes(bytes)
         }
         // Only partitions that have changed since their base backups need segments.
         let changed = entries.filter { $0.value.hasRecordsAfterBase }
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
         let clock = backup.clock()
         let catalog = try await Catalog(timeline, since: start)
-        let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, catalog)
+        let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, in: catalog)
         let isCovered = checkPartitions(catalog, at: clock.now)
-        checkForSecondWriter(as: generation.node, catalog)
+        checkForSecondWriter(as: generation.node, in: catalog)
         checkClocks(clock)
         let stopped = try await checkOtherTimelines()
         // Only the owner of partition 0 deletes files, on behalf of the whole cluster.
-        guard isIntact, isCovered, entries[0] != nil, clock.now >= retentionDue else { return }
+        let isResponsibleForRetention = entries[0] != nil
+        guard isIntact, isCovered, isResponsibleForRetention, clock.now >= retentionDue else { return }
         retentionDue = clock.now + UInt64(backup.settings.baseInterval.wholeMicroseconds)
         do {
             try await applyRetention(at: clock.now, others: stopped)
         } catch {
-            backup.report("cannot delete expired backups", error)
+            backup.report("cannot delete expired backups", error: error)
         }
     }
 
     /// Reports if another process has written this node's heartbeat since this process started.
-    private func checkForSecondWriter(as node: UInt64, _ catalog: Catalog) {
+    private func checkForSecondWriter(as node: UInt64, in catalog: Catalog) {
         if let own = catalog.heartbeats[node], own.processStart != backup.startedAt,
             own.time > backup.startedAt
         {
-            backup.alert("another process writes this backup", "it runs on a copy of this node's directory")
+            backup.alert(
+                "another process writes this backup", detail: "it runs on a copy of this node's directory")
         }
     }
 
@@ -95,25 +108,19 @@ struct Auditor {
         if clockDifference > Timeline.silenceMax {
             backup.alert(
                 "the system clock differs from the clock of the records",
-                "correct the system clock; if it is right, restart the node")
+                detail: "correct the system clock; if it is right, restart the node")
         }
     }
 
     /// Checks the files that a restore of this node's partitions to the present needs, and requests the
     /// repair of damaged files.
-    /// - Returns: Whether they are all intact.
+    /// - Returns: Whether this audit found no damage. It verifies only up to `readBytesMax`.
     private mutating func checkFiles(
-        _ entries: [Int: Generation.Entry], changed: [Int], since start: UInt64, _ catalog: Catalog
+        _ entries: [Int: Generation.Entry], changed: [Int], since start: UInt64, in catalog: Catalog
     ) async throws -> Bool {
         var inventory = Inventory()
-        let parts = try await timeline.store.list(timeline.archive.directory)
-        for (partition, entry) in entries {
-            for name in entry.base?.part?.files ?? [] {
-                let path = timeline.archive.directory + "/" + name
-                inventory.needed[path] = NeededFile(listing: parts[name], partitions: [partition])
-            }
-        }
-        try await addSegments(of: changed, since: start, catalog, to: &inventory)
+        try await addBaseBackups(of: entries, to: &inventory)
+        try await addSegments(of: changed, since: start, in: catalog, to: &inventory)
         // A lost generation file is never rewritten, so request its repair only once.
         for name in catalog.lostGenerations where name.time >= start && !replacedGenerations.contains(name) {
             replacedGenerations.insert(name)
@@ -124,11 +131,25 @@ struct Auditor {
         return inventory.damaged.isEmpty
     }
 
-    /// Adds the segments that a restore of the `changed` partitions would replay.
-    /// Marks a generation's folder as damaged if a segment number is skipped, and updates `segmentSizes`.
-    private mutating func addSegments(
-        of changed: [Int], since start: UInt64, _ catalog: Catalog, to inventory: inout Inventory
+    /// Adds the files of each partition's current base backup.
+    private func addBaseBackups(
+        of entries: [Int: Generation.Entry], to inventory: inout Inventory
     ) async throws {
+        let archive = timeline.archive
+        let listings = try await archive.store.list(archive.directory)
+        for (partition, entry) in entries {
+            for name in entry.baseFiles {
+                inventory.needed[archive.path(of: name)] = NeededFile(
+                    listing: listings[name], partitions: [partition])
+            }
+        }
+    }
+
+    /// Adds the segments that a restore of the `changed` partitions would replay.
+    private mutating func addSegments(
+        of changed: [Int], since start: UInt64, in catalog: Catalog, to inventory: inout Inventory
+    ) async throws {
+        // Forget the segments that newer base backups have made unnecessary.
         segmentSizes = segmentSizes.filter { !changed.isEmpty && $0.key.end >= start }
         // A known segment counts as missing unless one of the listings below contains it.
         for name in segmentSizes.keys {
@@ -136,22 +157,33 @@ struct Auditor {
         }
         var generations = Set(segmentSizes.keys.map(\.generation))
         for partition in changed {
-            guard let chain = catalog.chains[partition]?.last else { continue }
+            guard let chain = catalog.currentChain(of: partition) else { continue }
             generations.formUnion(chain.startPositions.keys)
         }
         for generation in generations {
-            var expectedSequence: UInt64 = 0
-            for (name, file) in try await timeline.segmentFiles(of: generation) {
-                let followsMissingSegment = name.sequence > expectedSequence
-                expectedSequence = name.sequence + 1
-                guard name.end >= start else { continue }
-                if followsMissingSegment { inventory.damaged[timeline.logDirectory(generation)] = changed }
-                // Downloading every upload would double the cost of shipping, so the right size suffices.
-                let path = timeline.file(name)
-                if segmentSizes[name] == file.bytes, verified[path] == nil { verified[path] = file }
-                segmentSizes[name] = file.bytes
-                inventory.needed[path] = NeededFile(listing: file, partitions: changed)
-            }
+            try await addListedSegments(of: generation, since: start, neededBy: changed, to: &inventory)
+        }
+    }
+
+    /// Adds a generation's stored segments, and marks its folder as damaged if a segment number is skipped.
+    ///
+    /// Downloading every upload would double the cost of shipping, so a segment counts as `verified` if it
+    /// has the size in `segmentSizes`.
+    private mutating func addListedSegments(
+        of generation: Generation.Name, since start: UInt64, neededBy partitions: [Int],
+        to inventory: inout Inventory
+    ) async throws {
+        var expectedSequence: UInt64 = 0
+        for (name, file) in try await timeline.segmentFiles(of: generation) {
+            let followsMissingSegment = name.sequence > expectedSequence
+            expectedSequence = name.sequence + 1
+            guard name.end >= start else { continue }
+            if followsMissingSegment { inventory.damaged[timeline.logDirectory(generation)] = partitions }
+            let path = timeline.file(name)
+            let hasExpectedSize = segmentSizes[name] == .bytes(file.bytes)
+            if hasExpectedSize, verified[path] == nil { verified[path] = file }
+            segmentSizes[name] = .bytes(file.bytes)
+            inventory.needed[path] = NeededFile(listing: file, partitions: partitions)
         }
     }
 
@@ -160,10 +192,10 @@ struct Auditor {
     private mutating func verify(_ inventory: inout Inventory) async throws {
         verified = verified.filter { path, listing in inventory.needed[path]?.listing == listing }
         let unverified = inventory.needed.filter { verified[$0.key] == nil }
-        var room = Self.readBytesMax
+        var remainingBytes = Self.readBytesMax
         for (path, file) in unverified.sorted(by: { $0.value.priority > $1.value.priority }) {
-            guard room > 0 else { break }
-            room -= max(file.listing?.bytes ?? 0, Self.fileCostMin)
+            guard remainingBytes > 0 else { break }
+            remainingBytes -= file.readCost
             let isIntact = try await timeline.isIntact(path)
             if isIntact {
                 verified[path] = file.listing
@@ -177,11 +209,11 @@ struct Auditor {
     private mutating func requestRepair(of damaged: [String: [Int]]) {
         guard let first = damaged.keys.min() else { return }
         for name in segmentSizes.keys where damaged[timeline.file(name)] != nil {
-            segmentSizes[name] = Self.damagedSize
+            segmentSizes[name] = .untrusted
         }
         backup.alert(
             "files of the continuous backup are missing or damaged",
-            "\(damaged.count), such as \(timeline.store.path(first)); starting new base backups")
+            detail: "\(damaged.count), such as \(timeline.store.path(first)); starting new base backups")
         backup.requestRepair(of: Set(damaged.values.joined()), replacing: Set(damaged.keys))
     }
 
@@ -189,7 +221,8 @@ struct Auditor {
     /// Otherwise, reports the silent partitions and returns false.
     private func checkPartitions(_ catalog: Catalog, at now: UInt64) -> Bool {
         let silent = catalog.partitions.filter { partition in
-            let marks = catalog.chains[partition]?.last?.marks ?? []
+            let marks = catalog.currentChain(of: partition)?.marks ?? []
+            // A partition without marks has never been shipped.
             guard let completeAt = marks.map(\.completeAt).max() else { return true }
             // Allow for a failover in progress.
             let provenUntil = completeAt &+ Timeline.silenceMax
@@ -198,20 +231,21 @@ struct Auditor {
         guard !silent.isEmpty else { return true }
         backup.alert(
             "the continuous backup lacks partitions of other nodes",
-            """
-            \(timeline.store.location) has no recent uploads of \(RestoreReport.phrase(silent)); check that \
-            all nodes share this location, can write to it, and have the same time
-            """)
+            detail: """
+                \(timeline.store.location) has no recent uploads of \(RestoreReport.phrase(silent)); check \
+                that all nodes share this location, can write to it, and have the same time
+                """)
         return false
     }
 
-    /// Reports other copies of the cluster that write to this folder.
+    /// Reports other copies of the cluster that write to this folder, and updates `otherHeartbeats`.
     /// - Returns: The timelines whose heartbeats have not changed since the previous audit.
     private mutating func checkOtherTimelines() async throws -> [StoppedTimeline] {
         var stopped: [StoppedTimeline] = []
-        for other in try await Timeline.all(in: timeline.store)
-        where other.cluster == timeline.cluster && other.name != timeline.name {
+        let timelines = try await Timeline.all(in: timeline.store)
+        for other in timelines where other.cluster == timeline.cluster && other.name != timeline.name {
             let heartbeats = Array(try await other.heartbeats().values)
+            // Without heartbeats, a timeline may only be idle, so it must never expire.
             guard let last = heartbeats.map(\.time).max(), let retention = heartbeats.map(\.retention).max()
             else { continue }
             let previous = otherHeartbeats.updateValue(last, forKey: other.name)
@@ -221,7 +255,7 @@ struct Auditor {
                 // The other copy has written since the previous audit, or since this process started.
                 backup.alert(
                     "another copy of this cluster writes to the backup folder",
-                    "its timeline is \(other.name); give each copy its own --backup-to")
+                    detail: "its timeline is \(other.name); give each copy its own --backup-to")
             }
         }
         return stopped
@@ -230,21 +264,21 @@ struct Auditor {
     /// Deletes this timeline's expired files, and the stopped timelines in `others` that have expired.
     private func applyRetention(at now: UInt64, others: [StoppedTimeline]) async throws {
         let catalog = try await Catalog(timeline)
-        let own = UInt64(backup.settings.retention.wholeMicroseconds)
-        func horizon(_ retention: UInt64) -> UInt64 {
+        let ownRetention = UInt64(backup.settings.retention.wholeMicroseconds)
+        func horizon(retention: UInt64) -> UInt64 {
             catalog.horizon(
-                retention: max(own, retention),
+                retention: retention,
                 restartMax: UInt64(backup.settings.baseInterval.wholeMicroseconds),
-                clock: (now, backup.startedAt))
+                now: now, processStart: backup.startedAt)
         }
-        try await catalog.deleteFiles(before: horizon(own))
+        try await catalog.deleteFiles(before: horizon(retention: ownRetention))
         // Another timeline expires by its own retention period if that is longer, and only once this timeline
         // has been restorable for that long.
         for other in others {
-            let limit = horizon(other.retention)
+            let limit = horizon(retention: max(ownRetention, other.retention))
             let isExpired = other.lastHeartbeat < limit
-            let isPresentRestorable = catalog.restorablePeriods().last?.upperBound == .max
-            guard isExpired, isPresentRestorable, catalog.startedAt <= limit else { continue }
+            let isSuperseded = catalog.canRestorePresent && catalog.startedAt <= limit
+            guard isExpired, isSuperseded else { continue }
             // A segment can be newer than the last heartbeat.
             let replaced = try await Catalog(other.timeline)
             if replaced.lastUpload < limit { try await replaced.deleteTimeline() }

@@ -7,16 +7,23 @@ import Synchronization
 /// One round of base backups, which are full copies of partitions. It runs concurrently with the upload of
 /// log records. Each partition is copied independently, so messages between partitions are never paused.
 final class BaseBackupRound: Sendable {
+    enum Status {
+        case running
+        case succeeded
+        /// At least one partition could not be backed up.
+        case failed
+    }
+
+    private static let concurrentCopiesMax: Int = 2
     /// How long to wait for a state store to apply its committed records.
     private static let applyTimeout: Duration = .seconds(20)
 
     private let backup: ContinuousBackup
-    private let state: Mutex<(finished: [Int: Generation.Entry], succeeded: Bool?)> = Mutex(([:], nil))
+    private let state: Mutex<(finished: [Int: Generation.Entry], status: Status)> = Mutex(([:], .running))
 
     init(_ backup: ContinuousBackup) { self.backup = backup }
 
-    /// Whether every partition was backed up without an error, or `nil` while the round is running.
-    var succeeded: Bool? { state.withLock { $0.succeeded } }
+    var status: Status { state.withLock { $0.status } }
 
     /// Removes and returns the entries whose new base backups are durable.
     func takeFinished() -> [Int: Generation.Entry] { state.withLock { exchange(&$0.finished, with: [:]) } }
@@ -25,41 +32,45 @@ final class BaseBackupRound: Sendable {
     func run(_ entries: [Int: Generation.Entry], replacing damaged: Set<String>) async {
         do {
             try await backUpAll(entries, replacing: damaged)
-            state.withLock { $0.succeeded = true }
+            state.withLock { $0.status = .succeeded }
         } catch {
-            backup.report("a base backup failed", error)
-            state.withLock { $0.succeeded = false }
+            backup.report("a base backup failed", error: error)
+            state.withLock { $0.status = .failed }
         }
     }
 
     /// Adds each new base backup to the finished entries. Throws the first error only at the end, so that one
     /// failed partition does not stop the others.
     private func backUpAll(_ entries: [Int: Generation.Entry], replacing damaged: Set<String>) async throws {
-        let directory = backup.timeline.archive.directory
-        let existing = try await backup.timeline.store.list(directory).filter {
-            !damaged.contains(directory + "/" + $0.key)
-        }
-        let results: [Result<Void, any Error>] = try await Array(entries).mapConcurrently(width: 2) {
-            [self] partition, entry in
+        let archive = backup.timeline.archive
+        let stored = try await archive.store.list(archive.directory)
+        let reusable = stored.filter { name, _ in !damaged.contains(archive.path(of: name)) }
+        let results = try await Array(entries).mapConcurrently(width: Self.concurrentCopiesMax) {
+            [self] (partition, entry) -> Result<Void, any Error> in
             try Task.checkCancellation()
-            var entry = entry
             do {
-                entry.base = try await backUp(partition, after: entry.base, existing)
+                let base = try await backUp(partition, after: entry.base, existing: reusable)
+                if let base { markFinished(partition, entry: entry, base: base) }
+                return .success(())
             } catch {
                 return .failure(error)
             }
-            let isStillOwned = entry.base != nil
-            if isStillOwned { state.withLock { $0.finished[partition] = entry } }
-            return .success(())
         }
         for result in results {
             try result.get()
         }
     }
 
-    /// Creates a base backup of one partition. Returns `nil` if the node no longer owns the partition.
+    private func markFinished(_ partition: Int, entry: Generation.Entry, base: Generation.Base) {
+        var updated = entry
+        updated.base = base
+        state.withLock { $0.finished[partition] = updated }
+    }
+
+    /// Creates a base backup of one partition, or reuses the files of `previous` if nothing has changed.
+    /// Returns `nil` if the node no longer owns the partition.
     private func backUp(
-        _ partition: Int, after previous: Generation.Base?, _ existing: [String: StoredFile]
+        _ partition: Int, after previous: Generation.Base?, existing: [String: StoredFile]
     ) async throws -> Generation.Base? {
         let start = backup.clock().now
         let archive = backup.timeline.archive
@@ -82,9 +93,10 @@ final class BaseBackupRound: Sendable {
 
     /// Copies a partition's state store to `file`, once it has applied the records through `committed`.
     /// - Returns: The copy's description, and a time at which it matched the partition's state.
+    /// - Throws: If the state store is still behind after `applyTimeout`, or the disk is too full.
     private func export(
         _ partition: PartitionID, through committed: LogPosition, to file: ScratchFile
-    ) async throws -> (BackupManifest.Part, time: UInt64) {
+    ) async throws -> (part: BackupManifest.Part, time: UInt64) {
         let store = backup.store
         let deadline = ContinuousClock.now + Self.applyTimeout
         while store.appliedPosition(of: partition) < committed, .now < deadline {
@@ -109,6 +121,7 @@ final class BaseBackupRound: Sendable {
         for index in 0..<header.chunkCount {
             try file.write(await reader.bytes(ofChunk: index), at: index * header.chunkBytes)
         }
-        return (part, max(time, header.time))
+        // A previous owner's clock may have been ahead, and a copy cannot predate its last record.
+        return (part: part, time: max(time, header.time))
     }
 }

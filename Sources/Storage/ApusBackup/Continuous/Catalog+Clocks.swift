@@ -13,24 +13,24 @@ extension Catalog {
     ///
     /// If the nodes disagree, the result is the earliest of their times, so that no later change is included.
     /// If no node was running, the result is `wall`. Adds an ambiguous or converted time to `report`.
-    func recordTime(at wall: UInt64, _ report: inout RestoreReport) -> UInt64 {
+    func recordTime(at wall: UInt64, report: inout RestoreReport) -> UInt64 {
         // The converted times, and the nodes that were running when their system clocks showed `wall`.
         var times: [UInt64] = []
-        var nodes: Set<UInt64> = []
+        var runningNodes: Set<UInt64> = []
         // The nodes that have records with the time `wall`, written while their two clocks differed.
-        var shifted: Set<UInt64> = []
+        var shiftedNodes: Set<UInt64> = []
         for (name, generation) in generations where !generation.entries.isEmpty {
             switch match(wall, inGeneration: name, clock: generation.clock) {
             case .running(let time):
                 times.append(time)
-                nodes.insert(name.node)
-            case .shifted: shifted.insert(name.node)
+                runningNodes.insert(name.node)
+            case .shifted: shiftedNodes.insert(name.node)
             case .unrelated: break
             }
         }
         let time = times.min() ?? wall
         let text = Timeline.formattedTime(wall)
-        let wasSkippedByClock = !shifted.isSubset(of: nodes)
+        let wasSkippedByClock = !shiftedNodes.isSubset(of: runningNodes)
         let hasDistantMatches = times.contains { $0 > time + Timeline.silenceMax }
         if wasSkippedByClock || hasDistantMatches {
             report.shortfalls.append(
@@ -49,30 +49,36 @@ extension Catalog {
         // A generation of an older format records no clocks, so they are assumed to agree.
         let offset = clock?.significantOffset(from: name.time) ?? 0
         let elapsed = Int64(wall) - Int64(name.time) - offset
-        let time = UInt64(clamping: Int64(wall) - Generation.Clock.offset(offset, after: elapsed))
+        let remainingOffset = Generation.Clock.offset(offset, after: elapsed)
+        let recordTime = UInt64(clamping: Int64(wall) - remainingOffset)
 
         let isCurrent = generationEndTimes[name] == nil
-        let end =
-            generationEndTimes[name] ?? (lastUploads[name.node, default: name.time] + Timeline.silenceMax)
+        // A current generation counts as running until its next upload is overdue.
+        let lastUpload = lastUploads[name.node, default: name.time]
+        let end = generationEndTimes[name] ?? (lastUpload + Timeline.silenceMax)
         let hasLaterHeartbeat = heartbeats[name.node].map { wall <= $0.time } ?? false
         // Record times do not advance while they are ahead of the clock, as after a restart.
-        let isWaiting = offset < 0 && isCurrent && hasLaterHeartbeat
-        let wasRunning = elapsed >= 0 && (time <= end || isWaiting)
-        if wasRunning { return .running(recordTime: time) }
+        let recordsAreAhead = offset < 0
+        let isRecordTimeFrozen = recordsAreAhead && isCurrent && hasLaterHeartbeat
+        let hadStarted = elapsed >= 0
+        let wasRunning = hadStarted && (recordTime <= end || isRecordTimeFrozen)
+        if wasRunning { return .running(recordTime: recordTime) }
         let isAmongRecordTimes = name.time <= wall && wall <= end
-        return offset != 0 && isAmongRecordTimes ? .shifted : .unrelated
+        let clocksDiffer = offset != 0
+        return clocksDiffer && isAmongRecordTimes ? .shifted : .unrelated
     }
 
-    /// Returns the latest time that is known to be at least `retention` before `clock.now` (D67).
+    /// Returns the latest time that is known to be at least `retention` before `now` (D67).
     ///
     /// Only a running process can measure time, because a clock can be wrong at startup. The time between two
     /// processes therefore counts as at most `restartMax`. If the whole timeline is shorter than
     /// `retention`, returns 0, before which nothing can expire.
-    func horizon(retention: UInt64, restartMax: UInt64, clock: (now: UInt64, processStart: UInt64)) -> UInt64
-    {
+    func horizon(
+        retention: UInt64, restartMax: UInt64, now: UInt64, processStart currentProcessStart: UInt64
+    ) -> UInt64 {
         var remaining = retention
-        var end = clock.now
-        var processStart = clock.processStart
+        var end = now
+        var processStart = currentProcessStart
         // Walk backward, and count the time from the start of each generation to `end`.
         for (name, generation) in generations.reversed() where name.time <= end {
             let runningSince = max(processStart, name.time)

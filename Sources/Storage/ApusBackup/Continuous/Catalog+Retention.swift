@@ -3,24 +3,25 @@ import Foundation
 
 extension Catalog {
     /// Deletes the files that are not needed to restore to `horizon` or any later time (D67). Safe to
-    /// interrupt at any point.
+    /// interrupt at any point. Deletes nothing if no time can be restored or no generation has expired.
+    /// - Throws: Before deleting anything, if a partition would be left with only a damaged base backup.
     func deleteFiles(before horizon: UInt64) async throws {
         // Limit `horizon` to the last restorable time. Otherwise, a long backup outage would cause the only
         // usable backups to be deleted.
         guard let period = restorablePeriods().last else { return }
         let horizon = min(horizon, period.upperBound)
         let needed = neededGenerations(from: horizon)
-        let remainingParts = chains.keys.compactMap { partBecomingOnlyCopy(of: $0, at: horizon) }
+        let onlyCopies = chains.keys.compactMap { partBecomingOnlyCopy(of: $0, at: horizon) }
         let hasExpiredGenerations = needed.count < generations.count + lostGenerations.count
         guard hasExpiredGenerations else { return }
         // A base backup must be intact before it becomes its partition's only one.
-        for part in remainingParts {
+        for part in onlyCopies {
             guard let file = try await timeline.damagedFile(of: part) else { continue }
             throw OperatorFailure.ended("\(timeline.store.path(file)) is missing or damaged")
         }
         // Advance the marker first, so that no restore chooses a time whose files are being deleted.
         try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
-        let generationFiles = try await timeline.store.list(timeline.directory + "/generations")
+        let generationFiles = try await timeline.store.list(timeline.generationDirectory)
         try await deleteGenerations(except: needed)
         try await deleteBaseBackups(unusedBy: needed, generationFiles: generationFiles)
         try await deleteHeartbeats(exceptOf: Set(needed.map(\.node)))
@@ -46,17 +47,19 @@ extension Catalog {
 
     /// Returns a partition's newest base backup if all of its older copies expire at `horizon`.
     private func partBecomingOnlyCopy(of partition: Int, at horizon: UInt64) -> BackupManifest.Part? {
-        let bases = chain(of: partition, at: horizon)?.bases ?? []
-        guard let part = bases.last?.base.part else { return nil }
-        let isNewest = chains[partition]?.last?.bases.last?.base.part == part
-        let hasOlderCopy = bases[0].base.part != part
+        guard let chain = chain(of: partition, at: horizon), let part = chain.newestBase?.part else {
+            return nil
+        }
+        let isNewest = currentChain(of: partition)?.newestBase?.part == part
+        let hasOlderCopy = chain.oldestBase?.part != part
         return isNewest && hasOlderCopy ? part : nil
     }
 
     /// Deletes the whole timeline. Its heartbeats remain until the end, so that a later audit can finish an
     /// interrupted deletion.
     func deleteTimeline() async throws {
-        try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: .max))
+        try await timeline.write(
+            Timeline.Marker(startedAt: startedAt, earliest: Timeline.Marker.beingDeleted))
         try await deleteGenerations(except: [])
         try await deleteAllFiles(in: timeline.archive.directory)
         try await deleteHeartbeats(exceptOf: [])
@@ -73,6 +76,7 @@ extension Catalog {
 
     /// Deletes the files of base backups that no `needed` generation lists. `generationFiles` is the listing
     /// from before the other generations were deleted, so all times come from the store's clock.
+    /// A file that no generation lists is kept for a grace period, because a running round may publish it.
     private func deleteBaseBackups(
         unusedBy needed: Set<Generation.Name>, generationFiles: [String: StoredFile]
     ) async throws {
@@ -86,7 +90,7 @@ extension Catalog {
                 used.formUnion(generation.files)
             } else {
                 for file in generation.files {
-                    lastListedAt[file] = generationFiles["\(name).json"]?.modifiedAt
+                    lastListedAt[file] = generationFiles[name.fileName]?.modifiedAt
                 }
             }
         }

@@ -22,6 +22,28 @@ package struct Catalog: Sendable {
 
         /// The last restorable time before the chain's gap, or 0 if the chain starts the partition's log.
         var gapStart: UInt64 { gap?.after ?? 0 }
+        var oldestBase: Generation.Base? { bases.first?.base }
+        var newestBase: Generation.Base? { bases.last?.base }
+        /// The newest generation that shipped part of the chain.
+        var lastGeneration: Generation.Name? { startPositions.keys.max() }
+
+        /// Returns a generation's mark, limited to the time for which that generation is trusted.
+        func trusted(_ mark: ShippingMark, from generation: Generation.Name) -> ShippingMark {
+            guard let limit = trustedUntil[generation] else { return mark }
+            return ShippingMark(position: mark.position, completeAt: min(mark.completeAt, limit))
+        }
+
+        /// Returns the mark that a segment states for the chain's partition, if it states one.
+        func mark(of partition: Int, in segment: Segment, from generation: Generation.Name) -> ShippingMark? {
+            let logEnd = segment.logEnds[partition]?.position
+            guard let start = startPositions[generation] else {
+                // Without its generation, a segment does not show whether its node still owned the partition.
+                return logEnd.map(ShippingMark.requiring)
+            }
+            // Until a generation ships a record of the partition, the log ends where that generation started.
+            let stated = ShippingMark(position: logEnd ?? start, completeAt: segment.completeAt)
+            return trusted(stated, from: generation)
+        }
     }
 
     package let timeline: Timeline
@@ -42,7 +64,14 @@ package struct Catalog: Sendable {
     private var epochs: [Int: UInt64] = [:]
 
     package var lastUpload: UInt64 { lastUploads.values.max() ?? 0 }
-    var partitions: [Int] { Array(0..<(generations.last?.contents.manifest.partitions ?? 1)) }
+    var partitions: [Int] { Array(0..<(newestGeneration?.manifest.partitions ?? 1)) }
+    var newestGeneration: Generation? { generations.last?.contents }
+    var isBeingDeleted: Bool { earliestTime == Timeline.Marker.beingDeleted }
+    /// Whether every partition has a base backup, and none is in a gap.
+    var canRestorePresent: Bool { restorablePeriods().last?.upperBound == .max }
+
+    /// Returns the chain that the partition's latest owner extends.
+    func currentChain(of partition: Int) -> Chain? { chains[partition]?.last }
 
     /// Reads a timeline's metadata, except for the generations that ended before `start`.
     package init(_ timeline: Timeline, since start: UInt64 = 0) async throws {
@@ -106,35 +135,45 @@ package struct Catalog: Sendable {
     /// Adds a heartbeat's marks to the chains that its generation shipped.
     private mutating func addMarks(of heartbeat: Heartbeat, from node: UInt64) {
         let name = Generation.Name(time: heartbeat.generation, node: node)
-        for (partition, var mark) in heartbeat.marks {
-            guard let index = chains[partition]?.lastIndex(where: { $0.startPositions[name] != nil })
-            else { continue }
-            if let trustedUntil = chains[partition]?[index].trustedUntil[name] {
-                mark.completeAt = min(mark.completeAt, trustedUntil)
+        for (partition, mark) in heartbeat.marks {
+            let candidates = chains[partition, default: []]
+            // No chain has the generation if its file is lost or its epoch is outdated.
+            guard let index = candidates.lastIndex(where: { $0.startPositions[name] != nil }) else {
+                continue
             }
-            chains[partition]?[index].marks.append(mark)
+            let trustedMark = candidates[index].trusted(mark, from: name)
+            chains[partition]?[index].marks.append(trustedMark)
         }
     }
 
     /// Adds the next generation. Ignores entries of outdated epochs, which former owners uploaded late.
+    /// Throws if the generation has a newer format than this release can read.
     private mutating func add(_ generation: Generation, named name: Generation.Name) throws {
         if let version = generation.version, version > FormatVersion.current.rawValue {
             throw OperatorFailure.ended(
                 "\(timeline.name) was created by a newer release; use that release's `apus` tool")
         }
         generations.append((name, generation))
-        for (partition, entry) in generation.ended ?? [:] where entry.epoch >= epochs[partition, default: 0] {
+        // A final entry belongs to the previous chain, so add its mark before another chain can start.
+        let finalEntries = generation.ended ?? [:]
+        for (partition, entry) in finalEntries where !isOutdated(entry, of: partition) {
             guard let last = chains[partition]?.indices.last else { continue }
             chains[partition]?[last].marks.append(entry.mark)
         }
-        for (partition, entry) in generation.entries where entry.epoch >= epochs[partition, default: 0] {
+        for (partition, entry) in generation.entries where !isOutdated(entry, of: partition) {
             let isNewOwner = epochs[partition] != entry.epoch
             epochs[partition] = entry.epoch
             Self.add(entry, of: name, isNewOwner: isNewOwner, to: &chains[partition, default: []])
         }
     }
 
+    private func isOutdated(_ entry: Generation.Entry, of partition: Int) -> Bool {
+        guard let newestEpoch = epochs[partition] else { return false }
+        return entry.epoch < newestEpoch
+    }
+
     /// Extends or starts the chain that follows the entry's gap, and makes it the partition's last chain.
+    /// If `isNewOwner`, the chain's earlier generations are trusted only up to the entry's time.
     private static func add(
         _ entry: Generation.Entry, of name: Generation.Name, isNewOwner: Bool, to chains: inout [Chain]
     ) {
@@ -151,7 +190,7 @@ package struct Catalog: Sendable {
         chain.marks.append(entry.mark)
         if let base = entry.base {
             // Keep each base backup once, with the last generation that lists it.
-            if chain.bases.last?.base == base { chain.bases.removeLast() }
+            if chain.newestBase == base { chain.bases.removeLast() }
             chain.bases.append((base, name))
         }
         chains.append(chain)
@@ -176,7 +215,7 @@ package struct Catalog: Sendable {
         var periods: [ClosedRange<UInt64>] = []
         var end = UInt64.max
         for chain in chains[partition, default: []].reversed() {
-            if let start = chain.bases.first?.base.time, start <= end {
+            if let start = chain.oldestBase?.time, start <= end {
                 periods.append(start...end)
             }
             end = min(end, chain.gapStart)
@@ -223,18 +262,19 @@ package struct Catalog: Sendable {
 
     /// Whether a generation's segments can contain records of a chain. A lost generation can have records of
     /// any partition, which the hash chain then verifies.
-    func mayContinue(_ chain: Chain, _ name: Generation.Name) -> Bool {
+    func mayContinue(_ chain: Chain, in name: Generation.Name) -> Bool {
         if chain.startPositions[name] != nil { return true }
         return name.time >= chain.gapStart && lostGenerations.contains(name)
     }
 
     /// Lists the segments that can follow the last base backup of each chain, in upload order.
     func segments(of chains: [Int: Chain]) async throws -> [Segment.Name] {
+        // For each generation, the earliest time from which any chain needs its segments.
         var starts: [Generation.Name: UInt64] = [:]
         for chain in chains.values {
             // Start early, because the clock of a later owner may be behind. A chain without a base backup
             // needs all of its segments.
-            let baseTime = chain.bases.last?.base.time ?? .min
+            let baseTime = chain.newestBase?.time ?? .min
             let start = baseTime - min(baseTime, Timeline.skewMax)
             for name in Array(chain.startPositions.keys) + lostGenerations {
                 if let end = generationEndTimes[name], end < start { continue }
@@ -262,7 +302,7 @@ package struct Catalog: Sendable {
             return (directory: timeline.logDirectory(name), isWhole: isWhole)
         }
         let incompleteLogs = logs.filter { !$0.isWhole }.map(\.directory)
-        let files: [String] = absent.map { timeline.archive.directory + "/" + $0 } + incompleteLogs
+        let files: [String] = absent.map { timeline.archive.path(of: $0) } + incompleteLogs
         return Set(files.map(timeline.store.path))
     }
 
@@ -272,13 +312,14 @@ package struct Catalog: Sendable {
     }
 
     /// Returns the last owner of a partition if the backup should have had news of the partition between
-    /// `provenUntil` and `time`.
+    /// `provenUntil` and `time`. Returns nil if no upload is overdue, or if that owner stopped gracefully.
     func silentOwner(of partition: Int, provenUntil: UInt64, at time: UInt64) -> UInt64? {
-        guard let last = chains[partition]?.last?.startPositions.keys.max() else { return nil }
+        guard let last = currentChain(of: partition)?.lastGeneration else { return nil }
         guard !endsWithGracefulStop(last) else { return nil }
         let deadline: UInt64
         if let end = generationEndTimes[last] {
             // The node has released the partition, so the next owner should have continued at once.
+            // Without heartbeats, `provenUntil` can be long before the release, so use the generation's end.
             let releasedAt = hasHeartbeats(last) ? provenUntil : end
             deadline = releasedAt &+ Timeline.handoverMax
         } else if hasHeartbeats(last) {

@@ -48,8 +48,8 @@ package final class ContinuousBackup: Sendable {
         var progress: ShippingProgress = .init()
         var isFinishing: Bool = false
         /// Whether `finish` has shipped all changes.
-        var isFinished: Bool = false
-        var shipped: (Generation.Name, [Int: Generation.Entry])?
+        var didShipLastChanges: Bool = false
+        var shipped: (generation: Generation.Name, entries: [Int: Generation.Entry])?
         var uploadedSegments: [Segment.Name: Int] = [:]
         var repair: Repair?
         /// The instant at which each problem was last seen, by its summary.
@@ -75,6 +75,7 @@ package final class ContinuousBackup: Sendable {
     }
 
     private static let uploadIntervalsPerAudit: Int = 20
+    private static let reportInterval: Duration = .seconds(60)
     private static let lagCheckInterval: Duration = .seconds(5)
     /// The longest lag that is not reported as a problem.
     private static let lagMax: Duration = .seconds(30)
@@ -124,12 +125,13 @@ package final class ContinuousBackup: Sendable {
     }
 
     /// Waits until all changes committed so far can be restored, and a heartbeat states that.
-    /// - Returns: False if changes were still missing after `limit`, or when the task was cancelled.
+    /// - Returns: Whether the changes can be restored. If `limit` or cancellation ends the wait, the
+    ///   heartbeat may still be missing.
     @discardableResult
     package func flush(within limit: Duration) async -> Bool {
-        let metadata = state.withLock { $0.metadata }
+        let readMetadata = state.withLock { $0.metadata }
         let flush = ShippingProgress.Flush(
-            start: .now, partitions: tap.servedPartitions, tokens: metadata().tokens)
+            start: .now, partitions: tap.servedPartitions, tokens: readMetadata().tokens)
         let isRunning = state.withLock { $0.task != nil }
         // Without a shipper, waiting cannot help, and only a node without partitions has nothing to upload.
         guard isRunning else { return flush.partitions.isEmpty }
@@ -161,13 +163,14 @@ package final class ContinuousBackup: Sendable {
 
     /// Ships the last records and stops. Call it after the last commit, while the store is still open. It
     /// blocks the calling thread, like closing the store. Only the first call has an effect.
+    /// It stops after `limit` even if records remain, in which case `requireFinished` throws.
     package func finish(within limit: Duration) {
         let wasFinishing = state.withLock { exchange(&$0.isFinishing, with: true) }
         guard !wasFinishing else { return }
         let done = DispatchSemaphore(value: 0)
         Task(executorPreference: BlockingExecutor()) { [self] in
-            let isFinished = await flush(within: limit)
-            state.withLock { $0.isFinished = isFinished }
+            let isShipped = await flush(within: limit)
+            state.withLock { $0.didShipLastChanges = isShipped }
             done.signal()
         }
         done.wait()
@@ -176,7 +179,7 @@ package final class ContinuousBackup: Sendable {
 
     /// Logs and throws an error unless `finish` has shipped all changes.
     package func requireFinished() throws(OperatorFailure) {
-        guard !state.withLock({ $0.isFinished }) else { return }
+        guard !state.withLock({ $0.didShipLastChanges }) else { return }
         let text = """
             the node stopped before the continuous backup in \(timeline.store.location) had its last \
             changes; keep the data directory, and start the node again to upload them
@@ -206,10 +209,10 @@ package final class ContinuousBackup: Sendable {
             while !Task.isCancelled {
                 let start = ContinuousClock.now
                 do {
-                    let hasMoreRecords = try await shipper.performRound(&tasks)
+                    let hasMoreRecords = try await shipper.performRound(in: &tasks)
                     if hasMoreRecords { continue }
                 } catch {
-                    report("the continuous backup is delayed", error)
+                    report("the continuous backup is delayed", error: error)
                 }
                 await pause(afterRoundStartedAt: start)
             }
@@ -236,7 +239,7 @@ package final class ContinuousBackup: Sendable {
             do {
                 try await auditor.run()
             } catch {
-                alert("cannot read the continuous backup back", "\(error)")
+                alert("cannot read the continuous backup back", detail: "\(error)")
             }
         }
     }
@@ -248,13 +251,13 @@ package final class ContinuousBackup: Sendable {
             guard lag > Self.lagMax else { return }
             alert(
                 "the continuous backup is behind",
-                "\(timeline.store.location) lacks the last \(lag.components.seconds) s of changes")
+                detail: "\(timeline.store.location) lacks the last \(lag.components.seconds) s of changes")
         }
     }
 
     /// Reads the cluster's identity, access tokens and settings for the next generation. If the tokens have
     /// changed, the backup counts as incomplete until the current round ends.
-    func refreshManifest() -> (BackupManifest, mapVersion: UInt64?) {
+    func refreshManifest() -> (manifest: BackupManifest, mapVersion: UInt64?) {
         let identity = store.identity
         let readMetadata = state.withLock { $0.metadata }
         let metadata = readMetadata()
@@ -269,7 +272,7 @@ package final class ContinuousBackup: Sendable {
         let manifest = BackupManifest(
             release: Release.version, cluster: "\(identity.cluster)",
             partitions: identity.ring.partitionCount,
-            seed: "\(StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1))", parts: [],
+            seed: store.manifestSeed, parts: [],
             accessTokens: tokens, settings: metadata.settings)
         return (manifest, metadata.mapVersion)
     }
@@ -277,7 +280,7 @@ package final class ContinuousBackup: Sendable {
     // MARK: State shared by the shipper and the auditor
 
     /// The current generation and the progress of its partitions, as far as they are uploaded.
-    var shipped: (Generation.Name, [Int: Generation.Entry])? {
+    var shipped: (generation: Generation.Name, entries: [Int: Generation.Entry])? {
         get { state.withLock { $0.shipped } }
         set { state.withLock { $0.shipped = newValue } }
     }
@@ -331,20 +334,20 @@ package final class ContinuousBackup: Sendable {
     }
 
     /// Reports a problem that needs the operator's attention. The metric counts it for two minutes.
-    func alert(_ summary: String, _ detail: String) {
+    func alert(_ summary: String, detail: String) {
         guard !Task.isCancelled else { return }
         state.withLock { $0.problems[summary] = .now }
-        report(summary, OperatorFailure.ended(detail))
+        report(summary, error: OperatorFailure.ended(detail))
     }
 
     /// Counts a failure, and logs it at most once a minute for each summary.
     /// Ignores the failures of a cancelled task, which are a result of stopping.
-    func report(_ summary: String, _ error: any Error) {
+    func report(_ summary: String, error: any Error) {
         guard !Task.isCancelled else { return }
         let isDue = state.withLock { state in
             state.counts.failures += 1
             if let nextReport = state.nextReports[summary], nextReport > .now { return false }
-            state.nextReports[summary] = .now + .seconds(60)
+            state.nextReports[summary] = .now + Self.reportInterval
             return true
         }
         if isDue { logger.error("\(summary): \(error)") }

@@ -12,6 +12,7 @@ package struct Generation: Codable, Sendable {
         var node: UInt64
 
         var description: String { "\(time)-\(node)" }
+        var fileName: String { "\(self).json" }
         static func < (a: Self, b: Self) -> Bool { (a.time, a.node) < (b.time, b.node) }
     }
 
@@ -55,11 +56,23 @@ package struct Generation: Codable, Sendable {
 
         var mark: ShippingMark { ShippingMark(position: position, completeAt: completeAt) }
 
+        /// The files of the base backup. There are none during a gap, or for an empty partition.
+        var baseFiles: [String] { base?.part?.files ?? [] }
+
         /// Whether there is a base backup, and later records have been shipped.
         var hasRecordsAfterBase: Bool {
             guard let base else { return false }
             return position > base.position
         }
+
+        /// Whether there is a base backup of at least this age. One from after `now` counts as new.
+        func hasBase(agedAtLeast age: UInt64, at now: UInt64) -> Bool {
+            guard let base else { return false }
+            return now - min(now, base.time) >= age
+        }
+
+        /// Whether a record continues the shipped hash chain. Directly after a gap, any record does.
+        func isContinued(byRecordAfter previousHash: UInt64) -> Bool { hash == nil || hash == previousHash }
 
         /// Returns the entry of a partition that no node has shipped yet.
         static func atLogStart(epoch: UInt64, base: Base?) -> Entry {
@@ -115,12 +128,15 @@ package struct Generation: Codable, Sendable {
     /// The version of the partition map from which the access tokens were read.
     var mapVersion: UInt64?
 
-    var hasHeartbeats: Bool {
+    var hasHeartbeats: Bool { supports(.v5) }
+
+    /// Whether the generation may use the features of a format version.
+    func supports(_ format: FormatVersion) -> Bool {
         guard let version else { return false }
-        return version >= FormatVersion.v5.rawValue
+        return version >= format.rawValue
     }
 
-    package var files: [String] { entries.values.flatMap { $0.base?.part?.files ?? [] } }
+    package var files: [String] { entries.values.flatMap { $0.baseFiles } }
 
     /// Decodes a generation file. Returns nil if the file is damaged.
     package static func decode(_ bytes: [UInt8]) -> Generation? {

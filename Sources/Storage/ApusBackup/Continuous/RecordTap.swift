@@ -30,13 +30,13 @@ package final class RecordTap: Sendable {
                 records: Array(repeating: [], count: partitionCount)))
     }
 
-    package func beginEpoch(_ partition: PartitionID, _ epoch: Epoch, after end: LogPosition) {
+    package func beginEpoch(_ partition: PartitionID, epoch: Epoch, after end: LogPosition) {
         replace(
             Int(partition.rawValue),
             with: Ownership(epoch: epoch, commitPosition: end, wasEmpty: end == .zero))
     }
 
-    package func serve(_ partition: PartitionID, _ epoch: Epoch) {
+    package func serve(_ partition: PartitionID, epoch: Epoch) {
         let index = Int(partition.rawValue)
         state.withLock { state in
             guard state.ownerships[index]?.epoch == epoch else { return }
@@ -45,7 +45,7 @@ package final class RecordTap: Sendable {
     }
 
     /// Drops a partition and its records, unless a later epoch has already begun.
-    package func endOwnership(_ partition: PartitionID, _ epoch: Epoch) {
+    package func endOwnership(_ partition: PartitionID, epoch: Epoch) {
         let index = Int(partition.rawValue)
         if let current = ownership(of: index), current.epoch > epoch { return }
         replace(index, with: nil)
@@ -63,9 +63,11 @@ package final class RecordTap: Sendable {
     package func append(_ records: [SealedRecord]) {
         state.withLock { state in
             guard state.bytes < bytesMax else { return }
-            for record in records
-            where state.ownerships[Int(record.partition.rawValue)]?.epoch == record.epoch {
-                state.records[Int(record.partition.rawValue)].append(record)
+            for record in records {
+                let partition = Int(record.partition.rawValue)
+                guard state.ownerships[partition]?.epoch == record.epoch else { continue }
+                state.records[partition].append(record)
+                // The limit is on memory, so unused capacity counts too.
                 state.bytes += record.bytes.capacity
             }
         }
@@ -86,7 +88,7 @@ package final class RecordTap: Sendable {
     /// Removes and returns the consecutive records that directly follow `position`, up to `end`. Discards the
     /// records at or before `position`.
     func take(_ partition: Int, after position: UInt64, through end: LogPosition) -> [SealedRecord] {
-        let (all, range) = state.withLock { state in
+        let (all, taken) = state.withLock { state in
             let all = state.records[partition]
             let start = all.firstIndex { $0.position.rawValue > position } ?? all.count
             var next = start
@@ -98,9 +100,9 @@ package final class RecordTap: Sendable {
             state.records[partition] = Array(all[next...])
             return (all, start..<next)
         }
-        release(all[..<range.upperBound])
+        subtractSize(of: all[..<taken.upperBound])
         // Avoid a copy in the usual case that all records are taken.
-        return range == all.indices ? all : Array(all[range])
+        return taken == all.indices ? all : Array(all[taken])
     }
 
     /// Discards the records at or before `position`.
@@ -114,11 +116,11 @@ package final class RecordTap: Sendable {
             state.ownerships[partition] = ownership
             return exchange(&state.records[partition], with: [])
         }
-        release(dropped[...])
+        subtractSize(of: dropped[...])
     }
 
     /// Subtracts removed records from the buffer size. Their sizes are added up outside the lock.
-    private func release(_ records: ArraySlice<SealedRecord>) {
+    private func subtractSize(of records: ArraySlice<SealedRecord>) {
         let bytes = records.reduce(0) { $0 + $1.bytes.capacity }
         state.withLock { $0.bytes -= bytes }
     }

@@ -23,6 +23,7 @@ package struct Segment: Sendable {
     /// The segment's records. Each inner array contains consecutive records of one partition.
     var batches: [[SealedRecord]] = []
 
+    /// Encodes a header with the log ends and batch sizes, its checksum, and then the records.
     package func encoded() -> [UInt8] {
         let size = batches.joined().reduce(0) { $0 + $1.bytes.count }
         let headerBytesEstimate = 32 * (logEnds.count + 1)
@@ -46,6 +47,7 @@ package struct Segment: Sendable {
         return writer.bytes
     }
 
+    /// Decodes a segment, and verifies the checksums of its header and of each record.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Segment {
         var reader = try ByteReader(versioned: bytes, "backup segment", newest: version)
         var segment = Segment(completeAt: try reader.varint())
@@ -62,18 +64,25 @@ package struct Segment: Sendable {
         guard storedChecksum == checksum else { throw .checksum(what: "backup segment") }
         // Skip empty batches, because readers identify a batch's partition by its first record.
         for count in batchSizes where count > 0 {
-            var batch: [SealedRecord] = []
-            for _ in 0..<count {
-                let start = reader.offset
-                let (header, _, hash) = try JournalRecord.verify(&reader, from: bytes)
-                batch.append(
-                    SealedRecord(
-                        partition: header.partition, position: header.position, hash: hash,
-                        bytes: Array(bytes[start..<reader.offset])))
-            }
-            segment.batches.append(batch)
+            segment.batches.append(try readRecords(count: count, from: &reader, over: bytes))
         }
         try reader.finish()
         return segment
+    }
+
+    /// Reads journal records and verifies their checksums. `bytes` is the whole input of `reader`.
+    private static func readRecords(
+        count: UInt64, from reader: inout ByteReader, over bytes: [UInt8]
+    ) throws(WireError) -> [SealedRecord] {
+        var records: [SealedRecord] = []
+        for _ in 0..<count {
+            let start = reader.offset
+            let (header, _, hash) = try JournalRecord.verify(&reader, from: bytes)
+            records.append(
+                SealedRecord(
+                    partition: header.partition, position: header.position, hash: hash,
+                    bytes: Array(bytes[start..<reader.offset])))
+        }
+        return records
     }
 }

@@ -9,9 +9,14 @@ struct Shipper {
     /// The records of the next segment.
     private struct Batch {
         /// The consecutive records of each partition. No array is empty.
-        var runs: [Int: [SealedRecord]] = [:]
+        var records: [Int: [SealedRecord]] = [:]
         /// The bytes that the segment can still take.
-        var room: Int = Shipper.segmentBytes
+        var freeBytes: Int = Shipper.segmentBytes
+
+        var usedBytes: Int { Shipper.segmentBytes - freeBytes }
+        var isFull: Bool { freeBytes <= 0 }
+        /// The time of the oldest record, or nil if the batch is empty.
+        var oldestTime: UInt64? { records.values.compactMap(\.first?.time).min() }
     }
 
     /// A file that waits to be written.
@@ -48,7 +53,7 @@ struct Shipper {
     private var logEnds: [Int: (position: UInt64, hash: UInt64)] = [:]
     private var sequence: UInt64 = 0
     /// The latest timestamp used in a file name. It keeps file names increasing if the clock moves backward.
-    private var lastTime: UInt64 = 0
+    private var lastFileTime: UInt64 = 0
     private var baseRound: BaseBackupRound?
     /// The earliest time to start the next round of base backups.
     private var basesDue: ContinuousClock.Instant = .now
@@ -69,37 +74,41 @@ struct Shipper {
 
     /// Ships the committed records, starts any base backups in `tasks`, and publishes the progress.
     /// - Returns: Whether more records are waiting.
-    mutating func performRound(_ tasks: inout DiscardingTaskGroup) async throws -> Bool {
+    mutating func performRound(in tasks: inout DiscardingTaskGroup) async throws -> Bool {
         // Finish the uploads of a failed round first.
-        try await upload()
-        try await checkFolder()
+        try await uploadQueuedFiles()
+        try await prepareFolderIfDue()
         let start = ContinuousClock.now
         let clock = backup.clock()
         let served = backup.tap.servedPartitions
         let now = clock.now
-        let isFinal = backup.isFinishing
-        try await adopt(served, now: now)
+        let isFinishing = backup.isFinishing
+        try await updateEntries(for: served, now: now)
         collectBaseBackups()
-        let isFull = try await queueSegment(served, clock: clock)
-        try await upload()
+        let hasMoreRecords = try await queueSegment(served, clock: clock)
+        try await uploadQueuedFiles()
         if let generation { backup.shipped = (generation.name, entries) }
-        startBaseBackups(now: now, &tasks)
+        startBaseBackups(now: now, in: &tasks)
         // Shipped records can be restored only onto a base backup.
         let hasAllBases = entries.values.allSatisfy { $0.base != nil }
         if hasAllBases {
             let completeAt = entries.values.map(\.completeAt).reduce(now, min)
-            backup.didShip(isFull ? nil : served, asOf: start - .microseconds(now - completeAt))
+            let lag: Duration = .microseconds(now - completeAt)
+            let reachedPositions = hasMoreRecords ? nil : served
+            backup.didShip(reachedPositions, asOf: start - lag)
         }
         let isHeartbeatDue = nextHeartbeat.map { $0 <= start } ?? true
         if isHeartbeatDue || backup.awaitsHeartbeat {
-            try await sendHeartbeat(at: now, isFinal: isFinal && hasAllBases && !isFull)
+            let isFullyShipped = hasAllBases && !hasMoreRecords
+            try await sendHeartbeat(at: now, isFinal: isFinishing && isFullyShipped)
             nextHeartbeat = start + backup.settings.uploadInterval * Self.uploadIntervalsPerHeartbeat
             backup.didSendHeartbeat(asOf: start)
         }
-        return isFull
+        return hasMoreRecords
     }
 
     /// Replaces the node's heartbeat file. A node without partitions writes only its final heartbeat.
+    /// Does nothing before the first generation, or in a format version without heartbeats.
     private func sendHeartbeat(at now: UInt64, isFinal: Bool) async throws {
         guard let (name, contents) = generation, contents.hasHeartbeats else { return }
         guard isFinal || !entries.isEmpty else { return }
@@ -112,7 +121,7 @@ struct Shipper {
     }
 
     /// Writes the queued files in order. After an error, the remaining files stay queued.
-    private mutating func upload() async throws {
+    private mutating func uploadQueuedFiles() async throws {
         while let next = uploads.first {
             try Task.checkCancellation()
             try await timeline.write(next.bytes, to: next.file)
@@ -123,17 +132,18 @@ struct Shipper {
 
     /// Creates the timeline on first use, and recreates it if the backup folder was emptied or replaced. This
     /// needs a periodic check, because uploads to an emptied folder still succeed.
-    private mutating func checkFolder() async throws {
+    private mutating func prepareFolderIfDue() async throws {
         guard nextFolderCheck <= .now else { return }
         try await restartIfGenerationWasDeleted()
-        if generation == nil {
+        let isStarting = generation == nil
+        if isStarting {
             try await timeline.store.create()
             try await timeline.store.requireMatchingKey()
         }
         let marker = try await timeline.marker()
         if marker == nil {
             // New base backups can replace the files of an emptied folder before any other check sees it.
-            if generation != nil { reportDeletion(of: timeline.markerFile) }
+            if !isStarting { reportDeletion(of: timeline.markerFile) }
             let first = try await timeline.generations().first?.time
             try await timeline.write(Timeline.Marker(startedAt: first ?? backup.clock().now))
         }
@@ -152,33 +162,34 @@ struct Shipper {
     }
 
     private func reportDeletion(of file: String) {
-        backup.alert("files of the continuous backup were deleted", timeline.store.path(file))
+        backup.alert("files of the continuous backup were deleted", detail: timeline.store.path(file))
     }
 
     /// Stops shipping partitions that the node no longer serves, and starts shipping newly acquired
-    /// partitions from where their previous owners stopped.
-    private mutating func adopt(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws {
+    /// partitions from where their previous owners stopped. A new epoch counts as a release and an
+    /// acquisition. Either change needs a new generation.
+    private mutating func updateEntries(for served: [Int: RecordTap.Ownership], now: UInt64) async throws {
         // A single node is the only owner of its partitions, so all of its entries have epoch 0.
         let isMember = backup.store.identity.role == .member
-        func epoch(_ own: RecordTap.Ownership) -> UInt64 { isMember ? own.epoch.rawValue : 0 }
+        func epoch(_ ownership: RecordTap.Ownership) -> UInt64 { isMember ? ownership.epoch.rawValue : 0 }
         for (partition, entry) in entries where served[partition].map(epoch) != entry.epoch {
             entries[partition] = nil
             ended[partition] = entry
             needsGeneration = true
         }
-        let new = served.filter { entries[$0.key] == nil }
-        guard !new.isEmpty else { return }
-        let progress = try await timeline.progress(of: Set(new.keys))
-        lastTime = max(lastTime, progress.time)
+        let acquired = served.filter { entries[$0.key] == nil }
+        guard !acquired.isEmpty else { return }
+        let progress = try await timeline.progress(of: Set(acquired.keys))
+        lastFileTime = max(lastFileTime, progress.lastFileTime)
         needsGeneration = true
-        for (partition, own) in new {
+        for (partition, ownership) in acquired {
             // A log that was empty needs no copy, because its records alone restore it.
-            let emptyBase = own.wasEmpty ? Generation.Base(time: now) : nil
-            let unshipped = Generation.Entry.atLogStart(epoch: epoch(own), base: emptyBase)
+            let emptyBase = ownership.wasEmpty ? Generation.Base(time: now) : nil
+            let unshipped = Generation.Entry.atLogStart(epoch: epoch(ownership), base: emptyBase)
             var entry = progress.entries[partition] ?? unshipped
-            entry.epoch = epoch(own)
+            entry.epoch = epoch(ownership)
             // Without a base backup, earlier records are useless, so skip them.
-            if entry.base == nil { entry.beginGap(resumingAfter: own.commitPosition, isFork: false) }
+            if entry.base == nil { entry.beginGap(resumingAfter: ownership.commitPosition, isFork: false) }
             entries[partition] = entry
         }
     }
@@ -189,40 +200,45 @@ struct Shipper {
         _ served: [Int: RecordTap.Ownership], clock: ContinuousBackup.Reading
     ) async throws -> Bool {
         let batch = try await collectRecords(of: served)
-        lastTime = max(lastTime, clock.now)
+        lastFileTime = max(lastFileTime, clock.now)
         // A generation lists the positions before its first segment, so the entries advance afterward.
-        try queueGeneration(clock: clock)
+        try queueGenerationIfNeeded(clock: clock)
         advanceEntries(past: batch, served: served, now: clock.now)
 
         // An idle round uploads no segment.
-        guard let generation, let start = batch.runs.values.map({ $0[0].time }).min(),
+        guard let generation, let start = batch.oldestTime,
             let completeAt = entries.values.map(\.completeAt).min()
         else { return false }
-        let next = Segment(completeAt: completeAt, logEnds: logEnds, batches: Array(batch.runs.values))
-        let name = Segment.Name(generation: generation.name, sequence: sequence, start: start, end: lastTime)
+        let next = Segment(completeAt: completeAt, logEnds: logEnds, batches: Array(batch.records.values))
+        let name = Segment.Name(
+            generation: generation.name, sequence: sequence, start: start, end: lastFileTime)
         uploads.append(Upload(file: timeline.file(name), bytes: next.encoded(), segment: name))
         sequence += 1
-        bytesSinceBases += Self.segmentBytes - batch.room
-        return batch.room <= 0
+        bytesSinceBases += batch.usedBytes
+        return batch.isFull
     }
 
     /// Reads the unshipped records, starting with the partition that is furthest behind. Begins a gap for
-    /// each partition whose log does not continue the shipped records.
+    /// each partition whose log does not continue the shipped records, unless its epoch has ended meanwhile.
     private mutating func collectRecords(of served: [Int: RecordTap.Ownership]) async throws -> Batch {
         var batch = Batch()
         var gaps = 0
         for (partition, entry) in entries.sorted(by: { $0.value.completeAt < $1.value.completeAt }) {
-            guard batch.room > 0 else { break }
-            guard let own = served[partition], own.commitPosition.rawValue != entry.position else { continue }
-            let run = await takeRecords(
-                of: partition, after: entry.position, through: own.commitPosition, room: &batch.room)
-            if let first = run.first, entry.hash == nil || entry.hash == first.previousHash {
-                batch.runs[partition] = run
-            } else if backup.tap.ownership(of: partition)?.epoch == own.epoch {
+            guard !batch.isFull else { break }
+            guard let ownership = served[partition], ownership.commitPosition.rawValue != entry.position
+            else { continue }
+            let records = await takeRecords(
+                of: partition, after: entry.position, through: ownership.commitPosition,
+                freeBytes: &batch.freeBytes)
+            if let first = records.first, entry.isContinued(byRecordAfter: first.previousHash) {
+                batch.records[partition] = records
+            } else if backup.tap.ownership(of: partition)?.epoch == ownership.epoch {
                 // The node still owns the partition, so its log was either trimmed or has diverged.
-                let isFork = !run.isEmpty || own.commitPosition.rawValue < entry.position
+                let hasOtherRecords = !records.isEmpty
+                let isBehindBackup = ownership.commitPosition.rawValue < entry.position
+                let isFork = hasOtherRecords || isBehindBackup
                 ended[partition] = entry
-                entries[partition]?.beginGap(resumingAfter: own.commitPosition, isFork: isFork)
+                entries[partition]?.beginGap(resumingAfter: ownership.commitPosition, isFork: isFork)
                 needsGeneration = true
                 gaps += 1
             }
@@ -233,46 +249,49 @@ struct Shipper {
         return batch
     }
 
-    /// Counts the records of `batch` as shipped.
+    /// Counts the records of `batch` as shipped, and frees their buffers. A partition that has no further
+    /// committed records becomes complete as of `now`.
     private mutating func advanceEntries(past batch: Batch, served: [Int: RecordTap.Ownership], now: UInt64) {
         for (partition, var entry) in entries {
-            if let last = batch.runs[partition]?.last {
+            if let last = batch.records[partition]?.last {
                 entry.position = last.position.rawValue
                 entry.hash = last.hash
-                logEnds[partition] = (last.position.rawValue, last.hash)
+                logEnds[partition] = (position: entry.position, hash: last.hash)
                 entry.completeAt = max(entry.completeAt, last.time)
-                lastTime = max(lastTime, last.time)
+                lastFileTime = max(lastFileTime, last.time)
             }
             // Discard buffered records that were already read from the journal or skipped by a gap.
             backup.tap.discard(partition, through: entry.position)
-            if entry.position == served[partition]?.commitPosition.rawValue { entry.completeAt = now }
+            let isCaughtUp = entry.position == served[partition]?.commitPosition.rawValue
+            if isCaughtUp { entry.completeAt = now }
             entries[partition] = entry
         }
     }
 
     /// Takes the consecutive records after `position` from the buffer, or reads them from the journal.
-    /// Subtracts their size from `room`. Stops when `room` is used up, or when neither has the next record.
+    /// Subtracts their size from `freeBytes`, which the last read can make negative. Stops early when no
+    /// bytes are free, or when neither source has the next record.
     private func takeRecords(
-        of partition: Int, after position: UInt64, through end: LogPosition, room: inout Int
+        of partition: Int, after position: UInt64, through end: LogPosition, freeBytes: inout Int
     ) async -> [SealedRecord] {
-        var run = [SealedRecord]()
+        var records = [SealedRecord]()
         var last = LogPosition(rawValue: position)
-        while last < end, room > 0 {
+        while last < end, freeBytes > 0 {
             var next = backup.tap.take(partition, after: last.rawValue, through: end)
             if next.isEmpty {
                 next = await readJournal(of: PartitionID(partition), after: last, through: end)
             }
             guard next.first?.position == last.next, let newest = next.last else { break }
-            room -= next.reduce(0) { $0 + $1.bytes.count }
+            freeBytes -= next.reduce(0) { $0 + $1.bytes.count }
             last = newest.position
             // Avoid a copy in the usual case of a single read.
-            if run.isEmpty {
-                run = next
+            if records.isEmpty {
+                records = next
             } else {
-                run += next
+                records += next
             }
         }
-        return run
+        return records
     }
 
     /// Reads the next few records. Returns none if the journal no longer has them, or the store is closing.
@@ -289,24 +308,31 @@ struct Shipper {
     }
 
     /// Starts a generation and queues its file, if anything that a generation records has changed.
-    private mutating func queueGeneration(clock: ContinuousBackup.Reading) throws {
+    private mutating func queueGenerationIfNeeded(clock: ContinuousBackup.Reading) throws {
         let identity = backup.store.identity
         let (manifest, mapVersion) = backup.refreshManifest()
         var next = Generation(manifest: manifest, version: identity.markedVersion?.rawValue, entries: entries)
-        // These properties need the same format version as heartbeats.
-        if next.hasHeartbeats {
+        if next.supports(.v5) {
             next.ended = ended
             next.mapVersion = mapVersion
             next.clock = Generation.Clock(processStart: backup.startedAt, systemTime: clock.system)
+        }
+        // A node without partitions leaves it to the owners to record clocks and metadata.
+        if !entries.isEmpty {
             // Record each step of the system clock, so that a restore can convert its times (D68).
-            if !entries.isEmpty, hasSystemClockJumped(clock) { needsGeneration = true }
+            let hasClockStep = next.clock != nil && hasSystemClockJumped(clock)
+            if hasClockStep || hasMetadataChanged(in: next) { needsGeneration = true }
         }
-        if !entries.isEmpty, hasMetadataChanged(in: next) {
-            needsGeneration = true
-        }
-        guard needsGeneration else { return }
-        lastTime += 1
-        let name = Generation.Name(time: lastTime, node: identity.node.rawValue)
+        if needsGeneration { try startGeneration(next, on: identity.node.rawValue, clock: clock) }
+    }
+
+    /// Queues the file of `next`, and makes it the generation of all further segments and heartbeats.
+    private mutating func startGeneration(
+        _ next: Generation, on node: UInt64, clock: ContinuousBackup.Reading
+    ) throws {
+        // The name must be unique, even if the clock has not advanced.
+        lastFileTime += 1
+        let name = Generation.Name(time: lastFileTime, node: node)
         uploads.append(Upload(file: timeline.file(name), bytes: Array(try JSONEncoder().encode(next))))
         ended = [:]
         generationClock = clock
@@ -335,15 +361,17 @@ struct Shipper {
 
     // MARK: Base backups
 
-    /// Starts a round for the partitions whose base backups are missing, damaged or old.
-    private mutating func startBaseBackups(now: UInt64, _ tasks: inout DiscardingTaskGroup) {
+    /// Starts a round for the partitions whose base backups are missing, damaged or old, or for all if
+    /// the log has grown large. Does nothing during another round, or during the delay after a failed one.
+    private mutating func startBaseBackups(now: UInt64, in tasks: inout DiscardingTaskGroup) {
         guard baseRound == nil, basesDue <= .now else { return }
         let interval = UInt64(backup.settings.baseInterval.wholeMicroseconds)
-        func age(_ entry: Generation.Entry) -> UInt64 { now - min(now, entry.base?.time ?? now) }
         // Take base backups early if the log has grown large, to limit how much a restore must replay.
         let baseBytes = entries.values.compactMap(\.base?.part?.bytes).reduce(0, +)
         let hasManyRecordsToReplay = bytesSinceBases > max(Self.earlyBaseLogBytesMin, baseBytes)
-        let isDue = entries.values.contains { $0.hasRecordsAfterBase && age($0) >= interval }
+        let isAnyBaseOld = entries.values.contains {
+            $0.hasRecordsAfterBase && $0.hasBase(agedAtLeast: interval, at: now)
+        }
         let repair = backup.takeRepair()
         // The damage can be in the current generation, so a repair always starts another.
         if repair != nil { needsGeneration = true }
@@ -351,10 +379,10 @@ struct Shipper {
         let selected = entries.filter { partition, entry in
             if entry.base == nil || damaged.contains(partition) || hasManyRecordsToReplay { return true }
             // Include partitions that will be due soon, so that they share one round and one generation.
-            return isDue && age(entry) >= interval / 2
+            return isAnyBaseOld && entry.hasBase(agedAtLeast: interval / 2, at: now)
         }
         guard !selected.isEmpty else { return }
-        if hasManyRecordsToReplay || isDue { bytesSinceBases = 0 }
+        if hasManyRecordsToReplay || isAnyBaseOld { bytesSinceBases = 0 }
         let round = BaseBackupRound(backup)
         baseRound = round
         publishingDue = .now + Self.basePublishingInterval
@@ -362,11 +390,12 @@ struct Shipper {
     }
 
     /// Adds finished base backups to the entries, when their round ends and each minute until then.
+    /// After a failed round, delays the next one with exponential backoff.
     private mutating func collectBaseBackups() {
         guard let baseRound else { return }
         // Read the result first, so that no base backup can finish after the last collection.
-        let succeeded = baseRound.succeeded
-        guard succeeded != nil || publishingDue <= .now else { return }
+        let status = baseRound.status
+        guard status != .running || publishingDue <= .now else { return }
         for (partition, new) in baseRound.takeFinished() {
             // A copy from before a change of ownership or a new gap does not belong to the current chain.
             guard var entry = entries[partition], entry.epoch == new.epoch, entry.gap == new.gap else {
@@ -379,8 +408,11 @@ struct Shipper {
             needsGeneration = true
         }
         publishingDue = .now + Self.basePublishingInterval
-        guard let succeeded else { return }
-        baseFailures = succeeded ? 0 : min(baseFailures + 1, Self.baseFailuresMax)
+        switch status {
+        case .running: return
+        case .succeeded: baseFailures = 0
+        case .failed: baseFailures = min(baseFailures + 1, Self.baseFailuresMax)
+        }
         let backoffFactor = (1 << baseFailures) - 1
         basesDue = .now + backup.settings.uploadInterval * backoffFactor
         self.baseRound = nil

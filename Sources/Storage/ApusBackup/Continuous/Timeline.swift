@@ -6,7 +6,11 @@ import Foundation
 package struct Timeline: Sendable {
     /// The contents of the file that identifies a timeline in the backup folder.
     struct Marker: Codable {
-        var format: Int = 1
+        static let currentFormat: Int = 1
+        /// The value of `earliest` while the whole timeline is being deleted.
+        static let beingDeleted: UInt64 = .max
+
+        var format: Int = currentFormat
         var startedAt: UInt64
         /// The earliest time that can be restored. Retention may have deleted the files of earlier times.
         var earliest: UInt64 = 0
@@ -31,6 +35,7 @@ package struct Timeline: Sendable {
     package var cluster: String { String(name.prefix { $0 != "." }) }
     var markerFile: String { directory + ".json" }
     var directory: String { Self.root + "/" + name }
+    var generationDirectory: String { directory + "/generations" }
     var archive: PartitionArchive { PartitionArchive(store: store, directory: directory + "/parts") }
 
     /// Lists the timelines in a backup folder, including any whose marker is missing.
@@ -42,9 +47,10 @@ package struct Timeline: Sendable {
         }
         var found: [Timeline] = []
         for timeline in Set(names).sorted().map({ Self(store: store, name: String($0)) }) {
-            if files[timeline.name + ".json"] == nil {
+            let hasMarker = files[timeline.name + ".json"] != nil
+            if !hasMarker {
                 // Some object stores keep listing the empty folder of a deleted timeline.
-                let generations = try await store.list(timeline.directory + "/generations")
+                let generations = try await store.list(timeline.generationDirectory)
                 if generations.isEmpty { continue }
             }
             found.append(timeline)
@@ -66,7 +72,7 @@ package struct Timeline: Sendable {
         String(formattedTime(time).prefix("0000-00-00T00:00:00".count))
     }
 
-    func file(_ name: Generation.Name) -> String { "\(directory)/generations/\(name).json" }
+    func file(_ name: Generation.Name) -> String { generationDirectory + "/" + name.fileName }
     func file(_ name: Segment.Name) -> String {
         "\(logDirectory(name.generation))/\(name.sequence)-\(name.start)-\(name.end).log"
     }
@@ -82,12 +88,12 @@ package struct Timeline: Sendable {
         try await write(Array(JSONEncoder().encode(marker)), to: markerFile)
     }
 
-    /// Reads the marker. Returns nil if it is missing or damaged.
+    /// Reads the marker. Returns nil if it is missing or damaged, and throws if its format is unknown.
     func marker() async throws -> Marker? {
         struct Head: Decodable { var format: Int }
         guard let bytes = try await readUnlessDamaged(markerFile) else { return nil }
         let data = Data(bytes)
-        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format != 1 {
+        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format != Marker.currentFormat {
             throw OperatorFailure.ended("\(store.path(markerFile)) was created by a newer release")
         }
         return try? JSONDecoder().decode(Marker.self, from: data)
@@ -95,7 +101,7 @@ package struct Timeline: Sendable {
 
     /// Lists the generations, the oldest first.
     func generations() async throws -> [Generation.Name] {
-        try await numberedFiles(in: directory + "/generations", count: 2, suffix: ".json")
+        try await numberedFiles(in: generationDirectory, count: 2, suffix: ".json")
             .map { Generation.Name(time: $0.numbers[0], node: $0.numbers[1]) }
     }
 
@@ -160,7 +166,7 @@ package struct Timeline: Sendable {
 
     /// Returns the first file of a base backup that is missing or damaged.
     func damagedFile(of part: BackupManifest.Part) async throws -> String? {
-        for file in part.files.map({ archive.directory + "/" + $0 }) {
+        for file in part.files.map(archive.path) {
             if try await !isIntact(file) { return file }
         }
         return nil
@@ -170,18 +176,17 @@ package struct Timeline: Sendable {
     /// may understate the progress but never overstates it.
     /// - Returns: The progress by partition, and the latest timestamp seen in a file name, which new file
     ///   names must follow. It is 0 in an empty timeline.
-    func progress(of partitions: Set<Int>) async throws -> (entries: [Int: Generation.Entry], time: UInt64) {
+    func progress(
+        of partitions: Set<Int>
+    ) async throws -> (entries: [Int: Generation.Entry], lastFileTime: UInt64) {
         let heartbeats = try await heartbeats()
         let names = try await generations()
         var found = [Int: Generation.Entry]()
-        var time = names.last?.time ?? 0
-        var visitsByNode: [UInt64: Int] = [:]
+        var lastFileTime = names.last?.time ?? 0
+        let recent = Self.recentGenerations(among: names)
         for name in names.reversed() {
-            visitsByNode[name.node, default: 0] += 1
-            // Read each node's last two generations even if all partitions have been found. The newest
-            // generation can come from a former owner that had not noticed the failover.
-            let isRecent = visitsByNode[name.node, default: 0] <= 2
-            guard isRecent || found.count < partitions.count else { continue }
+            let hasAllPartitions = found.count == partitions.count
+            if hasAllPartitions, !recent.contains(name) { continue }
             let bytes = try await readUnlessDamaged(file(name))
             guard let generation = bytes.flatMap(Generation.decode) else { continue }
             let newer = generation.entries.filter { partition, entry in
@@ -193,19 +198,26 @@ package struct Timeline: Sendable {
             var lastSegment: Segment?
             if let segmentName = try await segments(of: name).last {
                 lastSegment = try await segment(segmentName)
-                time = max(time, segmentName.end)
+                lastFileTime = max(lastFileTime, segmentName.end)
             }
             let heartbeat = heartbeats[name.node].flatMap { $0.generation == name.time ? $0 : nil }
             for (partition, entry) in newer {
-                found[partition] = Self.advancing(entry, of: partition, to: lastSegment, heartbeat)
+                found[partition] = Self.advancing(entry, of: partition, to: lastSegment, heartbeat: heartbeat)
             }
         }
-        return (found, time)
+        return (entries: found, lastFileTime: lastFileTime)
+    }
+
+    /// Returns each node's last two generations, which `progress` reads even if it has found all partitions.
+    /// The newest generation can come from a former owner that had not noticed the failover.
+    private static func recentGenerations(among sortedNames: [Generation.Name]) -> Set<Generation.Name> {
+        let namesByNode = Dictionary(grouping: sortedNames, by: \.node)
+        return Set(namesByNode.values.flatMap { $0.suffix(2) })
     }
 
     /// Returns an entry with the progress that its generation's last segment and heartbeat prove.
     private static func advancing(
-        _ entry: Generation.Entry, of partition: Int, to segment: Segment?, _ heartbeat: Heartbeat?
+        _ entry: Generation.Entry, of partition: Int, to segment: Segment?, heartbeat: Heartbeat?
     ) -> Generation.Entry {
         var entry = entry
         if let segment {
@@ -224,7 +236,6 @@ package struct Timeline: Sendable {
 
     /// Reads a file. Returns nil if it does not exist or cannot be decrypted.
     func readUnlessDamaged(_ file: String) async throws -> [UInt8]? {
-        guard let encrypted = store as? EncryptedStore else { return try await store.read(file) }
-        return try await encrypted.base.read(file).flatMap { encrypted.decrypt($0, named: file) }
+        try await store.readUnlessDamaged(file)
     }
 }

@@ -48,7 +48,7 @@ struct PackPlan {
             if let page = stored[digest] {
                 index.pages.append(page)
             } else {
-                let page = append(number, digest, packPagesMax: packPagesMax)
+                let page = append(number, digest: digest, packPagesMax: packPagesMax)
                 stored[digest] = page
                 index.pages.append(page)
             }
@@ -73,7 +73,7 @@ struct PackPlan {
     }
 
     /// Adds a page to the last new pack, or to another pack if that one is full.
-    private mutating func append(_ number: Int, _ digest: PageDigest, packPagesMax: Int) -> PageIndex.Page {
+    private mutating func append(_ number: Int, digest: PageDigest, packPagesMax: Int) -> PageIndex.Page {
         if newPacks.isEmpty || newPacks.last?.count == packPagesMax { newPacks.append([]) }
         let pack = newPacks.count - 1
         newPacks[pack].append(number)

@@ -51,6 +51,7 @@ package struct PageIndex: Hashable, Sendable {
     var packSizes: [Int] = []
     var pages: [Page] = []
 
+    /// Encodes the pack sizes, followed by the digest and location of each page.
     package func encoded() -> [UInt8] {
         let entryBytesEstimate = 20
         var writer = ByteWriter(version: Self.version, capacity: entryBytesEstimate * pages.count)
@@ -68,6 +69,7 @@ package struct PageIndex: Hashable, Sendable {
         return writer.bytes
     }
 
+    /// Decodes an index, and verifies that each page lies within a pack of a valid size.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> PageIndex {
         var reader = try ByteReader(versioned: bytes, "page index", newest: version)
         var index = PageIndex()

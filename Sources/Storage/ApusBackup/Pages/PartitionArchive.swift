@@ -10,9 +10,12 @@ package struct PartitionArchive: Sendable {
     package let store: any BackupStore
     var directory: String = Self.directory
 
+    /// Returns the path of one of the archive's files, relative to the backup folder.
+    func path(of file: String) -> String { directory + "/" + file }
+
     // MARK: Storing
 
-    /// Stores the pages that the previous backup lacks.
+    /// Stores the pages that the previous backup lacks or that `PackPlan` repacks, and a new page index.
     /// - Parameters:
     ///   - part: The partition's entry for the manifest, without its files.
     ///   - file: The partition's state store.
@@ -23,32 +26,35 @@ package struct PartitionArchive: Sendable {
         _ part: BackupManifest.Part, from file: ScratchFile, after previous: BackupManifest.Part?,
         existing: [String: StoredFile]
     ) async throws(OperatorFailure) -> (part: BackupManifest.Part, written: Int) {
-        let base = await reusableIndex(of: previous)
+        let oldIndex = await reusableIndex(of: previous)
         let oldPacks = previous?.packs ?? []
-        let plan = PackPlan(pages: try Self.digests(of: file, bytes: part.bytes), previous: base) { pack in
-            existing[part.packFile(oldPacks[pack])]?.bytes == base.packSizes[pack] * PageIndex.pageBytes
+        func isIntact(_ pack: Int) -> Bool {
+            let listing = existing[part.packFile(oldPacks[pack])]
+            return listing?.bytes == oldIndex.packSizes[pack] * PageIndex.pageBytes
         }
-        var part = part
+        let digests = try Self.digests(of: file, bytes: part.bytes)
+        let plan = PackPlan(pages: digests, previous: oldIndex, isIntact: isIntact)
         var written = 0
         var packs = plan.keptPacks.map { oldPacks[$0] }
         for pages in plan.newPacks {
             let bytes = try file.read(pages: pages)
-            let name = PageDigest.hexDigest(of: bytes)
-            try await store.write(bytes, to: directory + "/" + part.packFile(name))
-            packs.append(name)
+            let digest = PageDigest.hexDigest(of: bytes)
+            try await store.write(bytes, to: path(of: part.packFile(digest)))
+            packs.append(digest)
             written += bytes.count
         }
-        let bytes = plan.index.encoded()
-        part.index = PageDigest.hexDigest(of: bytes)
-        part.packs = packs
-        try await store.write(bytes, to: directory + "/" + part.mainFile)
-        return (part, written + bytes.count)
+        let encodedIndex = plan.index.encoded()
+        var saved = part
+        saved.index = PageDigest.hexDigest(of: encodedIndex)
+        saved.packs = packs
+        try await store.write(encodedIndex, to: path(of: saved.mainFile))
+        return (part: saved, written: written + encodedIndex.count)
     }
 
     /// Returns the index of the previous backup. If it is missing or unreadable, returns an empty index, so
     /// that every page is stored again.
     private func reusableIndex(of previous: BackupManifest.Part?) async -> PageIndex {
-        guard let previous, previous.index != nil else { return PageIndex() }
+        guard let previous, previous.isPacked else { return PageIndex() }
         return (try? await index(of: previous)) ?? PageIndex()
     }
 
@@ -63,18 +69,18 @@ package struct PartitionArchive: Sendable {
 
     // MARK: Reassembling
 
-    /// Reassembles a state store in a local directory, and verifies it.
+    /// Reassembles a state store in a local directory, and verifies it. Pass `isAnonymous` if you do not
+    /// need the file's path; see `ScratchFile.makeAnonymous`.
     package func load(
         _ part: BackupManifest.Part, into directory: String, isAnonymous: Bool = false
     ) async throws(OperatorFailure) -> ScratchFile {
         let file = try ScratchFile(in: directory)
-        // `makeAnonymous` needs the exact file size, so skip it for format 1 manifests, whose sizes can be
-        // wrong.
-        if isAnonymous, part.index != nil { file.makeAnonymous(bytes: part.bytes) }
-        if part.index == nil {
-            try await copyWholeFile(of: part, to: file)
-        } else {
+        if part.isPacked {
+            if isAnonymous { file.makeAnonymous(bytes: part.bytes) }
             try await copyPages(of: part, to: file)
+        } else {
+            // The file keeps its name: `makeAnonymous` needs the exact size, which format 1 can misstate.
+            try await copyWholeFile(of: part, to: file)
         }
         try file.verify(part)
         return file
@@ -88,13 +94,13 @@ package struct PartitionArchive: Sendable {
         for (pack, name) in (part.packs ?? []).map(part.packFile).enumerated() {
             let bytes = try await read(name)
             guard bytes.count == index.packSizes[pack] * size else {
-                throw corruptionError(name, "its size is wrong")
+                throw corruptionError(name, detail: "its size is wrong")
             }
             for number in pageNumbersByPack[pack] ?? [] {
                 let page = index.pages[number]
                 let contents = Array(bytes[page.slot * size..<(page.slot + 1) * size])
                 guard contents.withUnsafeBytes(PageDigest.init(of:)) == page.digest else {
-                    throw corruptionError(name, "the checksum of a page does not match")
+                    throw corruptionError(name, detail: "the checksum of a page does not match")
                 }
                 try file.write(contents, at: number * size)
             }
@@ -105,14 +111,14 @@ package struct PartitionArchive: Sendable {
     private func copyWholeFile(
         of part: BackupManifest.Part, to file: ScratchFile
     ) async throws(OperatorFailure) {
-        let step = PageIndex.packPagesMax * PageIndex.pageBytes
+        let bytesPerRead = PageIndex.packPagesMax * PageIndex.pageBytes
         var offset = 0
         while true {
-            let bytes = try await read(part.mainFile, range: offset..<offset + step)
+            let bytes = try await read(part.mainFile, range: offset..<offset + bytesPerRead)
             try file.write(bytes, at: offset)
             offset += bytes.count
             // Read to the end of the file, because manifests of older releases can list a wrong size.
-            if bytes.count < step { return }
+            if bytes.count < bytesPerRead { return }
         }
     }
 
@@ -120,34 +126,34 @@ package struct PartitionArchive: Sendable {
     private func index(of part: BackupManifest.Part) async throws(OperatorFailure) -> PageIndex {
         let bytes = try await read(part.mainFile)
         guard PageDigest.hexDigest(of: bytes) == part.index else {
-            throw corruptionError(part.mainFile, "its checksum does not match")
+            throw corruptionError(part.mainFile, detail: "its checksum does not match")
         }
         let index: PageIndex
         do {
             index = try PageIndex.decode(bytes)
         } catch {
-            throw corruptionError(part.mainFile, "\(error)")
+            throw corruptionError(part.mainFile, detail: "\(error)")
         }
         guard index.packSizes.count == part.packs?.count,
             index.pages.count * PageIndex.pageBytes == part.bytes
-        else { throw corruptionError(part.mainFile, "it does not match the backup's manifest") }
+        else { throw corruptionError(part.mainFile, detail: "it does not match the backup's manifest") }
         return index
     }
 
     private func read(_ name: String, range: Range<Int>? = nil) async throws(OperatorFailure) -> [UInt8] {
-        let name = directory + "/" + name
+        let name = path(of: name)
         guard let bytes = try await store.read(name, range: range) else {
             throw .ended("\(store.path(name)) is missing")
         }
         return bytes
     }
 
-    private func corruptionError(_ name: String, _ detail: String) -> OperatorFailure {
-        let path = store.path(directory + "/" + name)
+    private func corruptionError(_ name: String, detail: String) -> OperatorFailure {
+        let location = store.path(path(of: name))
         return .ended(
             """
-            \(path) is damaged: \(detail); restore another backup with --at; later backups can share this \
-            file, so if the cluster is running, create a new one with `apus backup create --full`
+            \(location) is damaged: \(detail); restore another backup with --at; later backups can share \
+            this file, so if the cluster is running, create a new one with `apus backup create --full`
             """)
     }
 }

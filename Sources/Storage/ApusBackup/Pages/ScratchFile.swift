@@ -12,10 +12,13 @@ package final class ScratchFile: Sendable {
     private let connection: Mutex<Connection?> = Mutex(nil)
 
     package init(in directory: String) throws(OperatorFailure) {
-        path = "\(directory)/apus-\(UUID()).new"
+        path = Self.uniquePath(in: directory)
         descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .ended("\(StoreFile.errnoError("creating", path))") }
     }
+
+    /// Returns an unused path, with a name that `BackupFolder` recognizes as temporary.
+    static func uniquePath(in directory: String) -> String { "\(directory)/apus-\(UUID()).new" }
 
     /// Unlinks the file, so that it is deleted even if the process is killed. Afterwards, `path` is invalid,
     /// and `verify` works only once. `bytes` is the final size of the file.

@@ -30,19 +30,22 @@ package struct AccessSource: Sendable {
 
     /// Chooses the tokens of the newest source. If no source is clearly the newest, keeps only the tokens
     /// that all sources allow, and every revocation of a JWT subject.
-    /// - Returns: The tokens, and a description of any differences for the operator.
+    /// - Returns: The tokens, or nil without sources, and a finding for the operator if sources differ.
     package static func newestTokens(of sources: [AccessSource]) -> (table: AccessTable?, findings: [String])
     {
-        guard Set(sources.map(\.table)).count > 1 else { return (sources.first?.table, []) }
-        let newest = sources.first { one in
-            sources.allSatisfy { $0.table == one.table || one.isNewer(than: $0) }
+        let sourcesDiffer = Set(sources.map(\.table)).count > 1
+        guard sourcesDiffer else { return (sources.first?.table, []) }
+        let newest = sources.first { candidate in
+            sources.allSatisfy { $0.table == candidate.table || candidate.isNewer(than: $0) }
         }
         let grants = sources.flatMap(\.table.grants)
         let table = newest?.table ?? commonTokens(of: sources)
-        var finding =
-            "no source is clearly the newest, so only the access tokens that all sources have are kept"
+        var finding: String
         if let newest {
             finding = "access tokens are taken from the newest source, \(newest.name)"
+        } else {
+            finding =
+                "no source is clearly the newest, so only the access tokens that all sources have are kept"
         }
         let omitted = grants.filter { table[$0.digest] == nil }
         if !omitted.isEmpty {

@@ -4,6 +4,33 @@ import ApusTransport
 import Foundation
 
 extension BackupFolder {
+    /// A continuous backup that can restore neither the requested time nor an earlier one.
+    private struct UnusableBackup {
+        var name: String
+        /// Nil if no time can be restored, because a partition has no base backup.
+        var firstRestorableTime: UInt64?
+        var isOldest: Bool
+
+        var problem: String {
+            guard let firstRestorableTime else {
+                return "the continuous backup \(name) lacks some base backups"
+            }
+            return "the continuous backup \(name) starts at \(Timeline.formattedTime(firstRestorableTime))"
+        }
+
+        /// Reports that an older backup is used instead.
+        func add(to report: inout RestoreReport) {
+            let text = problem + "; using an older backup"
+            // A time before the first continuous backup is expected to need a snapshot backup.
+            let isExpected = isOldest && firstRestorableTime != nil
+            if isExpected {
+                report.warnings.append(text)
+            } else {
+                report.shortfalls.append(text)
+            }
+        }
+    }
+
     func restorePoint(named name: String) async throws(OperatorFailure) -> RestorePoint {
         RestorePoint(folder: self, name: name, manifest: try await manifest(name))
     }
@@ -14,8 +41,7 @@ extension BackupFolder {
         var timelines = try await Timeline.all(in: store)
         if let cluster { timelines = timelines.filter { $0.name.hasPrefix(cluster.lowercased()) } }
         let catalogs = try await timelines.mapConcurrently { try await Catalog($0) }
-        // A timeline whose earliest time is `.max` is being deleted.
-        return catalogs.filter { $0.earliestTime < .max }.sorted { $0.startedAt < $1.startedAt }
+        return catalogs.filter { !$0.isBeingDeleted }.sorted { $0.startedAt < $1.startedAt }
     }
 
     /// Throws if the backups of several clusters match. Choosing the newest would be unsafe: after a data
@@ -33,7 +59,7 @@ extension BackupFolder {
 
     /// Returns the newest restore point at or before the requested time.
     /// - Parameters:
-    ///   - text: The value of `--at`, or nil for the newest data.
+    ///   - text: The value of `--at`: a time, the name of a snapshot backup, or nil for the newest data.
     ///   - cluster: The value of `--cluster`.
     ///   - actor: The actor, when restoring a single one. Gaps in other partitions are then ignored.
     ///     Without `text`, only a snapshot backup is used, because a continuous backup's newest data is
@@ -47,28 +73,33 @@ extension BackupFolder {
             if isBackupName { return try await snapshotPoint(at: text, of: cluster) }
         }
         let catalogs = try await catalogs(of: cluster)
-        let wall = text.flatMap(RestorePoint.parseTime)
-        if let wall { try Self.requirePast(wall, catalogs) }
+        let systemTime = text.flatMap(RestorePoint.parseTime)
+        if let systemTime { try Self.requirePast(systemTime, catalogs: catalogs) }
         guard !catalogs.isEmpty else {
             var point = try await snapshotPoint(at: text, of: cluster)
-            if let wall, point.isNamed(after: wall) {
+            // A partial time, such as a date alone, selects the last snapshot backup of that whole period.
+            if let systemTime, point.isNamed(after: systemTime) {
+                let requested = Timeline.formattedTime(systemTime)
                 point.report.warnings.append(
-                    "the backup is after \(Timeline.formattedTime(wall)); add seconds to --at to exclude it"
+                    "the backup is after \(requested); add seconds to --at to exclude it"
                 )
             }
             return point
         }
-        if let text, wall == nil { throw Self.invalidTimeError(text) }
-        let second = wall.map(Timeline.formattedSecond)
+        if let text, systemTime == nil { throw Self.invalidTimeError(text) }
+        let wholeSecond = systemTime.map(Timeline.formattedSecond)
         // A snapshot backup is only an alternative here, so its error matters only if all else fails.
-        let snapshot = try? await snapshotPoint(at: second, of: cluster)
-        if actor != nil, text == nil {
+        let snapshot = try? await snapshotPoint(at: wholeSecond, of: cluster)
+        let needsSnapshot = actor != nil && text == nil
+        if needsSnapshot {
             guard let snapshot else { throw OperatorFailure.ended("specify the time to restore with --at") }
             return snapshot
         }
-        if let point = try newestPoint(in: catalogs, or: snapshot, at: wall, for: actor) { return point }
+        if let point = try newestPoint(in: catalogs, or: snapshot, at: systemTime, for: actor) {
+            return point
+        }
         // Nothing can be restored. Repeat the search for a snapshot backup to throw its error.
-        return try await snapshotPoint(at: second, of: cluster)
+        return try await snapshotPoint(at: wholeSecond, of: cluster)
     }
 
     /// Returns the newest backup from `apus backup create` at or before `time`.
@@ -78,45 +109,42 @@ extension BackupFolder {
         try await restorePoint(named: backupName(at: time, of: cluster))
     }
 
-    /// Chooses the newest continuous backup that can restore the system time `wall`, or else `snapshot`.
-    /// The result's report names the newer backups that were unusable. A nil `wall` selects the newest data.
+    /// Chooses the newest continuous backup that can restore `systemTime`, or the newest data if
+    /// `systemTime` is nil. The result's report names the newer backups that were unusable.
+    /// - Returns: `snapshot` instead, if it supersedes that continuous backup or if there is none.
+    /// - Throws: If `systemTime` is in a gap or before all backups, or if two continuous backups overlap.
     private func newestPoint(
-        in catalogs: [Catalog], or snapshot: RestorePoint?, at wall: UInt64?, for actor: ActorAddress?
+        in catalogs: [Catalog], or snapshot: RestorePoint?, at systemTime: UInt64?, for actor: ActorAddress?
     ) throws -> RestorePoint? {
         var skipped = RestoreReport()
         for (index, catalog) in catalogs.enumerated().reversed() {
-            let isOldest = index == 0
-            let hasFallback = !isOldest || snapshot != nil
+            let older = catalogs[..<index]
+            // Findings about this backup's clocks matter only if it is chosen, so they go into a copy.
             var report = skipped
-            let requestedTime = wall.map { catalog.recordTime(at: $0, &report) }
-            let time = requestedTime ?? .max
-            guard catalog.startedAt <= time || isOldest else { continue }
-            // Prefer a complete snapshot backup that is newer than the whole timeline.
-            if let snapshot, snapshot.manifest.unavailable == nil, snapshot.isNamed(after: catalog.lastUpload)
-            {
-                break
-            }
-            let periods = Self.periods(in: catalog, for: actor, at: time, hasFallback: hasFallback)
-            guard let period = periods.last(where: { $0.lowerBound <= time }) else {
-                let start = periods.first.map { "starts at \(Timeline.formattedTime($0.lowerBound))" }
-                let problem =
-                    "the continuous backup \(catalog.timeline.name) \(start ?? "lacks some base backups")"
-                guard hasFallback else { throw OperatorFailure.ended(problem) }
-                let text = problem + "; using an older backup"
-                // A time before the first continuous backup is expected to need a snapshot backup.
-                if start != nil, isOldest {
-                    skipped.warnings.append(text)
-                } else {
-                    skipped.shortfalls.append(text)
-                }
+            var requestedTime: UInt64?
+            if let systemTime { requestedTime = catalog.recordTime(at: systemTime, report: &report) }
+            let timeLimit = requestedTime ?? .max
+            let belongsToOlderBackup = timeLimit < catalog.startedAt && !older.isEmpty
+            if belongsToOlderBackup { continue }
+            if let snapshot, snapshot.supersedes(catalog) { break }
+
+            let hasFallback = !older.isEmpty || snapshot != nil
+            let periods = Self.periods(in: catalog, for: actor, at: timeLimit, hasFallback: hasFallback)
+            guard let period = periods.last(where: { $0.lowerBound <= timeLimit }) else {
+                let unusable = UnusableBackup(
+                    name: catalog.timeline.name, firstRestorableTime: periods.first?.lowerBound,
+                    isOldest: older.isEmpty)
+                guard hasFallback else { throw OperatorFailure.ended(unusable.problem) }
+                unusable.add(to: &skipped)
                 continue
             }
-            try Self.requireNoConcurrentBackup(of: catalog, among: catalogs[..<index], at: time)
-            let end = try Self.end(of: period, among: periods, in: catalog, for: requestedTime, &report)
-            guard let manifest = catalog.metadata(at: end)?.manifest else { continue }
+            try Self.requireNoConcurrentBackup(of: catalog, among: older, at: timeLimit)
+            let time = try Self.restoreTime(
+                in: period, among: periods, of: catalog, requested: requestedTime, report: &report)
+            guard let manifest = catalog.metadata(at: time)?.manifest else { continue }
             return RestorePoint(
-                folder: self, name: Timeline.formattedTime(end), manifest: manifest,
-                continuousBackup: (catalog, end), report: report)
+                folder: self, name: Timeline.formattedTime(time), manifest: manifest,
+                continuousBackup: (catalog: catalog, time: time), report: report)
         }
         var fallback = snapshot
         fallback?.report = skipped
@@ -128,15 +156,16 @@ extension BackupFolder {
     private static func periods(
         in catalog: Catalog, for actor: ActorAddress?, at time: UInt64, hasFallback: Bool
     ) -> [ClosedRange<UInt64>] {
-        let partition = actor.flatMap { catalog.metadata(at: time)?.manifest.origin?.ring.partition(of: $0) }
+        let manifest = catalog.metadata(at: time)?.manifest
+        let partition = actor.flatMap { manifest?.origin?.ring.partition(of: $0) }
         let periods = catalog.restorablePeriods(of: partition.map { [Int($0.rawValue)] })
         guard periods.isEmpty, !hasFallback, !catalog.generations.isEmpty else { return periods }
         let partitionsWithBase = catalog.partitions.filter { catalog.chain(of: $0, at: .max) != nil }
         return catalog.restorablePeriods(of: partitionsWithBase)
     }
 
-    /// Throws if `time` is later than both this machine's clock and the newest upload.
-    private static func requirePast(_ time: UInt64, _ catalogs: [Catalog]) throws(OperatorFailure) {
+    /// Throws if `time` is more than `silenceMax` after both this machine's clock and the newest upload.
+    private static func requirePast(_ time: UInt64, catalogs: [Catalog]) throws(OperatorFailure) {
         let present = catalogs.map(\.lastUpload).reduce(UInt64(Date().timeIntervalSince1970 * 1e6), max)
         guard time > present + Timeline.silenceMax else { return }
         throw .ended(
@@ -148,30 +177,39 @@ extension BackupFolder {
 
     /// Returns the time to restore within a period, and reports if that is earlier than requested.
     /// A nil `time` requests the newest data. An explicit time in a gap is an error.
-    private static func end(
-        of period: ClosedRange<UInt64>, among periods: [ClosedRange<UInt64>], in catalog: Catalog,
-        for time: UInt64?, _ report: inout RestoreReport
+    private static func restoreTime(
+        in period: ClosedRange<UInt64>, among periods: [ClosedRange<UInt64>], of catalog: Catalog,
+        requested time: UInt64?, report: inout RestoreReport
     ) throws -> UInt64 {
-        let target = time ?? .max
-        let end = min(target, catalog.end(of: period))
-        if target > period.upperBound {
-            let next = periods.first { $0.lowerBound > period.upperBound }
-            let gap =
-                "the continuous backup has a gap after \(Timeline.formattedTime(period.upperBound))"
-                + (next.map { " until \(Timeline.formattedTime($0.lowerBound))" } ?? "")
-            guard time == nil else { throw OperatorFailure.ended("\(gap); choose another time with --at") }
-            report.shortfalls.append(gap)
-        } else if let time, time > end + Timeline.silenceMax {
+        let end = catalog.end(of: period)
+        guard let time else {
+            let endsInGap = period.upperBound < .max
+            if endsInGap { report.shortfalls.append(describeGap(after: period, among: periods)) }
+            return end
+        }
+        guard time <= period.upperBound else {
+            let gap = describeGap(after: period, among: periods)
+            throw OperatorFailure.ended("\(gap); choose another time with --at")
+        }
+        let reached = min(time, end)
+        if time > reached + Timeline.silenceMax {
+            let text = "the backup has no uploads after \(Timeline.formattedTime(reached))"
             // Without heartbeats, the backup of an idle cluster also ends early.
-            let text = "the backup has no uploads after \(Timeline.formattedTime(end))"
-            let isProof = catalog.generations.last?.contents.hasHeartbeats == true
-            if isProof {
+            if catalog.newestGeneration?.hasHeartbeats == true {
                 report.shortfalls.append(text)
             } else {
                 report.warnings.append(text)
             }
         }
-        return end
+        return reached
+    }
+
+    private static func describeGap(
+        after period: ClosedRange<UInt64>, among periods: [ClosedRange<UInt64>]
+    ) -> String {
+        let gap = "the continuous backup has a gap after \(Timeline.formattedTime(period.upperBound))"
+        guard let next = periods.first(where: { $0.lowerBound > period.upperBound }) else { return gap }
+        return "\(gap) until \(Timeline.formattedTime(next.lowerBound))"
     }
 
     /// Throws if an older continuous backup kept uploading after `catalog` started. This happens if two
@@ -180,10 +218,10 @@ extension BackupFolder {
     private static func requireNoConcurrentBackup(
         of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
     ) throws {
-        let day: UInt64 = 86_400_000_000
+        let dayMicros: UInt64 = 86_400_000_000
         for other in older {
             let overlaps = other.lastUpload > catalog.startedAt
-            let isRecent = other.lastUpload + day > min(time, catalog.lastUpload)
+            let isRecent = other.lastUpload + dayMicros > min(time, catalog.lastUpload)
             guard overlaps, isRecent else { continue }
             throw OperatorFailure.ended(
                 """

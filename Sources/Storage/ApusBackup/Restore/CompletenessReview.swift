@@ -3,6 +3,19 @@ import ApusStorage
 /// Accounts for every partition after a replay, and names the changes that the restore may lack (D65).
 /// Performs no I/O.
 struct CompletenessReview {
+    /// The result of reviewing one partition.
+    private struct Verdict {
+        var completeUntil: UInt64
+        /// The reason why later changes may be missing, or nil if there is no shortfall to report.
+        var problem: String?
+    }
+
+    /// The partitions that have the same problem.
+    private struct AffectedPartitions {
+        var numbers: [Int] = []
+        var completeUntil: UInt64
+    }
+
     let catalog: Catalog
     let time: UInt64
     let chains: [Int: Catalog.Chain]
@@ -18,12 +31,13 @@ struct CompletenessReview {
         let timeline = catalog.timeline
         var report = reportOnRecords(of: partitions, damaged: damaged)
         addLostGenerations(to: &report)
-        let unreadable = damagedParts + damaged.map { timeline.file($0) } + missingHeartbeats(of: partitions)
+        let segmentFiles = damaged.map { timeline.file($0) }
+        let unreadable = damagedParts + segmentFiles + missingHeartbeats(of: partitions)
         report.damagedFiles += unreadable.map(timeline.store.path)
         if let start = startOfSecondWriter {
             report.shortfalls.append(
                 "since \(Timeline.formattedTime(start)), two copies of a data directory have uploaded")
-            report.completeUntil = report.completeUntil.map { min($0, start - 1) }
+            report.markIncomplete(from: start)
         }
         report.warnings += warnings(about: partitions)
         return report
@@ -34,18 +48,20 @@ struct CompletenessReview {
     private func reportOnRecords(of partitions: [Int], damaged: [Segment.Name]) -> RestoreReport {
         var report = RestoreReport()
         var completeUntil = time
-        var problems: [String: (partitions: [Int], since: UInt64)] = [:]
+        var affected: [String: AffectedPartitions] = [:]
         for partition in partitions {
             guard let chain = chains[partition], let log = cut.logs[partition] else { continue }
-            let (since, problem) = review(partition, chain, log, damaged: damaged)
-            completeUntil = min(completeUntil, since)
-            guard let problem else { continue }
-            let known = problems[problem] ?? ([], since)
-            problems[problem] = (known.partitions + [partition], min(known.since, since))
+            let verdict = review(partition, chain: chain, log: log, damaged: damaged)
+            completeUntil = min(completeUntil, verdict.completeUntil)
+            guard let problem = verdict.problem else { continue }
+            var group = affected[problem] ?? AffectedPartitions(completeUntil: verdict.completeUntil)
+            group.numbers.append(partition)
+            group.completeUntil = min(group.completeUntil, verdict.completeUntil)
+            affected[problem] = group
         }
-        for (problem, (partitions, since)) in problems.sorted(by: { $0.key < $1.key }) {
-            report.shortfalls.append(
-                "\(RestoreReport.phrase(partitions)) after \(Timeline.formattedTime(since)): \(problem)")
+        for (problem, group) in affected.sorted(by: { $0.key < $1.key }) {
+            let since = Timeline.formattedTime(group.completeUntil)
+            report.shortfalls.append("\(RestoreReport.phrase(group.numbers)) after \(since): \(problem)")
         }
         let absent = partitions.filter { chains[$0] == nil }
         if !absent.isEmpty {
@@ -58,7 +74,8 @@ struct CompletenessReview {
         return report
     }
 
-    /// Reports the generation files within retention that are missing or damaged.
+    /// Reports the generation files within retention that are missing or damaged. A lost file is a shortfall
+    /// only if no intact generation follows it before the restore time.
     private func addLostGenerations(to report: inout RestoreReport) {
         let timeline = catalog.timeline
         // A later generation repeats the access tokens and settings of a lost one.
@@ -70,7 +87,7 @@ struct CompletenessReview {
             } else {
                 report.shortfalls.append(
                     "\(path) is missing or damaged, so access tokens and settings may be outdated")
-                report.completeUntil = report.completeUntil.map { min($0, name.time - 1) }
+                report.markIncomplete(from: name.time)
             }
         }
     }
@@ -78,7 +95,7 @@ struct CompletenessReview {
     /// Returns the missing heartbeat files of the partitions' last owners. Without its owner's heartbeat,
     /// nothing would show that a partition's last uploads are missing too.
     private func missingHeartbeats(of partitions: [Int]) -> [String] {
-        let owners = Set(partitions.compactMap { catalog.chains[$0]?.last?.startPositions.keys.max() })
+        let owners = Set(partitions.compactMap { catalog.currentChain(of: $0)?.lastGeneration })
         return owners.sorted()
             .filter { catalog.hasHeartbeats($0) && catalog.heartbeats[$0.node] == nil }
             .map { catalog.timeline.heartbeatFile(of: $0.node) }
@@ -99,38 +116,50 @@ struct CompletenessReview {
 
     /// Returns the time up to which a partition is complete, and the reason if that is too early.
     private func review(
-        _ partition: Int, _ chain: Catalog.Chain, _ log: ConsistentCut.Log, damaged: [Segment.Name]
-    ) -> (since: UInt64, problem: String?) {
+        _ partition: Int, chain: Catalog.Chain, log: ConsistentCut.Log, damaged: [Segment.Name]
+    ) -> Verdict {
         // The last time before the first record that could not be accepted.
-        let blockedAt = log.blockedRecords.first.map { max($0.record.time, 1) - 1 }
-        let since = min(log.completeUntil(time), blockedAt ?? time)
+        let blockedAt = log.firstBlockedTime.map { max($0, 1) - 1 }
+        let completeUntil = min(log.completeUntil(time), blockedAt ?? time)
         let isDamaged = damaged.contains { segment in
             let coversUnprovenTime = segment.start <= time && log.provenUntil < min(segment.end, time)
-            return coversUnprovenTime && catalog.mayContinue(chain, segment.generation)
+            return coversUnprovenTime && catalog.mayContinue(chain, in: segment.generation)
         }
         if !log.isClosed, isDamaged || log.hasMissingRecords(at: time) {
-            return (
-                since, "records are missing from \(catalog.timeline.store.path(catalog.timeline.directory))"
-            )
+            let timeline = catalog.timeline
+            let path = timeline.store.path(timeline.directory)
+            return Verdict(completeUntil: completeUntil, problem: "records are missing from \(path)")
         }
         if let blockedAt, blockedAt + Timeline.silenceMax < time {
-            return (since, "changes depend on records that are missing from other partitions")
+            return Verdict(
+                completeUntil: completeUntil,
+                problem: "changes depend on records that are missing from other partitions")
         }
         // The gap that follows an earlier chain states how far that chain is complete.
-        guard chain.gap == catalog.chains[partition]?.last?.gap else { return (blockedAt ?? time, nil) }
+        let isCurrentChain = chain.gap == catalog.currentChain(of: partition)?.gap
+        guard isCurrentChain else { return Verdict(completeUntil: blockedAt ?? time) }
         let node = catalog.silentOwner(of: partition, provenUntil: log.completeUntil(time), at: time)
-        guard let node else { return (since, nil) }
+        guard let node else { return Verdict(completeUntil: completeUntil) }
         let problem = """
             no uploads from node \(node) or a later owner; that node was down, its clock was behind, or \
             an owner could not write to this location
             """
-        return (since, problem)
+        return Verdict(completeUntil: completeUntil, problem: problem)
+    }
+
+    /// Whether a partition has no recent uploads, and its owner wrote no heartbeats that could show why.
+    private func isUnproven(_ partition: Int) -> Bool {
+        guard let generation = chains[partition]?.lastGeneration, let log = cut.logs[partition] else {
+            return false
+        }
+        let isSilent = log.completeUntil(time) &+ Timeline.silenceMax < time
+        return isSilent && !catalog.hasHeartbeats(generation)
     }
 
     /// Describes the partitions that were held back, that others depend on, or whose state is unproven.
     private func warnings(about partitions: [Int]) -> [String] {
         var warnings: [String] = []
-        let blockedTimes = cut.logs.values.compactMap { $0.blockedRecords.first?.record.time }
+        let blockedTimes = cut.logs.values.compactMap(\.firstBlockedTime)
         if let oldest = blockedTimes.min() {
             warnings.append(
                 """
@@ -146,12 +175,7 @@ struct CompletenessReview {
                 after a forced promotion; some messages may be lost or repeated
                 """)
         }
-        let unproven = partitions.filter {
-            guard let last = chains[$0]?.startPositions.keys.max(), let log = cut.logs[$0] else {
-                return false
-            }
-            return log.completeUntil(time) &+ Timeline.silenceMax < time && !catalog.hasHeartbeats(last)
-        }
+        let unproven = partitions.filter(isUnproven)
         if !unproven.isEmpty {
             warnings.append(
                 """

@@ -30,6 +30,8 @@ struct ConsistentCut {
         /// Records that depend on a record of another partition that has not been accepted yet.
         var blockedRecords: RecordBatch.SubSequence = []
 
+        var firstBlockedTime: UInt64? { blockedRecords.first?.record.time }
+
         /// Returns the time up to which a restore to `time` is proven to be complete.
         func completeUntil(_ time: UInt64) -> UInt64 { isClosed ? time : min(provenUntil, time) }
 
@@ -73,6 +75,17 @@ struct ConsistentCut {
             outOfOrderBatches.firstIndex { $0[0].record.position.rawValue &- 1 <= position }
         }
 
+        /// Advances `provenUntil` after `extend`, using the newest record and the marks that it has reached.
+        mutating func updateProvenTime() {
+            guard let newest = blockedRecords.last?.record else { return }
+            // The next record can have the same time as the newest, so only earlier times are proven.
+            if newest.time > 0 { provenUntil = max(provenUntil, newest.time - 1) }
+            let marks = exchange(&unreachedMarks, with: [])
+            for mark in marks {
+                expect(mark)
+            }
+        }
+
         /// Takes a mark as proof if the log has reached it, and otherwise keeps it for later.
         mutating func expect(_ mark: ShippingMark) {
             if mark.position <= position {
@@ -111,43 +124,38 @@ struct ConsistentCut {
 
     mutating func expect(_ mark: ShippingMark, of partition: Int) { logs[partition]?.expect(mark) }
 
-    /// Adds a batch of consecutive records of one partition. Batches can overlap, and can arrive in any
-    /// order.
-    mutating func add(_ run: RecordBatch) {
-        guard let first = run.first?.record else { return }
-        let partition = Int(first.partition.rawValue)
+    /// Adds a batch of consecutive records of one partition, for `advance` to accept. Batches can overlap,
+    /// and can arrive in any order. Ignores the batch if its log is closed or was never started.
+    mutating func add(_ batch: RecordBatch) {
+        guard let first = batch.first else { return }
+        let partition = Int(first.record.partition.rawValue)
         guard logs[partition]?.isClosed == false else { return }
         // Take the log out of the dictionary, so that changing it does not copy its records.
         guard var log = logs.removeValue(forKey: partition) else { return }
-        let before = log.position
+        let previousPosition = log.position
         // Of a batch after the restore time, the first record suffices to close the log.
-        log.outOfOrderBatches.append(first.time <= time ? run : [run[0]])
+        log.outOfOrderBatches.append(first.record.time <= time ? batch : [first])
         while let index = log.nextBatchIndex {
-            let batch = log.outOfOrderBatches.remove(at: index)
-            blockedBytes += log.extend(with: batch, until: time)
+            let next = log.outOfOrderBatches.remove(at: index)
+            let addedBytes = log.extend(with: next, until: time)
+            blockedBytes += addedBytes
         }
-        if log.position > before, let last = log.blockedRecords.last?.record.time {
-            // The next record can have the same time as the last, so only earlier times are proven.
-            log.provenUntil = max(log.provenUntil, max(last, 1) - 1)
-            let marks = exchange(&log.unreachedMarks, with: [])
-            for mark in marks {
-                log.expect(mark)
-            }
-        }
+        if log.position > previousPosition { log.updateProvenTime() }
         logs[partition] = log
         blockedPartitions.insert(partition)
     }
 
     /// Accepts all records whose dependencies are satisfied.
-    /// Repeats until nothing changes, because an accepted record can unblock other partitions.
+    /// Repeats until nothing changes, because an accepted record can unblock other partitions. Then closes
+    /// logs if the records that remain blocked use too much memory.
     mutating func advance() {
-        var before: Int
+        var bytesBeforePass: Int
         repeat {
-            before = acceptedBytes
+            bytesBeforePass = acceptedBytes
             for partition in blockedPartitions {
-                advance(partition)
+                acceptRecords(of: partition)
             }
-        } while acceptedBytes > before
+        } while acceptedBytes > bytesBeforePass
         limitBlockedRecords()
     }
 
@@ -164,12 +172,14 @@ struct ConsistentCut {
     }
 
     /// Accepts a partition's blocked records up to the first whose dependencies are not satisfied.
-    private mutating func advance(_ partition: Int) {
+    private mutating func acceptRecords(of partition: Int) {
         guard var blocked = logs[partition]?.blockedRecords else { return }
         var records: [SealedRecord] = []
-        while let (record, counts) = blocked.first, counts.allSatisfy({ isSatisfied($0, at: record.time) }) {
+        while let (record, recordCounts) = blocked.first {
+            let isReady = recordCounts.allSatisfy { isSatisfied($0, at: record.time) }
+            guard isReady else { break }
             blocked = blocked.dropFirst()
-            mergeCounts(counts)
+            mergeCounts(recordCounts)
             records.append(record)
             acceptedBytes += record.bytes.count
             blockedBytes -= record.bytes.count

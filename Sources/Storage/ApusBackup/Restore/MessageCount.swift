@@ -38,47 +38,51 @@ struct MessageCount: Sendable {
 
     /// Decodes the counts from an inbox or outbox item. Returns an empty array for any other item.
     static func all(
-        inItem id: [UInt8], _ body: [UInt8], _ space: ItemSpace, of partition: Int
+        inItem id: [UInt8], body: [UInt8], space: ItemSpace, of partition: Int
     ) throws -> [Self] {
         let isInboxItem = space == .inbox && id.count == inboxIDBytes
         let isOutboxItem = space == .outbox && id.count == outboxIDBytes
         guard isInboxItem || isOutboxItem else { return [] }
+        // An ID consists of the flow, the peer and, in an outbox, the message number, all big-endian.
+        let flow = id[0]
         let peer = id[1..<inboxIDBytes].reduce(0) { $0 << 8 | Int($1) }
-        func count(_ stage: Stage, _ value: UInt64) -> Self {
-            Self(key: Key(stage: stage, flow: id[0], partition: partition, peer: peer), value: value)
+        func count(_ stage: Stage, value: UInt64) -> Self {
+            Self(key: Key(stage: stage, flow: flow, partition: partition, peer: peer), value: value)
         }
         let messageNumber = id[inboxIDBytes...].reduce(0) { $0 << 8 | UInt64($1) }
-        if messageNumber > 0 { return [count(.sent, messageNumber)] }
+        if messageNumber > 0 { return [count(.sent, value: messageNumber)] }
         // An item without a message number is a watermark, whose body is a version and the count.
         var reader = ByteReader(Array(body.dropFirst()))
         let watermark = try reader.varint()
-        if isInboxItem { return [count(.received, watermark)] }
-        return [count(.sent, watermark), count(.deleted, watermark)]
+        if isInboxItem { return [count(.received, value: watermark)] }
+        // An outbox watermark counts the deleted messages, all of which were also sent.
+        return [count(.sent, value: watermark), count(.deleted, value: watermark)]
     }
 
     /// Returns the counts that a partition's state store contains.
     static func all(in store: StateStoreCopy, of partition: Int) throws -> [Self] {
         try [ItemSpace.inbox, .outbox].flatMap { space in
             try store.items(of: .partition, space: space).flatMap {
-                try all(inItem: $0.id, $0.body, space, of: partition)
+                try all(inItem: $0.id, body: $0.body, space: space, of: partition)
             }
         }
     }
 
     /// Returns the counts that a record changes.
     static func all(in record: SealedRecord) throws -> [Self] {
-        guard record.bytes[recordKindOffset] == JournalRecord.Kind.turn.rawValue else { return [] }
+        let isTurn = record.bytes[recordKindOffset] == JournalRecord.Kind.turn.rawValue
+        guard isTurn else { return [] }
         var counts = [Self]()
         var turn = try TurnBody.Reader(record.bytes, from: JournalRecord.headerBytes)
         let partition = Int(record.partition.rawValue)
         while let operation = try turn.next() {
             guard case .ofPartition(.put(let space, let id, let body)) = operation else { continue }
-            counts += try all(inItem: id, body, space, of: partition)
+            counts += try all(inItem: id, body: body, space: space, of: partition)
             guard space == .completion else { continue }
             // Also count inbox updates in a staged `SplitRecord`, because the restored node may apply them.
             let staged = try TurnBody.decode(Array(body.dropFirst(stagedHeaderBytes)))
             for case .ofPartition(.put(.inbox, let id, let body)) in staged.operations {
-                counts += try all(inItem: id, body, .inbox, of: partition)
+                counts += try all(inItem: id, body: body, space: .inbox, of: partition)
             }
         }
         return counts

@@ -24,57 +24,70 @@ package struct MessageRepair {
     /// - Returns: The lost messages and failed calls, for the operator.
     package static func run(on files: inout [PartitionID: String], scratch: String) throws -> [String] {
         var repair = MessageRepair()
-        for (partition, path) in files {
-            // Keep no file open here, because there can be more partitions than file descriptors.
-            for count in try MessageCount.all(in: StateStoreCopy(path: path), of: Int(partition.rawValue)) {
-                repair.counts[count.key] = max(repair.counts[count.key] ?? 0, count.value)
-            }
-        }
+        try repair.readCounts(from: files)
         let disagreements = repair.alignStreams()
         for (caller, peers) in disagreements.sorted(by: { $0.key < $1.key }) {
-            try repair.failLostCalls(from: caller, to: peers, files)
+            try repair.failLostCalls(from: caller, to: peers, files: files)
         }
-        for (number, operations) in repair.operations {
+        try repair.applyOperations(to: &files, scratch: scratch)
+        return repair.findings
+    }
+
+    /// Reads the highest counts of all streams. Opens one file at a time, because there can be more
+    /// partitions than file descriptors.
+    private mutating func readCounts(from files: [PartitionID: String]) throws {
+        for (partition, path) in files {
+            for count in try MessageCount.all(in: StateStoreCopy(path: path), of: Int(partition.rawValue)) {
+                counts[count.key] = max(counts[count.key, default: 0], count.value)
+            }
+        }
+    }
+
+    /// Writes the planned changes. For an empty partition, first creates a state store in `scratch`.
+    private func applyOperations(to files: inout [PartitionID: String], scratch: String) throws {
+        for (number, changes) in operations {
             let partition = PartitionID(number)
-            let path = files[partition] ?? "\(scratch)/apus-\(UUID()).new"
+            let path = files[partition] ?? ScratchFile.uniquePath(in: scratch)
             if files[partition] == nil {
                 try StoreFile.replace(path, with: StagedBackup.emptyStateStore(scratch: path))
                 files[partition] = path
             }
-            try append(operations, to: partition, at: path)
+            try Self.append(changes, to: partition, at: path)
         }
-        return repair.findings
     }
 
     private func count(
-        _ stage: MessageCount.Stage, _ flow: MessageFlow, at partition: Int, _ peer: Int
+        _ stage: MessageCount.Stage, flow: MessageFlow, at partition: Int, peer: Int
     ) -> UInt64 {
         counts[MessageCount.Key(stage: stage, flow: flow.rawValue, partition: partition, peer: peer)] ?? 0
     }
 
-    private static func outboxID(_ flow: UInt8, _ peer: Int, _ number: UInt64) -> [UInt8] {
+    private static func outboxID(flow: UInt8, peer: Int, number: UInt64) -> [UInt8] {
         [flow] + TurnOperation.itemID(UInt64(peer)).suffix(4) + TurnOperation.itemID(number)
     }
 
     /// Advances each sender that is behind its receiver, and each receiver that has lost messages.
+    /// Adds the totals to `findings`.
     /// - Returns: For each partition, the peers with which it disagrees.
     private mutating func alignStreams() -> [Int: Set<Int>] {
         var peers = [Int: Set<Int>]()
-        var lost = UInt64(0)
-        var repeated = UInt64(0)
-        for (key, value) in counts {
-            guard let bound = key.upperBoundKey else { continue }
-            let limit = counts[bound, default: 0]
-            guard value > limit else { continue }
+        var lost: UInt64 = 0
+        var repeated: UInt64 = 0
+        for (key, count) in counts {
+            guard let peerKey = key.upperBoundKey else { continue }
+            let peerCount = counts[peerKey, default: 0]
+            guard count > peerCount else { continue }
             peers[key.partition, default: []].insert(key.peer)
             peers[key.peer, default: []].insert(key.partition)
-            counts[bound] = value
-            if key.stage == .received {
-                repeated += value - limit
-                advanceSender(bound, to: value)
-            } else {
-                lost += value - limit
-                advanceReceiver(bound, to: value)
+            counts[peerKey] = count
+            switch key.stage {
+            case .received:
+                repeated += count - peerCount
+                advanceSender(peerKey, to: count)
+            case .deleted:
+                lost += count - peerCount
+                advanceReceiver(peerKey, to: count)
+            case .sent: assertionFailure("a count of sent messages has no upper bound")
             }
         }
         if !peers.isEmpty {
@@ -88,7 +101,9 @@ package struct MessageRepair {
     private mutating func advanceSender(_ sent: MessageCount.Key, to count: UInt64) {
         let watermarkID = Self.watermarkID(of: sent)
         operations[sent.partition, default: []] += [
-            .deleteRange(.outbox, from: watermarkID, through: Self.outboxID(sent.flow, sent.peer, count)),
+            .deleteRange(
+                .outbox, from: watermarkID,
+                through: Self.outboxID(flow: sent.flow, peer: sent.peer, number: count)),
             .put(.outbox, id: watermarkID, Self.watermark(count, version: OutboxCore.version)),
         ]
     }
@@ -101,7 +116,9 @@ package struct MessageRepair {
     }
 
     /// The ID of a stream's outbox watermark, which takes the place of message 0.
-    private static func watermarkID(of key: MessageCount.Key) -> [UInt8] { outboxID(key.flow, key.peer, 0) }
+    private static func watermarkID(of key: MessageCount.Key) -> [UInt8] {
+        outboxID(flow: key.flow, peer: key.peer, number: 0)
+    }
 
     private static func watermark(_ count: UInt64, version: UInt8) -> [UInt8] {
         var writer = ByteWriter()
@@ -112,65 +129,81 @@ package struct MessageRepair {
 
     /// Fails each waiting call whose request will not be sent again, and whose callee will not respond.
     private mutating func failLostCalls(
-        from caller: Int, to peers: Set<Int>, _ files: [PartitionID: String]
+        from caller: Int, to peers: Set<Int>, files: [PartitionID: String]
     ) throws {
-        guard let store = try files[PartitionID(caller)].map(StateStoreCopy.init) else { return }
-        // Caches the results of `pendingCalls`, by callee.
-        var pending = [Int: Set<UInt64>]()
-        var last: ActorAddress?
-        while true {
-            let actors = try store.actors(limit: Self.actorsPerRead, after: last)
-            guard !actors.isEmpty else { return }
-            last = actors.last?.address
-            for actor in actors {
-                for call in try Self.waitingCalls(of: actor, in: store)
-                where peers.contains(Int(call.partition)) {
-                    let callee = Int(call.partition)
-                    let known = try pending[callee] ?? pendingCalls(from: caller, at: callee, files)
-                    pending[callee] = known
-                    let delivered = max(
-                        count(.received, .request, at: callee, caller),
-                        count(.deleted, .request, at: caller, callee))
-                    if call.number <= delivered, !known.contains(call.number) {
-                        fail(call, of: actor, in: caller)
-                    }
-                }
+        // A partition without a file is empty.
+        guard let path = files[PartitionID(caller)] else { return }
+        let store = try StateStoreCopy(path: path)
+        var pendingByCallee: [Int: Set<UInt64>] = [:]
+        try Self.forEachActor(in: store) { actor in
+            for call in try Self.waitingCalls(of: actor, in: store) {
+                let callee = Int(call.partition)
+                guard peers.contains(callee) else { continue }
+                let pending =
+                    try pendingByCallee[callee] ?? pendingCalls(from: caller, at: callee, files: files)
+                pendingByCallee[callee] = pending
+                let willBeSentAgain = call.number > lastDeliveredRequest(from: caller, to: callee)
+                let willBeAnswered = pending.contains(call.number)
+                if !willBeSentAgain, !willBeAnswered { fail(call, of: actor, in: caller) }
             }
         }
     }
 
-    /// Returns the calls for which the actor's current run awaits a response.
+    /// Returns the number of the last request that either partition regards as delivered.
+    private func lastDeliveredRequest(from caller: Int, to callee: Int) -> UInt64 {
+        let received = count(.received, flow: .request, at: callee, peer: caller)
+        let deleted = count(.deleted, flow: .request, at: caller, peer: callee)
+        return max(received, deleted)
+    }
+
+    /// Visits all actors of a state store, and reads only `actorsPerRead` of them at a time.
+    private static func forEachActor(in store: StateStoreCopy, visit: (StoredActor) throws -> Void) throws {
+        var actors = try store.actors(limit: actorsPerRead, after: nil)
+        while let last = actors.last {
+            try actors.forEach(visit)
+            actors = try store.actors(limit: actorsPerRead, after: last.address)
+        }
+    }
+
+    /// Returns the calls for which the actor's current run awaits a response, ordered by number.
     private static func waitingCalls(of actor: StoredActor, in store: StateStoreCopy) throws -> [SentMessage]
     {
         // Skip the entries of earlier runs. Without a run record, there are none to skip.
-        let first = try actor.run.map { try RunRecord.decode($0).lineage.firstSequence } ?? 0
+        let firstSequence = try actor.run.map { try RunRecord.decode($0).lineage.firstSequence } ?? 0
         let entries = try store.items(of: actor.id, space: .history).map { try HistoryEntry.decode($0.body) }
-            .filter { $0.sequence >= first }
+            .filter { $0.sequence >= firstSequence }
         var core = WorkflowCore(startedAt: actor.createdAt)
         core.restore(all: entries)
         var calls: Set<SentMessage> = []
-        for case .call(let sent, _, .waiting) in entries.map(\.operation)
-        where core.waitingCall(partition: sent.partition, number: sent.number) != nil {
-            calls.insert(sent)
+        for case .call(let sent, _, .waiting) in entries.map(\.operation) {
+            // A later entry may have completed the call, which only the restored history shows.
+            let isStillWaiting = core.waitingCall(partition: sent.partition, number: sent.number) != nil
+            if isStillWaiting { calls.insert(sent) }
         }
         return calls.sorted { $0.number < $1.number }
     }
 
     /// Returns the numbers of the calls that `callee` is still executing, or whose responses it will send.
     private func pendingCalls(
-        from caller: Int, at callee: Int, _ files: [PartitionID: String]
+        from caller: Int, at callee: Int, files: [PartitionID: String]
     ) throws -> Set<UInt64> {
         // A partition without a file is empty.
         guard let store = try files[PartitionID(callee)].map(StateStoreCopy.init) else { return [] }
         // The ID of a call in progress starts with the caller's partition, and ends with the call's number.
-        let source = TurnOperation.itemID(UInt64(caller))
+        let callerPrefix = TurnOperation.itemID(UInt64(caller))
+        let inProgress = try store.items(of: .partition, space: .call).filter {
+            $0.id.starts(with: callerPrefix)
+        }
+        var numbers = try inProgress.map { call in
+            try TurnOperation.itemNumber(Array(call.id.suffix(MemoryLayout<UInt64>.size)))
+        }
+
         let flow = MessageFlow.answer.rawValue
-        var numbers = try store.items(of: .partition, space: .call).filter { $0.id.starts(with: source) }
-            .map { try TurnOperation.itemNumber(Array($0.id.suffix(MemoryLayout<UInt64>.size))) }
-        let received = count(.received, .answer, at: caller, callee)
+        let received = count(.received, flow: .answer, at: caller, peer: callee)
         let undelivered = try store.items(
-            of: .partition, space: .outbox, from: Self.outboxID(flow, caller, received + 1),
-            through: Self.outboxID(flow, caller, .max))
+            of: .partition, space: .outbox,
+            from: Self.outboxID(flow: flow, peer: caller, number: received + 1),
+            through: Self.outboxID(flow: flow, peer: caller, number: .max))
         for item in undelivered {
             if case .answer(let number, _) = try ActorMessage.decode(item.body).content {
                 numbers.append(number)
@@ -179,11 +212,11 @@ package struct MessageRepair {
         return Set(numbers)
     }
 
-    /// Adds an error response for a lost call to the outbox of the callee's partition.
+    /// Adds an error response for a lost call to the outbox of the callee's partition, and reports the call.
     private mutating func fail(_ call: SentMessage, of actor: StoredActor, in caller: Int) {
         let callee = Int(call.partition)
         let flow = MessageFlow.answer.rawValue
-        let number = count(.sent, .answer, at: callee, caller) + 1
+        let number = count(.sent, flow: .answer, at: callee, peer: caller) + 1
         counts[MessageCount.Key(stage: .sent, flow: flow, partition: callee, peer: caller)] = number
         // The call's number identifies the response, so any sender will do if the target is malformed.
         let response = ActorMessage(
@@ -191,7 +224,7 @@ package struct MessageRepair {
             actorID: actor.id,
             content: .answer(to: call.number, reply: Self.lostCallReply))
         operations[callee, default: []].append(
-            .put(.outbox, id: Self.outboxID(flow, caller, number), response.encoded()))
+            .put(.outbox, id: Self.outboxID(flow: flow, peer: caller, number: number), response.encoded()))
         findings.append(
             "the call from \(actor.address) to \(call.target) was lost, and will fail")
     }

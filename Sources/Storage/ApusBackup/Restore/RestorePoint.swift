@@ -28,19 +28,20 @@ package struct RestorePoint: Sendable {
         return own > time
     }
 
+    /// Whether this snapshot backup has all partitions, and is newer than the whole continuous backup.
+    func supersedes(_ catalog: Catalog) -> Bool {
+        manifest.unavailable == nil && isNamed(after: catalog.lastUpload)
+    }
+
     /// Assembles the state store files in `directory` and verifies them. Loads all partitions unless
     /// `partition` is given.
-    /// - Throws: `OperatorFailure` if the data is incomplete, unless `acceptsDataLoss` is set.
+    /// - Throws: `OperatorFailure` if the data is incomplete, unless `acceptsDataLoss` is set. Data that
+    ///   is incomplete because it expired during the restore is always an error.
     package func load(
         only partition: PartitionID? = nil, into directory: String
     ) async throws -> TimelineRestore.Outcome {
         guard let (catalog, time) = continuousBackup else {
-            let report = try accepted(snapshotReport(for: partition))
-            let parts = manifest.parts.filter { partition == nil || $0.partition == partition?.rawValue }
-            let files = try await parts.mapConcurrently {
-                (PartitionID(rawValue: $0.partition), try await folder.archive.load($0, into: directory))
-            }
-            return TimelineRestore.Outcome(files: Dictionary(uniqueKeysWithValues: files), report: report)
+            return try await loadSnapshot(only: partition, into: directory)
         }
         let restore = TimelineRestore(catalog, at: time, into: directory)
         var outcome = try await restore.run(only: partition.map { Int($0.rawValue) })
@@ -52,27 +53,48 @@ package struct RestorePoint: Sendable {
                     "\(name) expired during the restore; choose a later time with --at")
             }
         }
-        outcome.report = try accepted(outcome.report)
+        outcome.report = try requireAccepted(outcome.report)
         return outcome
     }
 
-    /// Verifies all data in the temporary directory, and returns the number of partitions that have any.
+    /// Performs `load` for a snapshot backup, whose manifest shows any shortfall before the download.
+    private func loadSnapshot(
+        only partition: PartitionID?, into directory: String
+    ) async throws -> TimelineRestore.Outcome {
+        let report = try requireAccepted(snapshotReport(for: partition))
+        let parts = manifest.parts.filter { partition == nil || $0.partition == partition?.rawValue }
+        let files = try await parts.mapConcurrently { part in
+            let file = try await folder.archive.load(part, into: directory)
+            return (PartitionID(rawValue: part.partition), file)
+        }
+        return TimelineRestore.Outcome(files: Dictionary(uniqueKeysWithValues: files), report: report)
+    }
+
+    /// Verifies all data by assembling it in the temporary directory. For a continuous backup, also warns
+    /// about missing files that only other times need.
+    /// - Returns: The number of partitions that have data, and the findings.
     package func verify() async throws -> (partitionCount: Int, report: RestoreReport) {
         // Decoding verifies the access tokens.
         _ = try manifest.accessTable()
-        if let catalog = continuousBackup?.catalog {
-            var outcome = try await load(into: NSTemporaryDirectory())
-            let missing = try await catalog.missingFiles().subtracting(outcome.report.damagedFiles)
-            if let first = missing.min() {
-                outcome.report.warnings.append(
-                    "files that other times may need are missing, such as \(first); verify those with --at")
-            }
-            return (outcome.files.count, outcome.report)
+        guard let catalog = continuousBackup?.catalog else {
+            try await verifySnapshotFiles()
+            let report = try requireAccepted(snapshotReport(for: nil))
+            return (partitionCount: manifest.parts.count, report: report)
         }
-        _ = try await manifest.parts.mapConcurrently {
-            _ = try await folder.archive.load($0, into: NSTemporaryDirectory(), isAnonymous: true)
+        var outcome = try await load(into: NSTemporaryDirectory())
+        let unreported = try await catalog.missingFiles().subtracting(outcome.report.damagedFiles)
+        if let example = unreported.min() {
+            outcome.report.warnings.append(
+                "files that other times may need are missing, such as \(example); verify those with --at")
         }
-        return (manifest.parts.count, try accepted(snapshotReport(for: nil)))
+        return (partitionCount: outcome.files.count, report: outcome.report)
+    }
+
+    /// Loads each state store, which verifies it, and discards it at once to limit disk usage.
+    private func verifySnapshotFiles() async throws {
+        _ = try await manifest.parts.mapConcurrently { part in
+            _ = try await folder.archive.load(part, into: NSTemporaryDirectory(), isAnonymous: true)
+        }
     }
 
     /// Marks a data directory as a restore target. Call it before choosing a restore point: if the restore
@@ -85,30 +107,36 @@ package struct RestorePoint: Sendable {
         }
     }
 
-    /// Verifies the data, and prepares an empty data directory from it.
+    /// Verifies the backup, repairs its message streams, and stages it in an empty data directory.
     @discardableResult
-    package func restore(into data: String) async throws -> RestoreReport {
+    package func restore(into dataDirectory: String) async throws -> RestoreReport {
         guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
-        let staged = StagedBackup(directory: data)
+        let staged = StagedBackup(directory: dataDirectory)
         let tokens = try manifest.accessTable()
         do {
             // The files are assembled on the data directory's volume, and then moved into place.
             let directory = try staged.makeDownloadDirectory()
+            // A failed cleanup only wastes space, and must not replace the result of the restore.
             defer { try? FileManager.default.removeItem(atPath: directory) }
             var outcome = try await load(into: directory)
             // The outcome's scratch files delete themselves when they are released.
             defer { withExtendedLifetime(outcome) {} }
             var paths = outcome.files.mapValues(\.path)
-            outcome.report.warnings += try MessageRepair.run(on: &paths, scratch: directory)
+            let repairs = try MessageRepair.run(on: &paths, scratch: directory)
+            outcome.report.warnings += repairs
             try staged.stage(origin, paths, accessTokens: tokens?.encoded(), moving: true)
-            // A later recovery uses the map version to choose the newest access tokens.
-            if let (catalog, time) = continuousBackup, let version = catalog.metadata(at: time)?.mapVersion {
-                try StoreFile.replace(AccessSource.versionFile(in: data), with: Array("\(version)".utf8))
-            }
+            try saveMapVersion(in: dataDirectory)
             return outcome.report
         } catch let error as StoreError {
             throw OperatorFailure.ended("\(error)")
         }
+    }
+
+    /// Stores the map version, if the backup has one. A later recovery uses it to choose the newest tokens.
+    private func saveMapVersion(in dataDirectory: String) throws {
+        guard let (catalog, time) = continuousBackup, let version = catalog.metadata(at: time)?.mapVersion
+        else { return }
+        try StoreFile.replace(AccessSource.versionFile(in: dataDirectory), with: Array("\(version)".utf8))
     }
 
     private func snapshotReport(for partition: PartitionID?) -> RestoreReport {
@@ -119,7 +147,7 @@ package struct RestorePoint: Sendable {
     }
 
     /// Adds the findings of choosing this point, and throws unless the shortfalls are accepted.
-    private func accepted(_ found: RestoreReport) throws(OperatorFailure) -> RestoreReport {
+    private func requireAccepted(_ found: RestoreReport) throws(OperatorFailure) -> RestoreReport {
         var all = found
         all.shortfalls += report.shortfalls
         all.warnings += report.warnings
@@ -127,16 +155,21 @@ package struct RestorePoint: Sendable {
         return all
     }
 
+    /// Returns a regular expression with a named group for each field of the time in `text`.
+    private static func timePattern(for text: String) -> String {
+        // Backup names separate hours, minutes and seconds with hyphens. In a time that contains colons, a
+        // hyphen starts the UTC offset instead.
+        let separator = text.contains(":") ? ":" : "-"
+        let second = #"(?<second>\d\d)(?:[.,](?<fraction>\d+))?"#
+        let clock = #"[T ](?<hour>\d\d)(?:\#(separator)(?<minute>\d\d)(?:\#(separator)\#(second))?)?"#
+        let offset = #" ?(?<sign>[+-])(?<offsetHours>[01]\d)(?::?(?<offsetMinutes>[0-5]\d))?"#
+        return #"(?<date>\d{4}-\d\d-\d\d)(?:\#(clock)(?:\#(offset))?)? ?(?:Z|UTC)?"#
+    }
+
     /// Parses a time into microseconds since 1970. Omitted fields are zero, and the default zone is UTC.
     /// Returns nil if the text is not a valid time, or is before 1970.
     static func parseTime(_ text: String) -> UInt64? {
-        // Backup names separate hours, minutes and seconds with hyphens. In a time that contains colons, a
-        // hyphen starts the UTC offset instead.
-        let mark = text.contains(":") ? ":" : "-"
-        let second = #"(?<second>\d\d)(?:[.,](?<fraction>\d+))?"#
-        let clock = #"[T ](?<hour>\d\d)(?:\#(mark)(?<minute>\d\d)(?:\#(mark)\#(second))?)?"#
-        let offset = #" ?(?<sign>[+-])(?<offsetHours>[01]\d)(?::?(?<offsetMinutes>[0-5]\d))?"#
-        let pattern = #"(?<date>\d{4}-\d\d-\d\d)(?:\#(clock)(?:\#(offset))?)? ?(?:Z|UTC)?"#
+        let pattern = timePattern(for: text)
         let trimmed = text.uppercased().trimmingCharacters(in: .whitespacesAndNewlines)
         guard let match = try? Regex(pattern).asciiOnlyDigits().wholeMatch(in: trimmed) else { return nil }
         func field(_ name: String) -> String { String(match.output[name]?.substring ?? "00") }

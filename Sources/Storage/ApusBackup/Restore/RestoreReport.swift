@@ -14,6 +14,11 @@ package struct RestoreReport: Sendable {
     /// The warnings, and one line for each damaged file.
     package var notes: [String] { damagedFiles.map { "\($0) is missing or damaged" } + warnings }
 
+    /// Lowers `completeUntil`, if the report has one, so that it excludes `time`.
+    mutating func markIncomplete(from time: UInt64) {
+        completeUntil = completeUntil.map { min($0, time - 1) }
+    }
+
     /// Returns the error of a restore whose shortfalls were not accepted.
     func failure(of name: String) -> OperatorFailure {
         let earlier = completeUntil.map { ", such as \(Timeline.formattedTime($0))" } ?? ""

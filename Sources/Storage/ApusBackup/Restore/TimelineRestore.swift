@@ -16,7 +16,7 @@ package struct TimelineRestore: Sendable {
         var name: Segment.Name
         var isDamaged: Bool = false
         var marks: [Int: ShippingMark] = [:]
-        var runs: [ConsistentCut.RecordBatch] = []
+        var batches: [ConsistentCut.RecordBatch] = []
     }
 
     /// The result of loading one chain's newest intact base backup.
@@ -57,15 +57,15 @@ package struct TimelineRestore: Sendable {
         }
         // Each retry has fewer base backups to choose from, so the loop ends.
         while true {
-            var cut = ConsistentCut(at: time)
+            var cut: ConsistentCut
             var files: [PartitionID: ScratchFile]
             let damaged: [Segment.Name]
             let segments: [Segment.Name]
             do {
-                files = try await loadBases(of: &chains, &damagedParts)
-                try start(&cut, chains, files)
+                files = try await loadBases(of: &chains, damagedFiles: &damagedParts)
+                cut = try initialCut(of: chains, files: files)
                 segments = try await catalog.segments(of: chains)
-                damaged = try await replay(segments, chains, &cut, &files)
+                damaged = try await replay(segments, of: chains, cut: &cut, files: &files)
             } catch let error as StoreError {
                 throw OperatorFailure.ended("\(error)")
             }
@@ -87,8 +87,9 @@ package struct TimelineRestore: Sendable {
         for conflict in cut.conflicts {
             guard var bases = chains[conflict.partition]?.bases, let peerTime = cut.logs[conflict.peer]?.time
             else { continue }
-            while bases.count > 1, let newest = bases.last?.base, newest.time &+ Self.settlingTime > peerTime
-            {
+            while bases.count > 1, let newest = bases.last?.base {
+                let mayDependOnLostRecords = newest.time &+ Self.settlingTime > peerTime
+                guard mayDependOnLostRecords else { break }
                 bases.removeLast()
                 didDrop = true
             }
@@ -98,9 +99,10 @@ package struct TimelineRestore: Sendable {
     }
 
     /// Loads the newest intact base backup of each chain (D69). Removes the newer ones from the chain, and
-    /// removes a chain that has none.
+    /// removes a chain that has none. Adds the unreadable files to `damagedFiles`.
+    /// - Returns: The state stores of the partitions whose base backups are not empty.
     private func loadBases(
-        of chains: inout [Int: Catalog.Chain], _ damaged: inout [String]
+        of chains: inout [Int: Catalog.Chain], damagedFiles: inout [String]
     ) async throws -> [PartitionID: ScratchFile] {
         let loaded = try await Array(chains).mapConcurrently { partition, chain in
             (partition, try await loadNewestBase(of: chain))
@@ -109,7 +111,7 @@ package struct TimelineRestore: Sendable {
         for (partition, base) in loaded {
             chains[partition] = base.chain.bases.isEmpty ? nil : base.chain
             files[PartitionID(partition)] = base.file
-            damaged += base.damagedFiles
+            damagedFiles += base.damagedFiles
         }
         return files
     }
@@ -117,9 +119,12 @@ package struct TimelineRestore: Sendable {
     /// Tries a chain's base backups, the newest first. Throws only errors that no damaged file explains.
     private func loadNewestBase(of chain: Catalog.Chain) async throws -> LoadedBase {
         var loaded = LoadedBase(chain: chain)
-        while loaded.file == nil, let part = loaded.chain.bases.last?.base.part {
+        while let base = loaded.chain.newestBase {
+            // The base backup of an empty partition has nothing to load.
+            guard let part = base.part else { return loaded }
             do {
                 loaded.file = try await timeline.archive.load(part, into: directory)
+                return loaded
             } catch {
                 guard let path = try await timeline.damagedFile(of: part) else { throw error }
                 loaded.damagedFiles.append(path)
@@ -133,75 +138,76 @@ package struct TimelineRestore: Sendable {
         return loaded
     }
 
-    /// Starts each partition's log in `cut` at its base backup, with the marks that the log must reach.
-    private func start(
-        _ cut: inout ConsistentCut, _ chains: [Int: Catalog.Chain], _ files: [PartitionID: ScratchFile]
-    ) throws {
+    /// Returns a cut in which each partition starts at its newest base backup, which `files` contains.
+    private func initialCut(
+        of chains: [Int: Catalog.Chain], files: [PartitionID: ScratchFile]
+    ) throws -> ConsistentCut {
+        var cut = ConsistentCut(at: time)
         for (partition, chain) in chains {
-            guard let base = chain.bases.last?.base else { continue }
-            var log = ConsistentCut.Log(position: base.position, hash: base.hash, time: base.time)
-            // After a fork, other partitions can refer to the lost records until their messages have settled.
-            if chain.gap?.isFork == true { log.forkedAt = chain.bases[0].base.time &+ Self.settlingTime }
-            // The time of an empty base backup proves nothing, because it can follow the first records.
-            if base.part != nil { log.provenUntil = base.time }
-            // Of the marks after the restore time, the lowest proves as much as all of them.
-            let next = chain.marks.filter { $0.completeAt > time }.min { $0.position < $1.position }
-            for mark in chain.marks where mark.completeAt <= time || mark == next {
-                log.expect(mark)
+            guard let base = chain.newestBase else { continue }
+            // An empty partition has no file, and no messages to count.
+            var counts: [MessageCount] = []
+            if let file = files[PartitionID(partition)] {
+                counts = try MessageCount.all(in: StateStoreCopy(path: file.path), of: partition)
             }
-            let counts = try files[PartitionID(partition)].map {
-                try MessageCount.all(in: StateStoreCopy(path: $0.path), of: partition)
-            }
-            cut.start(partition, at: log, counts: counts ?? [])
+            cut.start(partition, at: initialLog(of: chain, at: base), counts: counts)
         }
+        return cut
     }
 
-    /// Replays the segments up to the restore time, and then reads as many later segments as it takes to
-    /// decide whether each partition is complete.
+    /// Returns a log that ends at `base`, with the marks that it must reach.
+    private func initialLog(of chain: Catalog.Chain, at base: Generation.Base) -> ConsistentCut.Log {
+        var log = ConsistentCut.Log(position: base.position, hash: base.hash, time: base.time)
+        // After a fork, other partitions can refer to the lost records until their messages have settled.
+        if chain.gap?.isFork == true, let firstAfterFork = chain.oldestBase {
+            log.forkedAt = firstAfterFork.time &+ Self.settlingTime
+        }
+        // The time of an empty base backup proves nothing, because it can follow the first records.
+        if base.part != nil { log.provenUntil = base.time }
+        // Of the marks after the restore time, the lowest proves as much as all of them.
+        let laterMarks = chain.marks.filter { $0.completeAt > time }
+        let lowestLaterMark = laterMarks.min { $0.position < $1.position }
+        for mark in chain.marks where mark.completeAt <= time || mark == lowestLaterMark {
+            log.expect(mark)
+        }
+        return log
+    }
+
+    /// Replays the segments up to the restore time onto `files`, and then reads as many later segments as it
+    /// takes to decide whether each partition is complete.
     /// - Returns: The damaged segments.
     private func replay(
-        _ all: [Segment.Name], _ chains: [Int: Catalog.Chain], _ cut: inout ConsistentCut,
-        _ files: inout [PartitionID: ScratchFile]
+        _ segments: [Segment.Name], of chains: [Int: Catalog.Chain], cut: inout ConsistentCut,
+        files: inout [PartitionID: ScratchFile]
     ) async throws -> [Segment.Name] {
-        var names = all.filter { $0.start <= time }[...]
-        var later = all.filter { $0.start > time }[...]
-        var undecided = chains
-        var damaged = [Segment.Name]()
-        let version: FormatVersion? = catalog.formatVersion(of: names)
-        while true {
-            var batch = Array(names.prefix(Timeline.concurrentRequestsMax))
-            names = names.dropFirst(batch.count)
-            if batch.isEmpty {
-                // Continue with the next later segment that can concern an undecided partition.
-                undecided = undecided.filter { cut.logs[$0.key]?.isComplete(at: time) == false }
-                later = later.drop { name in
-                    !undecided.values.contains { catalog.mayContinue($0, name.generation) }
-                }
-                guard let next = later.first else { break }
-                later = later.dropFirst()
-                batch = [next]
-            }
-            let downloads = try await batch.mapConcurrently(width: Timeline.concurrentRequestsMax) {
+        var queue = SegmentQueue(segments, of: chains, in: catalog, at: time)
+        let version = catalog.formatVersion(of: queue.required)
+        var damaged: [Segment.Name] = []
+        while let names = queue.next(for: cut) {
+            let downloads = try await names.mapConcurrently(width: Timeline.concurrentRequestsMax) {
                 try await download($0, for: chains)
             }
             for segment in downloads {
                 if segment.isDamaged { damaged.append(segment.name) }
-                for run in segment.runs {
-                    cut.add(run)
+                for batch in segment.batches {
+                    cut.add(batch)
                 }
                 for (partition, mark) in segment.marks {
                     cut.expect(mark, of: partition)
-                    if mark.completeAt > time { undecided[partition] = nil }
+                    queue.didRead(mark, of: partition)
                 }
             }
             cut.advance()
-            if cut.acceptedBytes >= Self.batchBytes { try await apply(cut.takeAccepted(), version, &files) }
+            if cut.acceptedBytes >= Self.batchBytes {
+                try await apply(cut.takeAccepted(), version: version, to: &files)
+            }
         }
-        try await apply(cut.takeAccepted(), version, &files)
+        try await apply(cut.takeAccepted(), version: version, to: &files)
         return damaged
     }
 
-    /// Downloads a segment, and returns its records and marks for the given chains.
+    /// Downloads a segment, and returns its records and marks for the given chains. A missing or damaged
+    /// segment has no records, but can still have marks; see `substitute(forDamaged:)`.
     private func download(_ name: Segment.Name, for chains: [Int: Catalog.Chain]) async throws -> Download {
         var result = Download(name: name)
         var segment = try await timeline.segment(name)
@@ -210,21 +216,13 @@ package struct TimelineRestore: Sendable {
             segment = try await substitute(forDamaged: name)
         }
         guard let segment else { return result }
-        let chains = chains.filter { catalog.mayContinue($1, name.generation) }
-        for batch in segment.batches where chains[Int(batch[0].partition.rawValue)] != nil {
-            result.runs.append(try batch.map { (record: $0, counts: try MessageCount.all(in: $0)) })
+        let continued = chains.filter { catalog.mayContinue($0.value, in: name.generation) }
+        for batch in segment.batches {
+            guard let first = batch.first, continued[Int(first.partition.rawValue)] != nil else { continue }
+            result.batches.append(try batch.map { (record: $0, counts: try MessageCount.all(in: $0)) })
         }
-        for (partition, chain) in chains {
-            let start = chain.startPositions[name.generation]
-            guard let position = segment.logEnds[partition]?.position ?? start else { continue }
-            guard start != nil else {
-                // Without its generation, a segment does not show whether its node still owned the partition.
-                result.marks[partition] = .requiring(position)
-                continue
-            }
-            let limit = chain.trustedUntil[name.generation, default: .max]
-            result.marks[partition] = ShippingMark(
-                position: position, completeAt: min(segment.completeAt, limit))
+        for (partition, chain) in continued {
+            result.marks[partition] = chain.mark(of: partition, in: segment, from: name.generation)
         }
         return result
     }
@@ -243,10 +241,10 @@ package struct TimelineRestore: Sendable {
 
     /// Applies records to their partitions' state stores, and creates the stores that do not exist yet.
     private func apply(
-        _ records: [Int: [SealedRecord]], _ version: FormatVersion?, _ files: inout [PartitionID: ScratchFile]
+        _ records: [Int: [SealedRecord]], version: FormatVersion?, to files: inout [PartitionID: ScratchFile]
     ) async throws {
         guard !records.isEmpty else { return }
-        let empty = try StagedBackup.emptyStateStore(scratch: "\(directory)/apus-\(UUID()).new")
+        let empty = try StagedBackup.emptyStateStore(scratch: ScratchFile.uniquePath(in: directory))
         let changed = try await Array(records).mapConcurrently { [files] number, records in
             let partition = PartitionID(number)
             let file = try files[partition] ?? ScratchFile(in: directory)
@@ -254,6 +252,6 @@ package struct TimelineRestore: Sendable {
             try StagedBackup.replay(records, into: file.path, version: version)
             return (partition, file)
         }
-        files.merge(changed) { $1 }
+        files.merge(changed) { _, new in new }
     }
 }

@@ -80,6 +80,8 @@ package final class BackupRun: Sendable {
 
     /// Runs the backup. If `isTemporary` is true, the caller will discard the result, so the nodes do not
     /// record it as a completed backup.
+    ///
+    /// Unavailable partitions fail a temporary backup. Any other backup is saved as partial; see `finish`.
     package func run(isTemporary: Bool = false) async throws -> Outcome {
         try await folder.store.create()
         // Access the backup storage first, so that a wrong bucket or key is reported before any node pauses
@@ -90,16 +92,16 @@ package final class BackupRun: Sendable {
         defer { for task in renewals { task.cancel() } }
         do {
             let snapshot = try await takeConsistentSnapshot()
-            let missing = snapshot.unavailablePartitions.count
-            guard missing == 0 || !isTemporary else {
-                throw OperatorFailure.ended("\(missing) partitions are unavailable at the moment")
+            let unavailableCount = snapshot.unavailablePartitions.count
+            guard unavailableCount == 0 || !isTemporary else {
+                throw OperatorFailure.ended("\(unavailableCount) partitions are unavailable at the moment")
             }
             // Send keep-alive requests as well. Nodes of earlier releases do not support leases, and
             // abort a backup that stays idle for too long.
-            let reminder = repeatRequest(.resumeDelivery, to: nodes, every: Self.keepAliveInterval)
-            defer { reminder.cancel() }
+            let keepAlive = repeatRequest(.resumeDelivery, to: nodes, every: Self.keepAliveInterval)
+            defer { keepAlive.cancel() }
             let outcome = try await copy(snapshot, existing: existing)
-            let countsAsBackup = !isTemporary && missing == 0
+            let countsAsBackup = !isTemporary && unavailableCount == 0
             await releaseLocks(with: countsAsBackup ? .complete : .end)
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
@@ -110,6 +112,7 @@ package final class BackupRun: Sendable {
     }
 
     /// Throws if the backup is partial. Otherwise, deletes all but the cluster's newest `count` backups.
+    /// A nil `count` keeps all backups.
     package func finish(_ outcome: Outcome, keeping count: Int?) async throws {
         guard outcome.unavailablePartitions.isEmpty else {
             let numbers = outcome.unavailablePartitions.map { "\($0)" }.joined(separator: ", ")
@@ -152,7 +155,8 @@ package final class BackupRun: Sendable {
     // MARK: Consistent snapshot
 
     /// Takes a snapshot on every node while message delivery is paused on all of them.
-    /// Retries for `retryTimeout` while a node is unavailable or busy with another backup.
+    /// Retries for `retryTimeout` while a node is unavailable or busy with another backup. The last attempt
+    /// can return a snapshot that lacks partitions.
     private func takeConsistentSnapshot() async throws -> ClusterSnapshot {
         let deadline = ContinuousClock.now + Self.retryTimeout
         var isLastAttempt = false
@@ -160,7 +164,7 @@ package final class BackupRun: Sendable {
             let attempt: SnapshotAttempt
             do {
                 attempt = try await attemptSnapshot()
-            } catch OperatorFailure.refused(let error) where error.group == "node" || error.is(.backupBusy) {
+            } catch OperatorFailure.refused(let error) where Self.isTransient(error) {
                 attempt = .failed(reason: error.message)
             }
             switch attempt {
@@ -176,8 +180,32 @@ package final class BackupRun: Sendable {
         }
     }
 
-    /// Pauses message delivery on all nodes, opens their snapshots, and resumes delivery.
+    private static func isTransient(_ error: ActorError) -> Bool {
+        error.group == ActorError.Code.nodeUnavailable.group || error.is(.backupBusy)
+    }
+
+    /// Pauses message delivery on all nodes, opens their snapshots, and resumes delivery. The attempt fails
+    /// if a pause expired meanwhile. The nodes stay locked in every case, until `releaseLocks`.
     private func attemptSnapshot() async throws -> SnapshotAttempt {
+        let description = try await pauseDelivery()
+        let snapshots = try await nodes.mapConcurrently(width: nodes.count) { [self] node -> NodeSnapshot in
+            let response = try await request(.openSnapshots, from: node)
+            return (node: node, response: try node.decode(BackupMarks.self, from: response))
+        }
+        var stayedPaused = true
+        for node in nodes {
+            let flow = try node.decode(BackupFlow.self, from: await request(.resumeDelivery, from: node))
+            if !flow.held { stayedPaused = false }
+        }
+        guard let description, stayedPaused else {
+            return .failed(reason: "the nodes took too long to take their snapshots")
+        }
+        return Self.combine(snapshots, of: description)
+    }
+
+    /// Locks each node for this backup and pauses its message delivery. Throws if their clusters differ.
+    /// - Returns: The last node's description of the cluster, or nil if there are no nodes.
+    private func pauseDelivery() async throws -> BackupNode? {
         var description: BackupNode?
         for (index, node) in nodes.enumerated() {
             let found = try node.decode(BackupNode.self, from: await request(.pauseDelivery, from: node))
@@ -187,27 +215,7 @@ package final class BackupRun: Sendable {
             }
             description = found
         }
-        let marks = try await withThrowingTaskGroup(of: NodeSnapshot.self) { group in
-            for node in nodes {
-                group.addTask {
-                    (
-                        node,
-                        try node.decode(
-                            BackupMarks.self, from: await self.request(.openSnapshots, from: node))
-                    )
-                }
-            }
-            return try await group.reduce(into: []) { $0.append($1) }
-        }
-        var isHeld = true
-        for node in nodes {
-            let flow = try node.decode(BackupFlow.self, from: await request(.resumeDelivery, from: node))
-            isHeld = isHeld && flow.held
-        }
-        guard let description, isHeld else {
-            return .failed(reason: "the nodes took too long to take their snapshots")
-        }
-        return Self.combine(marks, of: description)
+        return description
     }
 
     /// Combines the nodes' snapshots, unless they contain no partition, or one partition twice.
@@ -245,15 +253,16 @@ package final class BackupRun: Sendable {
         return nil
     }
 
-    /// Stores the partitions that have changed since the previous backup, and then the manifest.
+    /// Stores the partitions that have changed since the previous backup, or all if `isFull`, and then the
+    /// manifest. `existing` lists the partition files from before this backup.
     private func copy(_ snapshot: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
-        let node = snapshot.description
+        let origin = snapshot.description
         let tokens = try await accessTokens()
-        let previous = try await folder.newestManifest(of: node.cluster)?.parts ?? []
-        let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
+        let previous = try await folder.newestManifest(of: origin.cluster)?.parts ?? []
+        let previousParts = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
         let saved = try await snapshot.sources.mapConcurrently { [self] source in
-            let base = isFull ? nil : bases[source.part.partition]
+            let base = isFull ? nil : previousParts[source.part.partition]
             if let base, base.hasSameContents(as: source.part), base.isStored(in: existing) {
                 return (part: base, written: 0)
             }
@@ -262,11 +271,12 @@ package final class BackupRun: Sendable {
         }
         try await requireLocks()
         // For an unavailable partition, keep its data from the previous backup.
-        let earlier = snapshot.unavailablePartitions.compactMap { bases[$0] }.filter {
+        let earlier = snapshot.unavailablePartitions.compactMap { previousParts[$0] }.filter {
             $0.isStored(in: existing)
         }
         var manifest = BackupManifest(
-            release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
+            release: Release.version, cluster: origin.cluster, partitions: origin.partitions,
+            seed: origin.seed,
             parts: saved.map(\.part) + earlier, accessTokens: tokens, settings: settings)
         if !snapshot.unavailablePartitions.isEmpty {
             manifest.format = BackupManifest.partialFormat
@@ -274,7 +284,7 @@ package final class BackupRun: Sendable {
         }
         let name = try await folder.save(manifest)
         return Outcome(
-            name: name, cluster: node.cluster, hasAccessTokens: tokens != nil,
+            name: name, cluster: origin.cluster, hasAccessTokens: tokens != nil,
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copiedBytes: saved.reduce(0) { $0 + $1.written },
             partitionCount: saved.count, unavailablePartitions: snapshot.unavailablePartitions)
     }
@@ -284,6 +294,7 @@ package final class BackupRun: Sendable {
     private func requireLocks() async throws(OperatorFailure) {
         for node in nodes {
             do throws(OperatorFailure) {
+                // Delivery has already resumed, so this step only checks the lock.
                 _ = try await request(.resumeDelivery, from: node)
             } catch {
                 // Only a rejection shows a takeover. A node may become unreachable after its downloads.
@@ -294,24 +305,28 @@ package final class BackupRun: Sendable {
 
     /// Downloads and verifies a state store. Verification needs the whole file, even if few pages changed.
     private func download(
-        _ source: Source, chunkBytes pieceBytes: Int, since start: ContinuousClock.Instant
+        _ source: Source, chunkBytes: Int, since start: ContinuousClock.Instant
     ) async throws -> ScratchFile {
         let file = try ScratchFile(in: folder.store.scratchDirectory)
         file.makeAnonymous(bytes: source.part.bytes)
         var offset = 0
-        let pieceCount = (source.part.bytes - 1) / pieceBytes + 1
-        for piece in 0..<pieceCount {
+        let chunkCount = (source.part.bytes - 1) / chunkBytes + 1
+        for chunk in 0..<chunkCount {
             try Task.checkCancellation()
-            let bytes = try await source.node.get("/backup/\(source.part.partition)/\(piece)")
+            let bytes = try await source.node.get("/backup/\(source.part.partition)/\(chunk)")
             try file.write(bytes, at: offset)
             offset += bytes.count
-            guard let bytesPerSecondMax else { continue }
-            // All concurrent downloads share the rate limit.
-            let totalBytes = bytesRead.add(bytes.count, ordering: .relaxed).newValue
-            let due = start + .seconds(Double(totalBytes) / bytesPerSecondMax)
-            if due > .now { try await Task.sleep(until: due, clock: .continuous) }
+            try await throttle(afterReading: bytes.count, since: start)
         }
         try file.verify(source.part)
         return file
+    }
+
+    /// Sleeps until the average rate of all downloads since `start` is within `bytesPerSecondMax`.
+    private func throttle(afterReading byteCount: Int, since start: ContinuousClock.Instant) async throws {
+        guard let bytesPerSecondMax else { return }
+        let totalBytes = bytesRead.add(byteCount, ordering: .relaxed).newValue
+        let due = start + .seconds(Double(totalBytes) / bytesPerSecondMax)
+        if due > .now { try await Task.sleep(until: due, clock: .continuous) }
     }
 }

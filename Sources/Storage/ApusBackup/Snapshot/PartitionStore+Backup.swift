@@ -3,11 +3,20 @@ import ApusReplicationCore
 import ApusStorage
 
 extension PartitionStore {
+    /// The seed of the hash ring, in the form that a manifest stores.
+    var manifestSeed: String {
+        let (high, low) = identity.ring.seed
+        return "\(StoreID(high: high, low: low))"
+    }
+
     /// Opens a snapshot of a partition's applied state, and describes it for a manifest.
-    func openSnapshot(of partition: PartitionID) async throws -> (SnapshotReader, BackupManifest.Part) {
+    func openSnapshot(
+        of partition: PartitionID
+    ) async throws -> (reader: SnapshotReader, part: BackupManifest.Part) {
         let reader: SnapshotReader = try await withCheckedThrowingContinuation { continuation in
             // The epoch is arbitrary, because a backup does not include the snapshot header.
-            exportSnapshot(of: partition, epoch: Epoch(rawValue: .max >> 2), epochs: []) {
+            let unusedEpoch = Epoch(rawValue: .max >> 2)
+            exportSnapshot(of: partition, epoch: unusedEpoch, epochs: []) {
                 continuation.resume(with: $0)
             }
         }

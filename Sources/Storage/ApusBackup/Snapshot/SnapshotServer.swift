@@ -18,19 +18,31 @@ package final class SnapshotServer: Sendable {
     private static let deliveryPauseMax = Duration.seconds(20)
     /// The idle time after which a backup is considered abandoned and its snapshots are released.
     private static let idleTimeout = Duration.seconds(120)
+    private static let idleTimeoutText: String = "two minutes"
     /// The duration of a backup's lease. If the client does not renew it, another backup may take over.
     private static let leaseTime: Duration = .seconds(5)
+    private static let leaseTimeText: String = "five seconds"
     private static let idleCheckInterval: Duration = .seconds(10)
+    private static let emptyResponse: Payload = .init("{}")
 
     private struct State {
         /// The session ID of the backup in progress, or nil if there is none.
         var session: Payload?
         var pausedAt: ContinuousClock.Instant?
         /// Incremented when a backup ends, to detect and release snapshots that finish opening afterward.
-        var generation = 0
+        var backupNumber = 0
         var readers: [PartitionID: SnapshotReader] = [:]
         var lastUsedAt = ContinuousClock.now
         var expiryTask: Task<Void, Never>?
+
+        /// Whether the client has no session ID. It renews no lease, so only `idleTimeout` ends its backup.
+        var hasOlderClient: Bool { session == .some(.null) }
+
+        /// Whether `candidate` is the current session. An idle node accepts an older client's null session.
+        func accepts(_ candidate: Payload) -> Bool {
+            guard let session else { return candidate == .null }
+            return candidate == session
+        }
     }
 
     private let store: PartitionStore
@@ -55,44 +67,44 @@ package final class SnapshotServer: Sendable {
         (try? Data(contentsOf: timeFile)).flatMap { Double(String(decoding: $0, as: UTF8.self)) }
     }
 
-    /// Performs a step of the backup `session`, and renews its lease. Older clients send a null session.
+    /// Performs a step of the backup `session`. Older clients send a null session.
     package func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
-        if operation != .hold { try renewLease(of: session, for: operation) }
+        try admit(operation, from: session)
         switch operation {
         case .hold: return try await pauseDelivery(session)
-        case .renew: return Payload("{}")
+        case .renew: return Self.emptyResponse
         case .mark: return try await openSnapshots()
         case .flow:
-            let since = state.withLock { $0.pausedAt.take() }
+            let pausedAt = state.withLock { $0.pausedAt.take() }
             await resumeDelivery()
-            let wasHeld = since.map { .now - $0 < Self.deliveryPauseMax } ?? false
-            return Payload(encoding: BackupFlow(held: wasHeld))
+            let stayedPaused = pausedAt.map { .now - $0 < Self.deliveryPauseMax } ?? false
+            return Payload(encoding: BackupFlow(held: stayedPaused))
         case .end, .done:
-            // A failed write only makes the last backup appear older.
-            if operation == .done {
-                try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: timeFile)
-            }
+            if operation == .done { recordSuccess() }
             endBackup()
             await resumeDelivery()
-            return Payload("{}")
+            return Self.emptyResponse
         case .tokens:
             guard let table = tokens() else { throw Self.backupError("the node is still starting") }
             return Payload(table.encoded())
-        case .read(let partition, let piece): return try await read(partition, piece)
+        case .read(let partition, let chunk): return try await read(partition, chunk: chunk)
         }
     }
 
-    /// Renews the lease, or throws if `session` does not hold it.
-    private func renewLease(of session: Payload, for operation: BackupOperation) throws(ActorError) {
+    /// Checks that `session` holds the lease and renews it, each only if the operation calls for that.
+    private func admit(_ operation: BackupOperation, from session: Payload) throws(ActorError) {
         try state.withLock { (state) throws(ActorError) in
-            // Downloads carry no session, and an older client's null session also matches an idle node.
-            let currentSession = state.session ?? .null
-            guard operation.returnsBytes || session == currentSession else {
+            if operation.requiresSession, !state.accepts(session) {
                 throw Self.backupError("its lease has expired, or another backup has taken over")
             }
-            // Reading the tokens needs no backup, so it must not keep an abandoned one alive.
-            if operation != .tokens { state.lastUsedAt = .now }
+            if operation.renewsLease { state.lastUsedAt = .now }
         }
+    }
+
+    /// Updates `lastSuccess`. Ignores a failed write, which only makes the last backup appear older.
+    private func recordSuccess() {
+        let seconds = Int(Date().timeIntervalSince1970)
+        try? Data("\(seconds)".utf8).write(to: timeFile)
     }
 
     /// Replaces the current pause with one that has already ended.
@@ -100,32 +112,29 @@ package final class SnapshotServer: Sendable {
         _ = await pauseMessages(.zero)
     }
 
-    /// Starts a backup and pauses message delivery, unless another backup holds the lease.
+    /// Starts a backup and pauses message delivery, after ending any backup whose lease has expired.
+    /// - Returns: The encoded `BackupNode`.
+    /// - Throws: `backupBusy` if another backup is in progress.
     private func pauseDelivery(_ session: Payload) async throws(ActorError) -> Payload {
-        let since = ContinuousClock.now
-        endBackup { state in
-            // A client without a session ID renews no lease, so only `idleTimeout` ends its backup.
-            let hasLease = state.session != .some(.null)
-            return hasLease && since - state.lastUsedAt > Self.leaseTime
-        }
+        let now = ContinuousClock.now
+        endBackup { state in !state.hasOlderClient && now - state.lastUsedAt > Self.leaseTime }
         try state.withLock { (state) throws(ActorError) in
-            if let other = state.session {
-                let time = other == .null ? "two minutes" : "five seconds"
+            guard state.session == nil else {
+                let time = state.hasOlderClient ? Self.idleTimeoutText : Self.leaseTimeText
                 throw ActorError(
                     .backupBusy, "another backup is in progress; an abandoned backup expires after \(time)")
             }
             state.session = session
-            state.pausedAt = since
-            state.lastUsedAt = since
+            state.pausedAt = now
+            state.lastUsedAt = now
         }
         _ = await pauseMessages(Self.deliveryPauseMax)
         state.withLock { $0.expiryTask = startExpiryTask() }
         let identity = store.identity
-        let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
         return Payload(
             encoding: BackupNode(
                 cluster: "\(identity.cluster)", node: identity.node.rawValue,
-                partitions: identity.ring.partitionCount, seed: "\(seed)"))
+                partitions: identity.ring.partitionCount, seed: store.manifestSeed))
     }
 
     /// Starts a task that ends the backup once it has been idle for `idleTimeout`.
@@ -144,16 +153,17 @@ package final class SnapshotServer: Sendable {
     /// Opens a snapshot of each partition, after all nodes have paused message delivery. It first waits until
     /// each partition's log is fully applied, so that the backup never contains a received message without
     /// the turn that sent it.
+    /// - Returns: The encoded `BackupMarks`, without the partitions that did not catch up in time.
     private func openSnapshots() async throws(ActorError) -> Payload {
-        let (pausedAt, generation) = state.withLock { ($0.pausedAt, $0.generation) }
+        let (pausedAt, backupNumber) = state.withLock { ($0.pausedAt, $0.backupNumber) }
         guard let pausedAt else {
             throw Self.backupError("message delivery must be paused first")
         }
         let partitions = await applyLogs(pausedAt: pausedAt)
-        var marks = BackupMarks()
+        var response = BackupMarks()
         for partition in partitions {
             guard store.appliedPosition(of: partition) > .zero else {
-                marks.empty.append(partition.rawValue)
+                response.empty.append(partition.rawValue)
                 continue
             }
             let reader: SnapshotReader
@@ -163,19 +173,26 @@ package final class SnapshotServer: Sendable {
             } catch {
                 throw Self.backupError("\(error)")
             }
-            marks.pieceBytes = reader.header.chunkBytes
-            marks.marks.append(part)
-            let isWanted = state.withLock { state in
-                guard state.generation == generation else { return false }
-                state.readers[partition] = reader
-                return true
-            }
-            guard isWanted else {
-                Self.releaseSnapshot(reader)
-                throw Self.backupError("the backup was abandoned")
-            }
+            response.pieceBytes = reader.header.chunkBytes
+            response.marks.append(part)
+            try keepOpen(reader, of: partition, backupNumber: backupNumber)
         }
-        return Payload(encoding: marks)
+        return Payload(encoding: response)
+    }
+
+    /// Keeps a snapshot for downloads. If its backup has ended meanwhile, releases the snapshot and throws.
+    private func keepOpen(
+        _ reader: SnapshotReader, of partition: PartitionID, backupNumber: Int
+    ) throws(ActorError) {
+        let wasKept = state.withLock { state in
+            guard state.backupNumber == backupNumber else { return false }
+            state.readers[partition] = reader
+            return true
+        }
+        guard wasKept else {
+            Self.releaseSnapshot(reader)
+            throw Self.backupError("the backup was abandoned")
+        }
     }
 
     /// Waits until the state stores have applied their logs, and returns those partitions in order. Omits the
@@ -184,6 +201,7 @@ package final class SnapshotServer: Sendable {
         // Pausing again for the remaining time returns the current log ends.
         var ends = await pauseMessages(Self.deliveryPauseMax - (.now - pausedAt))
         store.requestApply(Array(ends.keys))
+        // Leave a quarter of the pause for opening the snapshots.
         let deadline = pausedAt + Self.deliveryPauseMax * 3 / 4
         while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
             if .now > deadline {
@@ -196,12 +214,12 @@ package final class SnapshotServer: Sendable {
     }
 
     /// Returns one chunk of a partition's open snapshot.
-    private func read(_ partition: PartitionID, _ piece: Int) async throws(ActorError) -> Payload {
+    private func read(_ partition: PartitionID, chunk: Int) async throws(ActorError) -> Payload {
         guard let reader = state.withLock({ $0.readers[partition] }) else {
             throw Self.backupError("this node has no replica of partition \(partition.rawValue)")
         }
         do {
-            return Payload(try await reader.bytes(ofChunk: piece))
+            return Payload(try await reader.bytes(ofChunk: chunk))
         } catch {
             guard error == .outgrown else { throw Self.backupError("\(error)") }
             throw Self.backupError(
@@ -217,7 +235,7 @@ package final class SnapshotServer: Sendable {
     private func endBackup(if condition: (State) -> Bool = { _ in true }) -> Bool {
         let ended: State? = state.withLock { state in
             guard condition(state) else { return nil }
-            return exchange(&state, with: State(generation: state.generation + 1))
+            return exchange(&state, with: State(backupNumber: state.backupNumber + 1))
         }
         guard let ended else { return false }
         ended.expiryTask?.cancel()
@@ -234,5 +252,24 @@ package final class SnapshotServer: Sendable {
 
     private static func backupError(_ sentence: String) -> ActorError {
         ActorError(.nodeUnavailable, "the backup failed: \(sentence)")
+    }
+}
+
+extension BackupOperation {
+    /// Whether only the lease's holder may request the step. `hold` acquires the lease, and downloads carry
+    /// no session.
+    fileprivate var requiresSession: Bool {
+        switch self {
+        case .mark, .flow, .renew, .end, .done: true
+        case .hold, .tokens, .read: false
+        }
+    }
+
+    /// Whether the step shows that the current backup is alive. Other steps must not prolong its lease.
+    fileprivate var renewsLease: Bool {
+        switch self {
+        case .mark, .flow, .renew, .end, .done, .read: true
+        case .hold, .tokens: false
+        }
     }
 }

@@ -7,6 +7,10 @@ package protocol BackupStore: Sendable {
     var location: String { get }
     /// A local directory that has room for a few partitions while a backup is created.
     var scratchDirectory: String { get }
+    /// The encryption of the files that this store writes.
+    var encryption: BackupEncryption { get }
+    /// A view of the same folder that does not decrypt files.
+    var rawFiles: any BackupStore { get }
 
     /// Creates the backup folder if it does not exist.
     func create() async throws(OperatorFailure)
@@ -14,6 +18,9 @@ package protocol BackupStore: Sendable {
     /// Reads the bytes in `range`, which must not be empty, or the whole file if `range` is `nil`. Returns
     /// `nil` if the file does not exist.
     func read(_ name: String, range: Range<Int>?) async throws(OperatorFailure) -> [UInt8]?
+
+    /// Reads a whole file. Returns `nil` if it does not exist or cannot be decrypted.
+    func readUnlessDamaged(_ name: String) async throws(OperatorFailure) -> [UInt8]?
 
     /// Creates or replaces a file atomically. The file is durable after `sync`.
     func write(_ bytes: [UInt8], to name: String) async throws(OperatorFailure)
@@ -30,6 +37,13 @@ package protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
+    package var encryption: BackupEncryption { .plaintext }
+    package var rawFiles: any BackupStore { self }
+
+    package func readUnlessDamaged(_ name: String) async throws(OperatorFailure) -> [UInt8]? {
+        try await read(name)
+    }
+
     package func read(_ name: String) async throws(OperatorFailure) -> [UInt8]? {
         try await read(name, range: nil)
     }

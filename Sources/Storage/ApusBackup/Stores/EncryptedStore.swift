@@ -16,11 +16,13 @@ package struct EncryptedStore: BackupStore {
 
     let base: any BackupStore
     /// The magic bytes and the key ID.
-    fileprivate let prefix: [UInt8]
+    private let prefix: [UInt8]
     private let secret: [UInt8]
 
     package var location: String { base.location }
     package var scratchDirectory: String { base.scratchDirectory }
+    package var encryption: BackupEncryption { .encrypted(prefix: prefix) }
+    package var rawFiles: any BackupStore { base }
 
     package init(_ base: any BackupStore, keyFile: String) throws(OperatorFailure) {
         // Read one extra byte to detect a file that is too long. One message covers all read errors.
@@ -59,20 +61,44 @@ package struct EncryptedStore: BackupStore {
         return range.map { Array(bytes.dropFirst($0.lowerBound).prefix($0.count)) } ?? bytes
     }
 
+    package func readUnlessDamaged(_ name: String) async throws(OperatorFailure) -> [UInt8]? {
+        guard let file = try await base.read(name) else { return nil }
+        return decrypt(file, named: name)
+    }
+
     package func write(_ bytes: [UInt8], to name: String) async throws(OperatorFailure) {
         let header = prefix + (prefix.count..<Self.headerBytes).map { _ in UInt8.random(in: 0 ... .max) }
-        guard let sealed = cipher(header, name).seal(bytes) else {
+        guard let sealed = cipher(header: header, name: name).seal(bytes) else {
             throw .ended("cannot encrypt \(path(name))")
         }
         try await base.write(header + sealed, to: name)
     }
 
     func decrypt(_ file: [UInt8], named name: String) -> [UInt8]? {
-        cipher(Array(file.prefix(Self.headerBytes)), name).open(file.dropFirst(Self.headerBytes))
+        let header = Array(file.prefix(Self.headerBytes))
+        return cipher(header: header, name: name).open(file.dropFirst(Self.headerBytes))
     }
 
-    private func cipher(_ header: [UInt8], _ name: String) -> AESGCM {
+    private func cipher(header: [UInt8], name: String) -> AESGCM {
         AESGCM(singleUseKey: HashFunction.sha256.hmac(header + name.utf8, key: secret))
+    }
+}
+
+/// Whether the files of a backup are encrypted, and with which key.
+package enum BackupEncryption: Sendable {
+    case plaintext
+    /// `prefix` is the start of each file, which identifies the key.
+    case encrypted(prefix: [UInt8])
+
+    /// Recognizes the encryption of a JSON file by its first bytes. Returns nil if the file is damaged.
+    fileprivate init?(fileStart: [UInt8]) {
+        if fileStart.starts(with: EncryptedStore.magic), fileStart.count == EncryptedStore.prefixBytes {
+            self = .encrypted(prefix: fileStart)
+        } else if fileStart.first == UInt8(ascii: "{") {
+            self = .plaintext
+        } else {
+            return nil
+        }
     }
 }
 
@@ -80,27 +106,28 @@ extension BackupStore {
     /// Throws if this store's encryption setting or key differs from that of the existing backups. Backups
     /// share files, so writing with another key would corrupt the earlier backups.
     package func requireMatchingKey() async throws(OperatorFailure) {
-        let encrypted = self as? EncryptedStore
-        let files: any BackupStore = encrypted?.base ?? self
-        let names =
-            try await files.list("").keys.filter { $0.hasSuffix("Z.json") }.sorted()
-            + Timeline.all(in: files).map(\.markerFile)
-        for name in names {
-            let start = try await files.read(name, range: 0..<EncryptedStore.prefixBytes)
-            guard let start else { continue }
-            let storedPrefix = start.starts(with: EncryptedStore.magic) ? start : nil
-            // The first file that has a whole encryption prefix or is plain JSON decides. Others are damaged.
-            let isRecognized =
-                storedPrefix?.count == EncryptedStore.prefixBytes || start.first == UInt8(ascii: "{")
-            guard isRecognized else { continue }
-            if storedPrefix == encrypted?.prefix { return }
-            let problem =
-                switch (storedPrefix, encrypted) {
-                case (nil, _): "not encrypted; omit the backup key, or use another folder"
-                case (_, nil): "encrypted; pass --backup-key-file FILE or set APUS_BACKUP_KEY_FILE"
-                default: "encrypted with another key; use that key, or another folder"
-                }
-            throw .ended("the backups in \(location) are \(problem)")
+        guard let existing = try await encryptionOfExistingBackups() else { return }
+        let problem: String
+        switch (existing, encryption) {
+        case (.plaintext, .plaintext): return
+        case (.plaintext, .encrypted): problem = "not encrypted; omit the backup key, or use another folder"
+        case (.encrypted, .plaintext):
+            problem = "encrypted; pass --backup-key-file FILE or set APUS_BACKUP_KEY_FILE"
+        case (.encrypted(let existingPrefix), .encrypted(let ownPrefix)):
+            if existingPrefix == ownPrefix { return }
+            problem = "encrypted with another key; use that key, or another folder"
         }
+        throw .ended("the backups in \(location) are \(problem)")
+    }
+
+    /// Returns the encryption of the first recognizable manifest or timeline marker, or nil if there is none.
+    private func encryptionOfExistingBackups() async throws(OperatorFailure) -> BackupEncryption? {
+        let manifests = try await BackupFolder(store: rawFiles).backupNames().map(BackupFolder.manifestFile)
+        let markers = try await Timeline.all(in: rawFiles).map(\.markerFile)
+        for name in manifests + markers {
+            let start = try await rawFiles.read(name, range: 0..<EncryptedStore.prefixBytes)
+            if let start, let found = BackupEncryption(fileStart: start) { return found }
+        }
+        return nil
     }
 }

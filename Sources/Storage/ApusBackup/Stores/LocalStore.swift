@@ -15,11 +15,12 @@ package struct LocalStore: BackupStore {
         return "\"\(path)\" is not a supported location; expected a folder on this machine"
     }
 
-    package var scratchDirectory: String { path("parts") }
+    package var scratchDirectory: String { path(PartitionArchive.directory) }
 
     package func create() throws(OperatorFailure) {
         do {
-            try FileManager.default.createDirectory(atPath: path("parts"), withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(
+                atPath: path(PartitionArchive.directory), withIntermediateDirectories: true)
         } catch {
             throw .ended("cannot create \(location): \(error.localizedDescription)")
         }
@@ -56,28 +57,38 @@ package struct LocalStore: BackupStore {
 
     package func list(_ directory: String) throws(OperatorFailure) -> [String: StoredFile] {
         // As in object storage, a missing subdirectory is empty. Only a missing root is an error.
-        guard directory.isEmpty || StoreFile.exists(path(directory)) else { return [:] }
+        let isRoot = directory.isEmpty
+        guard isRoot || StoreFile.exists(path(directory)) else { return [:] }
         let names: [String]
         do {
             names = try FileManager.default.contentsOfDirectory(atPath: path(directory))
         } catch {
-            var isFolder: ObjCBool = false
-            _ = FileManager.default.fileExists(atPath: location, isDirectory: &isFolder)
-            if isFolder.boolValue { throw .ended("cannot read \(location): \(error.localizedDescription)") }
-            throw .ended("cannot read \(location): there is no such folder; expected the whole backup folder")
+            let reason =
+                folderExists
+                ? error.localizedDescription : "there is no such folder; expected the whole backup folder"
+            throw .ended("cannot read \(location): \(reason)")
         }
         var files: [String: StoredFile] = [:]
         for name in names {
-            let url = URL(filePath: path(directory) + "/" + name).resolvingSymlinksInPath()
-            // Skip broken links, and files that were deleted since the listing.
-            guard let attributes = try? FileManager.default.attributesOfItem(atPath: url.path) else {
-                continue
-            }
-            files[name] = StoredFile(
-                bytes: (attributes[.size] as? NSNumber)?.intValue ?? 0,
-                modified: attributes[.modificationDate] as? Date ?? Date())
+            if let file = Self.listing(at: path(directory) + "/" + name) { files[name] = file }
         }
         return files
+    }
+
+    private var folderExists: Bool {
+        var isFolder: ObjCBool = false
+        let exists = FileManager.default.fileExists(atPath: location, isDirectory: &isFolder)
+        return exists && isFolder.boolValue
+    }
+
+    /// Describes a file. Returns nil if its attributes are unreadable, as for a broken link or deleted file.
+    private static func listing(at path: String) -> StoredFile? {
+        let url = URL(filePath: path).resolvingSymlinksInPath()
+        guard let attributes = try? FileManager.default.attributesOfItem(atPath: url.path) else { return nil }
+        // Both defaults are safe: an empty pack is not reused, and a new file gets its grace period.
+        return StoredFile(
+            bytes: (attributes[.size] as? NSNumber)?.intValue ?? 0,
+            modified: attributes[.modificationDate] as? Date ?? Date())
     }
 
     package func delete(_ name: String) throws(OperatorFailure) {
