@@ -3,6 +3,7 @@ import ApusBase
 import ApusClient
 import ApusTesting
 import ScriptedModelServer
+import TestTiers
 import Testing
 
 /// A chat with a real provider client and a strict server. Each prompt and each text file contains a unique
@@ -135,7 +136,8 @@ private struct GeneratedChat {
 struct GeneratedConversationTests {
     @Test(
         "Every request is well-formed, keeps all text, and lacks only files that the transcript lists",
-        arguments: ["openai", "mistral", "anthropic", "responses"], [false, true])
+        arguments: TestTier.choose(
+            quick: ["openai"], system: ["openai", "mistral", "anthropic", "responses"]), [false, true])
     func conversationIsNeverLostSilently(api: String, compacts: Bool) async throws {
         var random = SplitMix64(
             seed: UInt64(api.count * 2 + Int(api.utf8.first ?? 0) * 32 + (compacts ? 1 : 0)))

@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ScriptedModelServer
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusTesting
@@ -98,7 +99,7 @@ struct GuaranteeTests {
         Issue.record("the answer writes more than 200 records")
     }
 
-    @Test("The chat guarantees hold with a crash after each record")
+    @Test("The chat guarantees hold with a crash after each record", .systemTier)
     func guaranteesHoldAfterCrash() async throws {
         try await crashingAfterEachRecord {
             try await $0.promptAndApprove()
@@ -109,7 +110,7 @@ struct GuaranteeTests {
         }
     }
 
-    @Test("The chat guarantees hold with a stop after each record")
+    @Test("The chat guarantees hold with a stop after each record", .systemTier)
     func guaranteesHoldAfterStop() async throws {
         var statuses: [AnswerStatus] = []
         // Start at record 2, which stores the prompt. Before that, there is no answer to stop.

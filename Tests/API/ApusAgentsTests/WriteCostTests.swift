@@ -4,6 +4,7 @@ import ApusClient
 import ApusRuntime
 import Foundation
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusTesting
@@ -41,7 +42,9 @@ struct WriteCostTests {
     @Test("The bytes written per message do not grow with the conversation")
     func theBytesOfAMessageDoNotGrowWithTheConversation() async throws {
         let node = try await TestNode(model: ScriptedModel { _ in .text("Yes.") })
-        let count = ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init) ?? 300
+        let count =
+            ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init)
+            ?? TestTier.choose(quick: 30, system: 300)
         let records = Mutex<[[UInt8]]>([])
         node.restartableHost.instance.store.afterEachRecord { _, stored in records.withLock { $0 += stored } }
         var messages: [[String: Int]] = []

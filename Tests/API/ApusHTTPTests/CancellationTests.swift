@@ -6,6 +6,7 @@ import ApusRuntime
 import Logging
 import OutsideWorldServer
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -53,7 +54,9 @@ private struct Callers: Registry {
 struct CancellationTests {
     /// Cancels calls in two ways. If `isGroup` is true, a failing call cancels the others in its task group.
     /// Otherwise, the step times out just as the response arrives.
-    @Test("W15: 1,000 steps all finish, whenever their calls are cancelled", arguments: [false, true])
+    @Test(
+        "W15: 1,000 steps all finish, whenever their calls are cancelled", .systemTier,
+        arguments: [false, true])
     func stepsFinishDespiteCancellation(isGroup: Bool) async throws {
         let world = try await OutsideWorldServer.start(port: 0)
         let delay: Int64 = isGroup ? 3 : 59

@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import OutsideWorldServer
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -19,7 +20,7 @@ struct OutageTests {
     ]
 
     /// - Parameter outage: "gone" stops the mock services, and "failing" makes them return 503.
-    @Test("Runs survive an hour-long service outage", arguments: ["gone", "failing"])
+    @Test("Runs survive an hour-long service outage", .systemTier, arguments: ["gone", "failing"])
     func runsSurviveHourLongServiceOutage(kind outage: String) async throws {
         let world = try await OutsideWorldServer.start(port: 0)
         let port = world.port

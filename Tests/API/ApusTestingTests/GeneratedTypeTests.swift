@@ -2,6 +2,7 @@ import ApusBase
 import ApusGateway
 import ApusModels
 import Foundation
+import TestTiers
 import Testing
 
 @testable import Apus
@@ -11,7 +12,9 @@ struct GeneratedTypeTests {
     private struct Root<Value: Generated>: Codable { var value: Value }
     private struct Arguments<Value: Generated>: Codable { var choice: Choice<Int>, value: Value, last: Int }
 
-    @Test("W82: an unread value is with its owner, deleted with it, or set aside", arguments: [true, false])
+    @Test(
+        "W82: an unread value is with its owner, deleted with it, or set aside",
+        arguments: TestTier.choose(quick: [true], system: [true, false]))
     func unreadValuesNeverChangeOwners(isIdentified: Bool) throws {
         var kept = 0
         var setAside = 0

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusClusterCore
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusCluster
@@ -8,7 +9,7 @@ import Testing
 
 @Suite("A blocked shard", .timeLimit(.minutes(3)))
 struct BlockedShardTests {
-    @Test("D35: a node with a blocked shard loses its partitions")
+    @Test("D35: a node with a blocked shard loses its partitions", .systemTier)
     func blockedNodeLosesItsPartitions() async throws {
         let running = try ActorCluster(detects: true)
         let victim = ClusterLab.node(2)

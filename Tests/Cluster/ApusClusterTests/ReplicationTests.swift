@@ -6,6 +6,7 @@ import ApusRuntime
 import ApusStorage
 import Foundation
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusCluster
@@ -219,7 +220,7 @@ struct ReplicationTests {
 
     @Test(
         "A follower takes over from a crashed node without data loss, and the node rejoins",
-        arguments: 1...3)
+        arguments: 1...TestTier.choose(quick: 1, system: 3))
     func failoverLosesNoData(dying: Int) async throws {
         let running = try await startCluster()
         let map = try await running.waitUntilSettled(3)

@@ -1,12 +1,14 @@
 import ApusReplicationCore
 import Foundation
+import TestTiers
 import Testing
 
 @Suite("Replicas under random schedules") struct RandomizedReplicaTests {
     /// `APUS_REPLICA_SEED=n` runs only that seed, with tracing.
     static let selectedSeed = ProcessInfo.processInfo.environment["APUS_REPLICA_SEED"].flatMap { UInt64($0) }
     static let seedCount =
-        ProcessInfo.processInfo.environment["APUS_REPLICA_SEEDS"].flatMap { UInt64($0) } ?? 400
+        ProcessInfo.processInfo.environment["APUS_REPLICA_SEEDS"].flatMap { UInt64($0) }
+        ?? TestTier.choose(quick: 40, system: 400)
 
     @Test("No acknowledged record is lost")
     func noAcknowledgedRecordIsLost() throws {
@@ -46,7 +48,7 @@ import Testing
         Mutant(name: "R19", promotionDropsFollowers: true),
     ]
 
-    @Test("Every mutant is detected", arguments: mutants)
+    @Test("Every mutant is detected", .systemTier, arguments: mutants)
     func everyMutantIsDetected(_ mutant: Mutant) {
         var settings = WorldSettings()
         settings.checksRequests = mutant.checksRequests

@@ -2,6 +2,7 @@ import ApusGateway
 import ApusProtocol
 import NIOCore
 import NIOPosix
+import TestTiers
 import Testing
 
 @Suite("Idle connections") struct IdleConnectionTests {
@@ -9,7 +10,7 @@ import Testing
     /// below a limit of 20,000.
     static let connectionCount = 9_000
 
-    @Test("With thousands of idle connections, new and existing clients are served")
+    @Test("With thousands of idle connections, new and existing clients are served", .systemTier)
     func idleConnectionsDoNotBlockClients() async throws {
         var configuration = GatewayConfiguration()
         // Only the number of connections is under test, so keep them from timing out.

@@ -2,6 +2,7 @@ import ApusTransport
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import TestTiers
 import Testing
 
 // Only Linux leaves a connection in the connecting state while the accept queue is full.
@@ -35,7 +36,7 @@ struct HTTPCallerConnectTests {
         try await body(listener, HTTPCaller(host: "127.0.0.1", port: port))
     }
 
-    @Test("Connecting may take the whole timeout of the request")
+    @Test("Connecting may take the whole timeout of the request", .systemTier)
     func connectingMayTakeTheWholeTimeout() async throws {
         try await withFullListener { listener, caller in
             async let reply = caller.send(.GET, "/", timeout: .seconds(120))

@@ -10,6 +10,7 @@ import ApusStorage
 import Foundation
 import Logging
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusBackup
@@ -128,7 +129,7 @@ struct RecoveryRepairTests {
         #expect(((try? await node.stop()) != nil) == isWritable)
     }
 
-    @Test("D66: a member that cannot commit still completes its continuous backup when it stops")
+    @Test("D66: a member that cannot commit still completes its continuous backup when it stops", .systemTier)
     func stopWithoutMajorityFinishesBackup() async throws {
         let directory = NSTemporaryDirectory() + "apus-stop-\(UUID())"
         try StoreFile.createDirectory(directory)

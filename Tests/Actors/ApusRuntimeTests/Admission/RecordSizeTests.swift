@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -24,7 +25,7 @@ import WorkflowTrials
     }
 
     @Test(
-        "A run with an oversized value stalls and can be recovered",
+        "A run with an oversized value stalls and can be recovered", .systemTier,
         arguments: ["loop result", "loop state", "reply", "turn"])
     func aRunWithAnOversizedValueStallsAndCanBeRecovered(place: String) async throws {
         let size = Mutex(17 << 20)
@@ -67,7 +68,9 @@ import WorkflowTrials
         }
     }
 
-    @Test("Ephemeral steps are recorded before they fill a record", arguments: [FormatVersion.v1, .current])
+    @Test(
+        "Ephemeral steps are recorded before they fill a record", .systemTier,
+        arguments: [FormatVersion.v1, .current])
     func ephemeralStepsAreRecordedBeforeTheyFillARecord(version: FormatVersion) async throws {
         let script: Depot.Script = { workflow, _ in
             for page in 0..<5 {
@@ -102,7 +105,7 @@ import WorkflowTrials
     }
 
     /// Each message must be counted once before the rewind and once after it, regardless of the crash point.
-    @Test("An oversized rewind is atomic")
+    @Test("An oversized rewind is atomic", .systemTier)
     func anOversizedRewindIsAtomic() async throws {
         let filled = Mutex<MemoryStore?>(nil)
         try await inWarehouse(script: Self.importer) { node in
@@ -131,7 +134,7 @@ import WorkflowTrials
         }
     }
 
-    @Test("An oversized rewind waits for version 3 and changes nothing")
+    @Test("An oversized rewind waits for version 3 and changes nothing", .systemTier)
     func anOversizedRewindWaitsForVersion3AndChangesNothing() async throws {
         try await inWarehouse(at: .v2, script: Self.importer) { node in
             try await Self.fill(node)

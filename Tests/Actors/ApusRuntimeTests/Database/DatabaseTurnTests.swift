@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -189,7 +190,8 @@ struct DatabaseTurnTests {
             ])
     }
 
-    @Test("A20: a run whose state exceeds the limit stalls, and new code resumes it without loss")
+    @Test(
+        "A20: a run whose state exceeds the limit stalls, and new code resumes it without loss", .systemTier)
     func oversizedStateStallsRun() async throws {
         let seen = try await WorkflowHarness { _ in Diary(StateDiary()) }.runWithoutCrashes { node in
             for letter in ["a", "b", "c", "d"] {

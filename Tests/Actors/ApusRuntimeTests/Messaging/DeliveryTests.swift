@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -247,7 +248,9 @@ struct DeliveryTests {
         node.host.abandon()
     }
 
-    @Test("I18: an actor exceeds a full outbox by one turn, even if it hibernates", arguments: [false, true])
+    @Test(
+        "I18: an actor exceeds a full outbox by one turn, even if it hibernates", .systemTier,
+        arguments: [false, true])
     func outboxOverflowIsBounded(bySchedule: Bool) async throws {
         let node = try Node(holds: false, idle: .seconds(1)) { workflow, _ in
             guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }

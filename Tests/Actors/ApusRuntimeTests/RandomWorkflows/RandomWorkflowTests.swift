@@ -1,5 +1,6 @@
 import ApusRuntime
 import Foundation
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -15,7 +16,8 @@ struct RandomWorkflowTests {
     func programsMatchModel() {
         let first = Self.environmentNumber("APUS_PROGRAMS_FROM") ?? 0
         var failures = 0
-        for seed in first..<first + (Self.environmentNumber("APUS_PROGRAMS") ?? 1_000) where failures < 3 {
+        let count = Self.environmentNumber("APUS_PROGRAMS") ?? TestTier.choose(quick: 50, system: 1_000)
+        for seed in first..<first + count where failures < 3 {
             let run = ProgramRun(seed: seed)
             do { try run.check() } catch {
                 failures += 1
@@ -27,7 +29,8 @@ struct RandomWorkflowTests {
 
     @Test("W72: a program passes the replay check for its own runs")
     func programsPassReplayCheck() async throws {
-        for seed in 0..<200 as Range<UInt64> {
+        let seedCount: UInt64 = TestTier.choose(quick: 20, system: 200)
+        for seed in 0..<seedCount {
             let run = ProgramRun(seed: seed)
             var waiting: [String] = []
             try run.check { waiting.append($0) }
@@ -39,7 +42,7 @@ struct RandomWorkflowTests {
     }
 
     @Test(
-        "The model detects a host that violates a rule",
+        "The model detects a host that violates a rule", .systemTier,
         arguments: [("recordedSteps", HostRules.recordedSteps), ("atomicDequeue", .atomicDequeue)])
     func modelDetectsViolations(name: String, rule: HostRules) {
         let isFound = (0..<3_000 as Range<UInt64>).contains { seed in
@@ -51,7 +54,7 @@ struct RandomWorkflowTests {
         #expect(isFound, "no seed detects the lack of \(name)")
     }
 
-    @Test("A failing program shrinks to a few lines")
+    @Test("A failing program shrinks to a few lines", .systemTier)
     func failingProgramShrinks() throws {
         for seed in 0..<3_000 as Range<UInt64> {
             var run = ProgramRun(seed: seed)

@@ -1,4 +1,5 @@
 import ApusBase
+import TestTiers
 import Testing
 
 @Suite("A1: kinds and keys")
@@ -97,7 +98,7 @@ struct ActorAddressTests {
     func randomKeysRoundTripThroughTheirPath() throws {
         var random = SplitMix64(seed: 1)
         var previous = try ActorKey([""])
-        for _ in 0..<5000 {
+        for _ in 0..<TestTier.choose(quick: 200, system: 5000) {
             let key = try ActorKey(
                 (0..<Int.random(in: 1...8, using: &random)).map { _ -> String in
                     let scalars = (0..<Int.random(in: 0...30, using: &random)).compactMap {

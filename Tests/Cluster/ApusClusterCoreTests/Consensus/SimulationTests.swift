@@ -1,5 +1,6 @@
 import ApusClusterCore
 import Foundation
+import TestTiers
 import Testing
 
 /// Injects random faults, checks the invariants after every event, and checks progress once the faults end.
@@ -22,7 +23,7 @@ struct SimulationTests {
             return
         }
         var tally = Simulation.Tally()
-        for seed in 1...(Self.setting("APUS_RAFT_SEEDS") ?? 120) {
+        for seed in 1...(Self.setting("APUS_RAFT_SEEDS") ?? TestTier.choose(quick: 20, system: 120)) {
             let result = Simulation.run(seed: seed)
             tally.add(result.tally)
             guard let first = result.violations.first else { continue }

@@ -1,4 +1,5 @@
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusMesh
@@ -14,7 +15,7 @@ import Testing
     @Test("R13, R14, D15, D16, D20: a voter's writes survive crashes, and faults are reported")
     func votersWritesSurviveCrashesAndFaultsAreReported() {
         let first = Self.environmentNumber("APUS_DISK_FROM") ?? 0
-        let count = Self.environmentNumber("APUS_DISK_SEEDS") ?? 40
+        let count = Self.environmentNumber("APUS_DISK_SEEDS") ?? TestTier.choose(quick: 8, system: 40)
         var (writes, crashes, faults, bitFlips, found) = (0, 0, 0, 0, 0)
         for seed in first..<first + count {
             let harness = Self.harness(seed)

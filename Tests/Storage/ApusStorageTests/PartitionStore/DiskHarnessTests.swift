@@ -1,12 +1,13 @@
 import ApusBase
 import FaultyDisk
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusStorage
 
 @Suite struct DiskHarnessTests {
-    static let seedCount = environmentNumber("APUS_DISK_SEEDS") ?? 25
+    static let seedCount = environmentNumber("APUS_DISK_SEEDS") ?? TestTier.choose(quick: 5, system: 25)
     static let firstSeed = environmentNumber("APUS_DISK_FROM") ?? 0
 
     static func environmentNumber(_ name: String) -> Int? {
@@ -54,7 +55,7 @@ import Testing
         }
     }
 
-    @Test("R13, D15: without the witness, a flipped bit can silently lose commits")
+    @Test("R13, D15: without the witness, a flipped bit can silently lose commits", .systemTier)
     func withoutWitnessFlippedBitCanSilentlyLoseCommits() {
         let caught = (0..<60 as Range<UInt64>).filter { seed in
             let harness = DiskHarness(seed: seed)
@@ -66,7 +67,7 @@ import Testing
         print("without the witness, rot was served with \(caught.count) of 60 seeds")
     }
 
-    @Test("R6: the harness detects a disk that ignores syncs")
+    @Test("R6: the harness detects a disk that ignores syncs", .systemTier)
     func harnessDetectsDiskThatIgnoresSyncs() {
         let caught = (0..<20 as Range<UInt64>).filter { seed in
             let harness = DiskHarness(seed: seed)
