@@ -73,6 +73,8 @@ struct UnreadValues: Sendable {
 
     /// Returns `plain`, the value's JSON, in its stored form with the unread and set-aside members.
     /// Permanently drops the set-aside values that do not fit in `limit` bytes, or that no object can hold.
+    /// - Precondition: The last call of `reattach` received `plain`. Except for a scalar, the result is built
+    ///   from `tree`, which would otherwise contain an earlier value.
     mutating func storedForm(of plain: [UInt8], coding: StateCoding, limit: Int) throws -> [UInt8] {
         let stored = try coding.storedForm(tree?.mergedJSON ?? plain)
         let hasRoom = setAside.trim(toFit: limit - stored.count)
