@@ -17,6 +17,8 @@ final class MemoryBackupStore: BackupStore {
     }
 
     let files: Mutex<[String: File]>
+    /// The files whose reads fail.
+    let unreadableFiles: Mutex<Set<String>> = Mutex([])
     let location: String = "memory"
     var scratchDirectory: String { NSTemporaryDirectory() }
     var names: [String] { files.withLock { $0.keys.sorted() } }
@@ -28,7 +30,9 @@ final class MemoryBackupStore: BackupStore {
     func sync(_ directory: String) {}
     func delete(_ name: String) { files.withLock { $0[name] = nil } }
 
-    func read(_ name: String, range: Range<Int>?) -> [UInt8]? {
+    func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
+        let isUnreadable: Bool = unreadableFiles.withLock { $0.contains(name) }
+        if isUnreadable { throw .ended("cannot read \(name)") }
         let bytes = files.withLock { $0[name]?.bytes }
         return range.flatMap { range in bytes.map { Array($0.prefix(range.upperBound)) } } ?? bytes
     }

@@ -201,6 +201,40 @@ struct BackupPropertyTests {
         #expect(try await history.restore(from: history.folder).records == history.model)
     }
 
+    @Test("D66: a read error during an audit only delays a repair", arguments: ["/generations/", "/log/"])
+    func readErrorOnlyDelaysRepair(directory: String) async throws {
+        let history = try await BackupHistory()
+        // The first record causes a base backup, and the second needs a segment.
+        for seconds: UInt64 in [80, 5] {
+            history.advance(seconds: seconds)
+            try await history.write(0)
+            try await history.ship()
+        }
+        let node: ContinuousBackup = history.nodes[0]
+        // Stop the shipper, which would take the repair request.
+        node.stop()
+        let shipped = try #require(node.shipped)
+        let segments: [Segment.Name] = try await node.timeline.segments(of: shipped.generation)
+        let segment: Segment.Name = try #require(segments.last)
+        let files: [String] = [node.timeline.file(shipped.generation), node.timeline.file(segment)]
+        let damaged: Set<String> = Set(files.filter { $0.contains(directory) })
+        for name in damaged { #expect(Fault.truncate.apply(to: name, in: history.folder)) }
+
+        let parts: Set<String> = Set(history.folder.names.filter { $0.contains("/parts/") })
+        history.folder.unreadableFiles.withLock { $0 = parts }
+        var auditor = Auditor(node)
+        let message: String = await failure { try await auditor.run() }
+        #expect(message.contains("cannot read"))
+
+        history.folder.unreadableFiles.withLock { $0 = [] }
+        try await auditor.run()
+        // A later request must not replace the pending one.
+        node.requestRepair(of: [1], replacing: [])
+        let repair: ContinuousBackup.Repair? = node.takeRepair()
+        #expect(repair?.files == damaged)
+        #expect(repair?.partitions == [0, 1])
+    }
+
     @Test("D66: the nodes and a restore both notice a folder that is not shared")
     func unsharedFolderIsNoticed() async throws {
         let history = try await BackupHistory(secondFolder: MemoryBackupStore())

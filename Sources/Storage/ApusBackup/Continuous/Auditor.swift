@@ -38,7 +38,7 @@ struct Auditor {
 
     private enum ExpectedSize: Equatable {
         case bytes(Int)
-        /// The segment was damaged, so no size shows that it is intact.
+        /// The segment was damaged or had an unexpected size, so only a download shows that it is intact.
         case untrusted
     }
 
@@ -114,6 +114,11 @@ struct Auditor {
 
     /// Checks the files that a restore of this node's partitions to the present needs, and requests the
     /// repair of damaged files.
+    /// - Parameters:
+    ///   - entries: The progress of each partition that this node ships.
+    ///   - changed: The partitions that have records after their base backups, and therefore need segments.
+    ///   - start: The time from which segments and generations are needed.
+    ///   - catalog: The timeline's metadata since `start`.
     /// - Returns: Whether this audit found no damage. It verifies only up to `readBytesMax`.
     private mutating func checkFiles(
         _ entries: [Int: Generation.Entry], changed: [Int], since start: UInt64, in catalog: Catalog
@@ -122,12 +127,16 @@ struct Auditor {
         try await addBaseBackups(of: entries, to: &inventory)
         try await addSegments(of: changed, since: start, in: catalog, to: &inventory)
         // A lost generation file is never rewritten, so request its repair only once.
-        for name in catalog.lostGenerations where name.time >= start && !replacedGenerations.contains(name) {
-            replacedGenerations.insert(name)
+        let newlyLost: [Generation.Name] = catalog.lostGenerations.filter { name in
+            name.time >= start && !replacedGenerations.contains(name)
+        }
+        for name in newlyLost {
             inventory.damaged[timeline.file(name)] = changed
         }
         try await verify(&inventory)
         requestRepair(of: inventory.damaged)
+        // Record the request last, so that the next audit makes it if `verify` throws.
+        replacedGenerations.formUnion(newlyLost)
         return inventory.damaged.isEmpty
     }
 
@@ -182,7 +191,8 @@ struct Auditor {
             let path = timeline.file(name)
             let hasExpectedSize = segmentSizes[name] == .bytes(file.bytes)
             if hasExpectedSize, verified[path] == nil { verified[path] = file }
-            segmentSizes[name] = .bytes(file.bytes)
+            // Do not adopt the listed size, because this audit may end before it downloads the segment.
+            if !hasExpectedSize { segmentSizes[name] = .untrusted }
             inventory.needed[path] = NeededFile(listing: file, partitions: partitions)
         }
     }

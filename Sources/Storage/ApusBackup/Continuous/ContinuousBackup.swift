@@ -301,7 +301,12 @@ package final class ContinuousBackup: Sendable {
 
     /// Requests a new generation, and new base backups of the partitions that do not use these files.
     func requestRepair(of partitions: Set<Int>, replacing files: Set<String>) {
-        state.withLock { $0.repair = (partitions, files) }
+        state.withLock { state in
+            // Keep a request that the shipper has not taken yet, because the auditor may not repeat it.
+            let pending: Repair = state.repair ?? (partitions: [], files: [])
+            let allPartitions: Set<Int> = pending.partitions.union(partitions)
+            state.repair = (partitions: allPartitions, files: pending.files.union(files))
+        }
     }
 
     // MARK: Monitoring
