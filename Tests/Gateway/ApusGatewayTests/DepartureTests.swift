@@ -38,7 +38,7 @@ struct DepartureTests {
         #expect(await drainTime(requestMillis: [0, 900, 1_800, 2_700]) == .seconds(3))
     }
 
-    /// Drains on a virtual clock with a limit of three seconds. The requests' times are relative to the start.
+    /// Drains on a virtual clock with a limit of three seconds. Request times are relative to the start.
     private func drainTime(requestMillis: [Int64]) async -> TimeAmount {
         let tracker = DrainTracker()
         let start = NIODeadline.uptimeNanoseconds(60_000_000_000)
