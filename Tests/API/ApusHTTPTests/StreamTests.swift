@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusHTTP
+import StubServer
 import TestSupport
 import Testing
 

@@ -1,4 +1,5 @@
 import ApusBase
+import TestTiers
 import Testing
 
 @testable import ApusActorCore
@@ -191,7 +192,8 @@ struct MessageStreamTests {
     /// Simulates two partitions on a network that drops, duplicates and reorders batches. Both crash and lose
     /// their uncommitted records.
     @Test(
-        "W60, I13: delivery is exactly once and in order despite faults", arguments: 0..<60 as Range<UInt64>
+        "W60, I13: delivery is exactly once and in order despite faults",
+        arguments: 0..<TestTier.choose(quick: 5 as UInt64, system: 60)
     )
     func deliversOnceInOrderDespiteFaults(seed: UInt64) throws {
         var world = StreamWorld(seed: seed)

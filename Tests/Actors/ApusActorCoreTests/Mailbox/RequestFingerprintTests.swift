@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import TestTiers
 import Testing
 
 @Suite struct RequestFingerprintTests {
@@ -42,7 +43,7 @@ import Testing
         #expect(restored.entry(for: .key("k")) == core.entry(for: .key("k")))
     }
 
-    @Test("A large sweep is spread over records and spares keys that are used again")
+    @Test("A large sweep is spread over records and spares keys that are used again", .systemTier)
     func aLargeSweepIsSpreadOverRecordsAndSparesKeysThatAreUsedAgain() {
         var core = DeduplicationCore()
         let keys = (1_000..<4_000).map { RequestIdentityID.key(String(repeating: "k", count: 200) + "\($0)") }

@@ -1,4 +1,5 @@
 import ApusBase
+import TestTiers
 import Testing
 
 @testable import ApusClusterCore
@@ -106,7 +107,9 @@ import Testing
         for case .rejected(_, let reason) in mesh.events.joined() { #expect(reason.isExpected, "\(reason)") }
     }
 
-    @Test("After random faults, the mesh converges to one connection per pair and lane", arguments: 0..<150)
+    @Test(
+        "After random faults, the mesh converges to one connection per pair and lane",
+        arguments: 0..<TestTier.choose(quick: 20 as UInt64, system: 150))
     func meshConvergesAfterRandomFaults(seed: UInt64) {
         var mesh = VirtualMesh(count: 3, seed: seed)
         var random = SplitMix64(seed: seed &+ 99)
