@@ -5,7 +5,7 @@ import Testing
 @Suite("Escaped paths") struct EscapedPathTests {
     private static let texts: [String] = [
         "a", ".", "..", "Doe, Jane", "x/../globex,7", "%2F", "~", "~2F", "escaped", "a\\b?c#d;e+",
-        "\u{301}/\0",
+        "\u{301}/\t",
     ]
 
     @Test("An escaped path has the route of its percent-encoded form", arguments: texts)

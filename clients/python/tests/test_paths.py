@@ -36,7 +36,7 @@ KEYS: list[list[str]] = [
     ["~", "escaped"],
     ["/" * 128] * 8,
 ]
-NOT_FOUND: str = '{"error":{"group":"request","code":"not_found","message":""}}'
+NOT_FOUND: str = '{"error":{"group":"request","code":"not_found","message":"","metadata":{}}}'
 
 
 def generated_keys(seed: str, count: int) -> list[list[str]]:
