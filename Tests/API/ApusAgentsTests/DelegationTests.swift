@@ -2,6 +2,7 @@ import ApusAgents
 import ApusClient
 import ApusHTTP
 import ApusTesting
+import TestTiers
 import Testing
 
 private struct Team: Registry {
@@ -143,7 +144,8 @@ struct DelegationTests {
     }
 
     @Test(
-        "A grant is settled when the caller restarts or the sub-agent is cancelled", arguments: [true, false])
+        "A grant is settled when the caller restarts or the sub-agent is cancelled", .systemTier,
+        arguments: [true, false])
     func lostSubAgentsGrantIsSettled(restarts: Bool) async throws {
         let (node, _) = try await runUntilApproval(of: 1)
         let lead = node.client.lead("m")

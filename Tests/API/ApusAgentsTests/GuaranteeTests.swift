@@ -136,7 +136,9 @@ struct GuaranteeTests {
         #expect(statuses.last == .completed)
     }
 
-    @Test("The chat guarantees hold for an answer stopped mid-text, with a crash after each record")
+    @Test(
+        "The chat guarantees hold for an answer stopped mid-text, with a crash after each record", .systemTier
+    )
     func guaranteesHoldAfterStopAndCrash() async throws {
         try await crashingAfterEachRecord { scenario in
             _ = try await scenario.node.chat.prompt(Prompt("stall", id: "m"))

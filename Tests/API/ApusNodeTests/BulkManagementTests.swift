@@ -11,6 +11,7 @@ import Foundation
 import Logging
 import NIOHTTP1
 import TestSupport
+import TestTiers
 import Testing
 
 private struct Parcel: DurableActor {
@@ -49,7 +50,7 @@ struct BulkManagementTests {
         try await node.stop()
     }
 
-    @Test("The Swift client applies a command across pages and reports each actor's outcome")
+    @Test("The Swift client applies a command across pages and reports each actor's outcome", .systemTier)
     func clientAppliesCommandAcrossPages() async throws {
         try await withDepot(120) { client, _ in
             let parked = client.parcel("p/7 100%")

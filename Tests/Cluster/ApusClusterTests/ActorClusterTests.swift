@@ -4,6 +4,7 @@ import ApusMesh
 import ApusProtocol
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusCluster
@@ -57,7 +58,7 @@ struct ActorClusterTests {
     }
 
     @Test(
-        "A13 W2 W60: requests, messages and steps take effect once when a node crashes",
+        "A13 W2 W60: requests, messages and steps take effect once when a node crashes", .systemTier,
         arguments: ["an operator says so", "the cluster finds out"])
     func workAppliesOnceAcrossFailover(who: String) async throws {
         let running = try Cluster(detects: who == "the cluster finds out")
@@ -242,7 +243,7 @@ struct ActorClusterTests {
         await running.stop()
     }
 
-    @Test("D14 R5: after all nodes crash, no data is lost and every partition gets a new epoch")
+    @Test("D14 R5: after all nodes crash, no data is lost and every partition gets a new epoch", .systemTier)
     func fullCrashLosesNoData() async throws {
         let running = try Cluster()
         let before = try await running.startAll()

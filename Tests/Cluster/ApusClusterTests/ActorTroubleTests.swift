@@ -4,6 +4,7 @@ import ApusClusterCore
 import ApusProtocol
 import ApusRuntime
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusCluster
@@ -116,7 +117,7 @@ struct ActorTroubleTests {
         await running.stop()
     }
 
-    @Test("D31: draining a node with busy actors neither interrupts nor repeats a step")
+    @Test("D31: draining a node with busy actors neither interrupts nor repeats a step", .systemTier)
     func drainInterruptsNoStep() async throws {
         let running = try Cluster()
         let map = try await running.startAll()
@@ -140,7 +141,8 @@ struct ActorTroubleTests {
         await running.stop()
     }
 
-    @Test("D37 W13: an actor that repeatedly crashes nodes is quarantined while others are served")
+    @Test(
+        "D37 W13: an actor that repeatedly crashes nodes is quarantined while others are served", .systemTier)
     func crashingActorIsQuarantined() async throws {
         // Disable graceful handover, which would reset the count of consecutive crashes.
         let running = try Cluster(asksOwners: false)

@@ -6,6 +6,7 @@ import ApusServer
 import ApusStorage
 import Foundation
 import Logging
+import TestTiers
 import Testing
 
 @testable import ApusBackup
@@ -80,7 +81,9 @@ struct BackupTests {
         try await folder.restorePoint(at: name, of: nil).restore(into: data)
     }
 
-    @Test("W60: a backup under load has each message once, in the sender's state or in the receiver's")
+    @Test(
+        "W60: a backup under load has each message once, in the sender's state or in the receiver's",
+        .systemTier)
     func nothingIsDoubledOrLost() async throws {
         let scratchDirectory = NSTemporaryDirectory() + "apus-backup-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: scratchDirectory) }

@@ -2,6 +2,7 @@ import ApusCLI
 import ApusProtocol
 import ApusTransport
 import ArgumentParser
+import TestTiers
 import Testing
 
 @Suite("The command line of apus")
@@ -39,7 +40,7 @@ struct CommandLineTests {
     }
 
     @Test(
-        "Documented arguments are parsed",
+        "Documented arguments are parsed", .systemTier,
         arguments: [
             ["status"], ["status", "--json", "--node", "http://127.0.0.1:1"], ["actors", "list"],
             ["actors", "list", "--kind", "order", "--limit", "1000", "--after", "order/a%2Fb/c"],
@@ -81,7 +82,7 @@ struct CommandLineTests {
     }
 
     @Test(
-        "Invalid arguments exit with 64",
+        "Invalid arguments exit with 64", .systemTier,
         arguments: [
             ["actors", "list", "--limit", "0"], ["actors", "list", "--after", "order"],
             ["actors", "list", "--kind", "a b"], ["actors", "list", "--status", "faild"],

@@ -11,7 +11,7 @@ import WorkflowTrials
 
 /// Checks that no record exceeds the journal's size limit. `MemoryStore` traps on an oversized record.
 @Suite(.serialized) struct RecordSizeTests {
-    @Test("An oversized action fails and changes nothing", arguments: ["announce", "planMany"])
+    @Test("An oversized action fails and changes nothing", .systemTier, arguments: ["announce", "planMany"])
     func anOversizedActionFailsAndChangesNothing(action: String) async throws {
         try await inWarehouse { node in
             try await node.create("depot", "a")

@@ -254,7 +254,7 @@ struct DatabaseTurnTests {
     }
 
     @Test(
-        "Evicting an actor's SQLite connection loses no committed data"
+        "Evicting an actor's SQLite connection loses no committed data", .systemTier
     )
     func connectionEvictionLosesNoData() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Library() }.run(.live) { node in

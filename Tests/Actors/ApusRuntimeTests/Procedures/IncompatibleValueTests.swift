@@ -1,6 +1,7 @@
 import Apus
 import ApusProtocol
 import ApusRuntime
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -101,6 +102,7 @@ struct IncompatibleValueTests {
 
     @Test(
         "W7: an undecodable value stalls the run with its location, and compatible code resumes it",
+        .systemTier,
         arguments: changes)
     func incompatibleValueStallsRun(change: Change) async throws {
         let (seen, _) = try await WorkflowHarness { _ in Earlier.Program(change.earlierScript) }.run { node in

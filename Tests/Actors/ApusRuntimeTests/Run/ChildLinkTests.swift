@@ -2,6 +2,7 @@ import Apus
 import ApusProtocol
 import ApusRuntime
 import ApusWorkflowCore
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -202,7 +203,7 @@ struct ChildLinkTests {
         #expect(seen == ["run_cancelled", "wait", "undo"])
     }
 
-    @Test("W60: children that have ended do not count towards the limit")
+    @Test("W60: children that have ended do not count towards the limit", .systemTier)
     func endedChildrenDoNotCount() async throws {
         let seen = try await WorkflowHarness { Family($0) }.run(.live) { node -> String in
             try await node.create("parent", "p", input: "\"\(RunCore.childrenMax + 5)\"")

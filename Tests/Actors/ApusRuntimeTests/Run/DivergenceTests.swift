@@ -1,5 +1,6 @@
 import Apus
 import ApusRuntime
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -69,7 +70,8 @@ struct DivergenceTests {
     ]
 
     @Test(
-        "W7: a divergence stalls the run but not its actions, and fixed code resumes it", arguments: changes
+        "W7: a divergence stalls the run but not its actions, and fixed code resumes it",
+        arguments: TestTier.choose(quick: Array(changes.prefix(3)), system: changes)
     )
     func divergenceAtRootStallsRun(change: Change) async throws {
         try await check(change, Self.original, fixed: Self.original)
@@ -90,7 +92,7 @@ struct DivergenceTests {
         }
     }
 
-    @Test("W7: a divergence inside a loop iteration stalls the run", arguments: changes)
+    @Test("W7: a divergence inside a loop iteration stalls the run", .systemTier, arguments: changes)
     func divergenceInLoopStallsRun(change: Change) async throws {
         let expectedPhrases = change.expectedPhrases.map {
             switch $0 {

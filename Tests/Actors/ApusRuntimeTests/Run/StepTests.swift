@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusWorkflowCore
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -88,7 +89,7 @@ struct StepTests {
         }
     }
 
-    @Test("W12: the default retry delay starts at 200 ms and doubles each time")
+    @Test("W12: the default retry delay starts at 200 ms and doubles each time", .systemTier)
     func defaultRetryDelayDoubles() async throws {
         var policy = RetryPolicy.default
         policy.jitter = 0

@@ -6,6 +6,7 @@ import Foundation
 import Logging
 import RogueActors
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -77,7 +78,8 @@ struct TrapContainmentTests {
         }
     }
 
-    static let faultCases = Entrance.allCases.flatMap { place in
+    static let places: [Entrance] = TestTier.choose(quick: [.action], system: Entrance.allCases)
+    static let faultCases = places.flatMap { place in
         Misdeed.survived.map { Rogue.Bug(place: place, deed: $0) }
     }
 

@@ -1,5 +1,6 @@
 import ApusBase
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusClusterCore
@@ -54,7 +55,7 @@ import Testing
         }
     }
 
-    @Test("A torn last transaction is atomic")
+    @Test("A torn last transaction is atomic", .systemTier)
     func tornLastTransactionIsAtomic() throws {
         var random = SplitMix64(seed: 3)
         var (old, new) = (0, 0)
@@ -88,7 +89,7 @@ import Testing
         #expect(old > 20 && new > 20, "\(old) before, \(new) after")
     }
 
-    @Test("A checkpoint that is interrupted at any page loses no data")
+    @Test("A checkpoint that is interrupted at any page loses no data", .systemTier)
     func checkpointMayStopAtAnyPage() throws {
         var random = SplitMix64(seed: 4)
         var checkpoints = 0

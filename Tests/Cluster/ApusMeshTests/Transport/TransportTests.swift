@@ -1,4 +1,5 @@
 import ApusBase
+import TestTiers
 import Testing
 
 @testable import ApusClusterCore
@@ -216,7 +217,7 @@ struct TransportTests {
         for node in [left, old, new] { await node.transport.close() }
     }
 
-    @Test("A node handles 200 simultaneous connections", arguments: [false, true])
+    @Test("A node handles 200 simultaneous connections", .systemTier, arguments: [false, true])
     func handlesManyConnections(plain: Bool) async throws {
         // Allow a slow machine enough time for 400 handshakes.
         var settings = MeshSettings()

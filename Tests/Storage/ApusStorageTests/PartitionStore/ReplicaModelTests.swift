@@ -2,6 +2,7 @@ import ApusBase
 import ApusReplicationCore
 import Foundation
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusStorage
@@ -257,7 +258,7 @@ private final class ReplicaCrashHarness {
 @Suite struct ReplicaModelTests {
     @Test(
         "After any crash, the logs match a prefix of the writes (R6, R7, R18)",
-        arguments: 0..<6 as Range<UInt64>)
+        arguments: 0..<TestTier.choose(quick: 2 as UInt64, system: 6))
     func logsMatchAPrefixAfterACrash(seed: UInt64) throws {
         let walk = ReplicaCrashHarness(seed: seed)
         for incarnation in 0..<5 { try walk.runIncarnation(incarnation) }
