@@ -390,7 +390,9 @@ if includesSystemTier {
         tool("simulate", ["Simulator", argumentParser]),
         released("ReleasedProgram", "6164b99", []),
         released("SecondReleasedProgram", "36ae3b2", ["ApusHTTP"]),
-        tests("ChaosProbe", in: "System", ["ApusLoad", "ChaosProbe", "TestSupport"]),
+        tests(
+            "ChaosProbe", in: "System",
+            ["ApusLoad", "ApusServer", "ChaosProbe"]),
         tests("Fuzz", in: "System", ["FuzzTargets"]),
         tests(
             "Process", in: "System",
