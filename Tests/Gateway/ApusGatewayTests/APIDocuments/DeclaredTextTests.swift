@@ -77,9 +77,9 @@ struct DeclaredTextTests {
 
     @Test("Each document distinguishes decimals, wide integers, bytes and alternating keys and values")
     func scalarsKeepTheirFormats() throws {
-        let state = TypeProbe(recordsNames: true).shape(of: Payment.self)
+        let input = TypeProbe(recordsNames: true).shape(of: Payment.self)
         let kinds = [
-            DeclaredKind(name: "till", state: state, input: nil, actions: [], queues: [], events: [])
+            DeclaredKind(name: "till", state: .unknown, input: input, actions: [], queues: [], events: [])
         ]
 
         let python = PythonText.render(kinds)
