@@ -60,8 +60,9 @@ chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
 
 .DEFAULT_GOAL := help
 
-# Package.swift declares the targets of the system tier only if this variable is set.
+# Package.swift declares the targets of the system tier only if this variable is 1.
 build test-system test-product test-upgrade test-inspector test-model reference: export APUS_SYSTEM_TESTS = 1
+build-quick test test-fast: export APUS_SYSTEM_TESTS = 0
 
 ##@ Get started
 .PHONY: run new deps help
