@@ -1,4 +1,4 @@
-// A node with orders in every state, to try the inspector: `APUS_PROGRAMS=.build/debug node showroom.js`.
+// A node with orders in every state, to try the inspector. inspector/README.md has the command.
 
 import { rmSync } from "node:fs"
 import { fileURLToPath } from "node:url"
