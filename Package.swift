@@ -109,7 +109,7 @@ let package = Package(
         .executable(name: "help-desk", targets: ["HelpDeskNode"]),
         .executable(name: "shop-node", targets: ["ShopNode"]),
         .executable(name: "mock-services", targets: ["MockServicesCommand"]),
-        .executable(name: "scripted-model", targets: ["ScriptedModelServer", "TestSupport"]),
+        .executable(name: "scripted-model", targets: ["ScriptedModelServer"]),
         // The former names of example-node and mock-services
         .executable(name: "announced", targets: ["ExampleNode"]),
         .executable(name: "outside-world", targets: ["MockServicesCommand"]),
@@ -390,9 +390,7 @@ if includesSystemTier {
         tool("simulate", ["Simulator", argumentParser]),
         released("ReleasedProgram", "6164b99", []),
         released("SecondReleasedProgram", "36ae3b2", ["ApusHTTP"]),
-        tests(
-            "ChaosProbe", in: "System",
-            ["ApusLoad", "ApusServer", "ChaosProbe"]),
+        tests("ChaosProbe", in: "System", ["ApusLoad", "ApusServer", "ChaosProbe"]),
         tests("Fuzz", in: "System", ["FuzzTargets"]),
         tests(
             "Process", in: "System",
