@@ -19,6 +19,9 @@ export class Decimal extends Number {
 
   /** @param {number} [radix] @returns {string} */
   toString(radix = 10) { return radix === 10 ? this.digits : super.toString(radix) }
+
+  /** React renders a number or an iterable, but throws for any other object. @returns {Iterator<string>} */
+  [Symbol.iterator]() { return [this.digits].values() }
 }
 
 /**
@@ -117,7 +120,29 @@ function microsWithinSecond(seconds) {
  * @throws {TypeError} with the name of the field, if a part of the value has no exact JSON form
  */
 export function format(value) {
-  return value === undefined ? undefined : new Writer().write(value)
+  const chosen = chosenForm(value, "")
+  return chosen === undefined ? undefined : new Writer().write(chosen)
+}
+
+/**
+ * Unlike `instanceof`, the tag also identifies objects from another frame or context.
+ * @param {unknown} value
+ * @returns {string}
+ */
+function typeTag(value) {
+  return Object.prototype.toString.call(value).slice("[object ".length, -1)
+}
+
+/**
+ * Applies an object's `toJSON` once, as `JSON.stringify` does. An invalid date would become null.
+ * @param {any} value
+ * @param {string | number} key
+ * @returns {unknown}
+ */
+function chosenForm(value, key) {
+  if (typeof value !== "object" || typeof value?.toJSON !== "function") return value
+  const isInvalidDate = typeTag(value) === "Date" && Number.isNaN(value.getTime())
+  return isInvalidDate ? value : value.toJSON(String(key))
 }
 
 class Writer {
@@ -159,31 +184,27 @@ class Writer {
       if (fitsSwiftDecimal(value.digits)) return value.digits
       throw this.#error("exceeds the 38 digits or the range of a Swift Decimal")
     }
-    // Unlike `instanceof`, the tag also identifies objects from another frame or context.
-    const type = Object.prototype.toString.call(value).slice("[object ".length, -1)
+    const type = typeTag(value)
     if (type === "Date" && Number.isNaN(value.getTime())) throw this.#error("is an invalid date")
     if (type === "ArrayBuffer") return base64(new Uint8Array(value))
     if (["Uint8Array", "Uint8ClampedArray", "DataView"].includes(type)) {
       return base64(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
     }
-    if (typeof value.toJSON === "function") {
-      const replacement = value.toJSON(String(this.#path.at(-1) ?? ""))
-      if (replacement !== value) return this.write(replacement)
-    }
+    if (type === "Date") return this.write(value.toISOString())
     if (/** @type {any} */ (JSON).isRawJSON?.(value)) return value.rawJSON
     if (["Number", "String", "Boolean", "BigInt"].includes(type)) return this.write(value.valueOf())
     if (type === "Map") return this.#members([...value])
     if (Array.isArray(value) || type === "Set" || ArrayBuffer.isView(value)) {
-      const items = Array.from(/** @type {any} */ (value), (item, index) => this.#nested(index, item))
-      return `[${items.join(",")}]`
+      const items = Array.from(/** @type {any} */ (value), chosenForm)
+      return `[${items.map((item, index) => this.#nested(index, item)).join(",")}]`
     }
     const entries = Object.entries(value)
     // A promise, a file or an iterator hides its content, and would arrive as an empty object.
     if (type !== "Object" && entries.length === 0) {
       throw this.#error(`has the type ${type}, which JSON cannot represent`)
     }
-    // Methods are not part of an object's data.
-    return this.#members(entries.filter(([, member]) => typeof member !== "function"))
+    // Methods and symbols are not part of an object's data.
+    return this.#members(entries.filter(([, member]) => !["function", "symbol"].includes(typeof member)))
   }
 
   /** @param {[unknown, unknown][]} entries @returns {string} */
@@ -194,12 +215,13 @@ class Writer {
       if (!["string", "number", "bigint"].includes(typeof key)) {
         throw this.#error("has a key that is not a string or a number; send alternating keys and values")
       }
-      if (member === undefined) continue
       const name = String(key)
+      const chosen = chosenForm(member, name)
+      if (chosen === undefined) continue
       // Swift compares strings in their normal form.
       const normal = name.normalize()
       if (texts.has(normal)) throw this.#error(`has two keys that are both "${name}" in Swift`)
-      texts.set(normal, `${this.write(name)}:${this.#nested(name, member)}`)
+      texts.set(normal, `${this.write(name)}:${this.#nested(name, chosen)}`)
     }
     return `{${[...texts.values()].join(",")}}`
   }

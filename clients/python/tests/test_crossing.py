@@ -225,3 +225,15 @@ def test_the_node_names_a_duplicate_key(values_node: Node) -> None:
     body = '{"byName":{"caf\u00e9":"","cafe\u0301":""}}'
     response = values_node.http.post("/v2/actors/echo/a/actions/echo", content=body)
     assert "cafe\u0301" in response.json()["error"]["message"]
+
+
+def test_the_decimal_of_a_model_also_reaches_a_string(values_client: apus.Client) -> None:
+    class Price(pydantic.BaseModel):
+        text: Decimal
+        flag: int | None = None
+
+    actor = values_client.actor("echo", "price")
+    actor.call("store", Price(text="19.90"))
+    assert actor.describe().state["sample"] == {"text": "19.90"}
+    with pytest.raises(apus.InvalidRequestError, match="flag"):
+        actor.call("store", Price(text="1", flag=5))

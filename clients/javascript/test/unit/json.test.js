@@ -52,7 +52,7 @@ test("collections, bytes and large numbers are sent in the form that Swift reads
     [new Map([["a", new Set([1n])], [2, null], ["__proto__", 3]]), '{"a":[1],"2":null,"__proto__":3}'],
     [[new Float32Array([0.5]), new BigInt64Array([-1n])], "[[0.5],[-1]]"],
     [new Uint8Array([1, 255, 0]).subarray(1), '"/wA="'],
-    [[Buffer.from("a"), new ArrayBuffer(1)], '["YQ==","AA=="]'],
+    [[new Uint8Array(Buffer.from("a")), new ArrayBuffer(1)], '["YQ==","AA=="]'],
     [[2 ** 60, 1e300, new Decimal("1.10")], "[1152921504606846976,1e+300,1.10]"],
     [{ at: new Date(0), absent: undefined, method() {} }, '{"at":"1970-01-01T00:00:00.000Z"}'],
   ]
@@ -68,4 +68,19 @@ test("a value without an exact JSON form is rejected with the name of its field"
     new Error("no"), Symbol("a"), () => 1, "\ud800", circle, new Decimal(`0.${"7".repeat(40)}`),
   ]
   for (const value of values) assert.throws(() => format({ rows: [value] }), /the value\.rows\[0\]/)
+})
+
+test("toJSON and omitted members follow the rules of JSON.stringify", () => {
+  const values = [
+    Buffer.from("a"),
+    Object.assign(new Uint8Array([1]), { toJSON() { return [...this] } }),
+    { name: "a", secret: "b", toJSON() { return { ...this, secret: undefined } } },
+    { hidden: { toJSON() {} }, tag: Symbol("a"), list: [{ toJSON() {} }] },
+    { toJSON() {} },
+  ]
+  for (const value of values) assert.equal(format(value), JSON.stringify(value))
+})
+
+test("a decimal iterates over its text, which React needs to render it", () => {
+  assert.deepEqual([...parse("0.33333333333333333333")], ["0.33333333333333333333"])
 })

@@ -6,7 +6,7 @@ from typing import Any, Literal, TypeAlias
 
 from ._address import Address, path_segment
 from ._blobs import AsyncBlobs
-from ._codec import Result, check_type, decode, encode
+from ._codec import Encoded, Result, check_type, decode, encode_forms
 from ._documents import ActorInfo, CommandResult, Event, StreamEvent
 from ._session import POLL_MILLISECONDS, Request, Session
 from ._session import idempotency_key as valid_key
@@ -42,7 +42,7 @@ class AsyncActor:
 
         If the token may not read the actor, the result has only the kind and the key.
         """
-        body = None if input is None else encode(input)
+        body = None if input is None else encode_forms(input)
         request = self._change("PUT", "", body, timeout, idempotency_key)
         document = await self._session.fetch(request)
         return decode(document, ActorInfo) if document else ActorInfo(self.kind, self.key)
@@ -68,7 +68,7 @@ class AsyncActor:
         check_type(returns)
         path = f"/actions/{path_segment(action)}"
         document = await self._session.fetch(
-            self._change("POST", path, encode(input), timeout, idempotency_key)
+            self._change("POST", path, encode_forms(input), timeout, idempotency_key)
         )
         return decode(document["output"], returns)
 
@@ -77,7 +77,7 @@ class AsyncActor:
     ) -> AsyncStream[Result]:
         """Calls a streaming action, and iterates over its values."""
         check_type(returns)
-        request = self._change("POST", f"/actions/{path_segment(action)}", encode(input), None, None)
+        request = self._change("POST", f"/actions/{path_segment(action)}", encode_forms(input), None, None)
         return AsyncStream(follow(self._session, request, lambda event: decode(event.data, returns)))
 
     async def send(
@@ -128,7 +128,7 @@ class AsyncActor:
 
     async def cancel(self, *, rollback: bool = False, timeout: float | None = None) -> CommandResult:
         """Cancels the run. With `rollback`, its completed steps are compensated."""
-        request = self._change("POST", "/cancel", encode({"rollback": rollback}), timeout, None)
+        request = self._change("POST", "/cancel", encode_forms({"rollback": rollback}), timeout, None)
         return decode(await self._session.fetch(request), CommandResult)
 
     def events(
@@ -170,10 +170,17 @@ class AsyncActor:
         return Request(method, self._address.path + path, self._address, timeout=timeout)
 
     def _change(
-        self, method: str, path: str, body: bytes | None, timeout: float | None, key: str | None
+        self, method: str, path: str, body: Encoded | None, timeout: float | None, key: str | None
     ) -> Request:
-        return replace(self._read(method, path, timeout), body=body, idempotency_key=valid_key(key))
+        return replace(
+            self._read(method, path, timeout),
+            body=body.content if body else None,
+            fallback_body=body.with_text_decimals if body else None,
+            idempotency_key=valid_key(key),
+        )
 
 
-def _message(body: object, **options: object) -> bytes:
-    return encode({"body": body} | {name: value for name, value in options.items() if value is not None})
+def _message(body: object, **options: object) -> Encoded:
+    return encode_forms(
+        {"body": body} | {name: value for name, value in options.items() if value is not None}
+    )

@@ -14,7 +14,16 @@ from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 from ._address import Address
 from ._blobs import AsyncBlobTransfers
 from ._blocking import BlobTransfers, complete
-from ._codec import Result, check_members, check_type, decode_checkpoint, decode_input, encode
+from ._codec import (
+    Result,
+    check_members,
+    check_type,
+    decode_checkpoint,
+    decode_input,
+    encode,
+    encode_forms,
+    has_decimal_for_text,
+)
 from ._errors import ApusError
 
 # The type of a job's emitted values. It is `Any` unless the handler specifies it, as in `Job[int]`.
@@ -202,7 +211,7 @@ class Handler:
 def success(output: object, declared: Any = Any) -> Outcome:
     try:
         check_members(output, declared, "the output")
-        return b'"output":' + _encode_within(output, OUTPUT_BYTES_MAX, "output")
+        return b'"output":' + _encode_within(output, OUTPUT_BYTES_MAX, "output", declared)
     except (TypeError, ValueError) as error:
         raise Unretryable(str(error)) from error
 
@@ -235,8 +244,11 @@ def is_lease_lost(error: ApusError) -> bool:
     return (error.group, error.code) == ("lease", "lost")
 
 
-def _encode_within(value: object, limit: int, name: str) -> bytes:
-    content = encode(value, f"the {name}")
+def _encode_within(value: object, limit: int, name: str, declared: Any = Any) -> bytes:
+    forms = encode_forms(value, f"the {name}")
+    content = forms.content
+    if forms.with_text_decimals and has_decimal_for_text(value, declared):
+        content = forms.with_text_decimals
     if len(content) > limit:
         raise ValueError(f"the {name} has {len(content):,} bytes of JSON; the limit is {limit:,}")
     return content

@@ -18,6 +18,7 @@ from ._address import Address
 from ._codec import parse
 from ._errors import (
     ApusError,
+    InvalidRequestError,
     RequestTimeoutError,
     UnreachableError,
     error_from,
@@ -72,6 +73,8 @@ class Request:
     last_event_id: str | None = None
     # The bytes of a blob to download. The reply's document is then their content.
     byte_range: range | None = None
+    # Another form of the same value, which is sent if the node cannot decode `body`.
+    fallback_body: bytes | None = None
 
 
 @dataclass(frozen=True)
@@ -148,6 +151,18 @@ class Session:
 
     async def send(self, request: Request) -> Reply:
         started = time.monotonic()
+        try:
+            return await self._send(request, started)
+        except InvalidRequestError as rejection:
+            if request.fallback_body is None or rejection.code != "validation_error":
+                raise
+            try:
+                return await self._send(replace(request, body=request.fallback_body), started)
+            except InvalidRequestError as other:
+                # Either form can have been the intended one, so the traceback shows both errors.
+                raise rejection from other
+
+    async def _send(self, request: Request, started: float) -> Reply:
         timeout = self._timeout if request.timeout is None else request.timeout
         attempt_seconds, pause = FIRST_ATTEMPT_SECONDS, 0.025
         was_sent = False

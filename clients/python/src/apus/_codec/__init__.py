@@ -5,12 +5,13 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._errors import unexpected_response
-from .checks import check_members, check_type
+from .checks import check_members, check_type, has_decimal_for_text
 from .reading import read
 from .scalars import parse
-from .writing import encode
+from .writing import Encoded, encode, encode_forms
 
 __all__ = [
+    "Encoded",
     "Result",
     "check_members",
     "check_type",
@@ -18,7 +19,9 @@ __all__ = [
     "decode_checkpoint",
     "decode_input",
     "encode",
+    "encode_forms",
     "encode_with_bytes",
+    "has_decimal_for_text",
     "parse",
 ]
 

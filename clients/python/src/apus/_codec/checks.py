@@ -1,9 +1,10 @@
 """Finds mistakes before a request is sent, which would otherwise appear after it has executed, or never."""
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
+from decimal import Decimal
 from enum import Enum
 from types import NoneType
 from typing import Any, Literal
@@ -31,6 +32,7 @@ def _check_type(target: Any, place: str, visited: list[Any]) -> None:
         hint.origin in (*_PLAIN_TYPES, *SCALARS, Literal, ...)
         or hint.is_subclass(Enum)
         or is_model(hint.origin)
+        or hasattr(hint.origin, "model_validate_json")
     ):
         return
     if hint.is_union:
@@ -76,36 +78,57 @@ def check_members(value: Any, declared: Any, place: str) -> None:
 
     `declared` is a type that `apus types` has generated.
     """
-    if value is None or declared in _PLAIN_TYPES:
+    for part in _parts(value, declared, place):
+        match part.value:
+            case int() | float() if part.hint.origin is datetime and not remote_date(part.value):
+                raise ValueError(f"{part.place} is the number {part.value}; send a datetime with a time zone")
+            case Mapping() if part.hint.is_typed_dict:
+                _check_names(part.value, member_types(part.hint.whole), part.place)
+
+
+def has_decimal_for_text(value: Any, declared: Any) -> bool:
+    """Whether the value has a `Decimal` where its generated type has a `str`."""
+    parts = _parts(value, declared, "the value")
+    return any(isinstance(part.value, Decimal) and part.hint.origin is str for part in parts)
+
+
+@dataclasses.dataclass(frozen=True)
+class _Part:
+    value: Any
+    hint: Hint
+    place: str
+
+
+def _parts(value: Any, declared: Any, place: str) -> Iterator[_Part]:
+    """Pairs a value and its nested values with their declared types. Skips those that need no attention."""
+    if value is None or (declared in _PLAIN_TYPES and not isinstance(value, Decimal)):
         return
     hint = resolve(declared)
+    yield _Part(value, hint, place)
     match value:
         case _ if hint.is_union:
             # Other unions are enums, or untagged keys and values, of which only the objects are unambiguous.
             if len(hint.alternatives) == 1 or isinstance(value, Mapping):
                 for alternative in hint.alternatives:
-                    check_members(value, alternative, place)
-        case int() | float() if hint.origin is datetime and not remote_date(value):
-            raise ValueError(f"{place} is the number {value}; send a datetime with a time zone")
+                    yield from _parts(value, alternative, place)
         case list() | tuple() if hint.origin is list:
             for index, item_type in enumerate(hint.item_types(len(value))):
-                check_members(value[index], item_type, f"{place}[{index}]")
+                yield from _parts(value[index], item_type, f"{place}[{index}]")
         case Mapping() if hint.origin is dict and hint.arguments:
             for key, item in value.items():
-                check_members(item, hint.arguments[1], f"{place}.{key}")
+                yield from _parts(item, hint.arguments[1], f"{place}.{key}")
         case Mapping() if hint.is_typed_dict:
-            _check_names(value, member_types(hint.whole), place)
+            for name, member_type in member_types(hint.whole).items():
+                yield from _parts(value.get(name), member_type, f"{place}.{name}")
         case _ if is_model(type(value)):
-            check_members(dump_model(value), declared, place)
+            yield from _parts(dump_model(value), declared, place)
         case _ if dataclasses.is_dataclass(type(value)):
-            check_members(dataclass_members(value), declared, place)
+            yield from _parts(dataclass_members(value), declared, place)
 
 
 def _check_names(members: Mapping[Any, Any], types: dict[str, Any], place: str) -> None:
     for name, item in members.items():
-        if name in types:
-            check_members(item, types[name], f"{place}.{name}")
-        elif item is not None:
+        if name not in types and item is not None:
             for absent in types.keys() - members.keys():
                 if plain_spelling(absent) == plain_spelling(str(name)):
                     raise ValueError(f"{place} has the member {name!r}, which Swift calls {absent!r}")

@@ -4,18 +4,22 @@ Pydantic still validates, and chooses the members and their names. Its own JSON 
 round decimals, and accept NaN and dates without a time zone. Pydantic is imported only if a model is used.
 """
 
+import base64
+import binascii
 import dataclasses
 import json
+import math
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from copy import deepcopy
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import lru_cache
 from typing import Annotated, Any
 
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, plain_spelling, resolve
-from .scalars import ExactNumber, read_scalar, remote_date
+from .scalars import ExactNumber, TextBytes, read_scalar, remote_date
 
 
 def is_model(target: object) -> bool:
@@ -39,7 +43,18 @@ def dump_other(value: object) -> object:
 
 def read_model(value: Any, target: Any, place: str) -> Any:
     adapter = _adapter(target)
-    prepared = _prepared(value, target, place)
+    try:
+        prepared = _prepared(value, target, place)
+    except NameError as error:
+        # Only Pydantic can resolve the names of local classes, but it would misread bytes.
+        if "bytes" in _leaves(adapter.core_schema, str):
+            raise TypeError(f"{place} has a type whose annotations cannot be resolved: {error}") from error
+        prepared = value
+    return _validate(prepared, target)
+
+
+def _validate(prepared: Any, target: Any) -> Any:
+    adapter = _adapter(target)
     if _is_plain_json(prepared):
         return adapter.validate_json(json.dumps(prepared))
     # Outside JSON, strict validation would reject the text of a date or an enum.
@@ -113,7 +128,7 @@ def _customized_fields(model_type: Any) -> set[str]:
     """Returns the fields for which the model has chosen a JSON form that a dump in Python mode lacks."""
     config = _config(model_type)
     configured_types = list(config.get("json_encoders") or ())
-    if config.get("ser_json_bytes") == "hex":
+    if config.get("ser_json_bytes") in ("hex", "utf8"):
         configured_types.append(bytes)
     if "ser_json_timedelta" in config or "ser_json_temporal" in config:
         configured_types.append(timedelta)
@@ -130,9 +145,59 @@ def _customized_fields(model_type: Any) -> set[str]:
             )
             is_custom_class = has_own_schema and not hint.origin.__module__.startswith("pydantic.")
             is_annotated = _is_encoded(hint) or any(map(_is_for_json, hint.metadata))
-            if is_custom_class or is_annotated or hint.origin in configured_types:
+            is_naive = _is_pydantic_type(hint, "NaiveDatetime")
+            if is_custom_class or is_annotated or is_naive or hint.origin in configured_types:
                 names.add(name)
     return names
+
+
+@lru_cache(maxsize=1024)
+def _fields_with_functions(model_type: Any, role: str) -> set[str]:
+    """Returns the fields that pass through a user's function. The role is "serializer" or "validator"."""
+    fields = _fields(model_type)
+    decorators = model_type.__pydantic_decorators__
+    if getattr(decorators, f"model_{role}s"):
+        return set(fields)
+    names: set[str] = set()
+    for decorator in getattr(decorators, f"field_{role}s").values():
+        names.update(fields if "*" in decorator.info.fields else decorator.info.fields)
+    for name, field in fields.items():
+        metadata = [each for hint in _nested_hints(_annotation(field)) for each in hint.metadata]
+        if any(type(each).__name__.endswith(role.title()) for each in metadata):
+            names.add(name)
+    return names
+
+
+def _leaves(value: Any, wanted: type) -> list[Any]:
+    """Lists the values of one type in nested collections."""
+    if isinstance(value, dict):
+        return _leaves(list(value.values()), wanted)
+    if isinstance(value, list | tuple | set | frozenset | deque):
+        return [leaf for item in value for leaf in _leaves(item, wanted)]
+    return [value] if isinstance(value, wanted) else []
+
+
+def _serialized_field(model: Any, name: str, key: str, dumped: Any) -> Any:
+    """Keeps the JSON of a serializer that encodes bytes itself, or that has a separate result for JSON."""
+    original = getattr(model, name)
+    # A serializer of the whole model can depend on the other fields.
+    included = None if type(model).__pydantic_decorators__.model_serializers else {name}
+    try:
+        chosen = _dump(model, "json", include=included)[key]
+    except (LookupError, ValueError):
+        return _with_json_rules(original, dumped)
+    # Pydantic's JSON for these values is lossy, so a difference says nothing about the serializer.
+    has_nan = not all(map(math.isfinite, _leaves(dumped, float)))
+    has_url_alphabet = _config(type(model)).get("ser_json_bytes") == "base64" and _leaves(dumped, bytes)
+    if has_nan or has_url_alphabet:
+        return _with_json_rules(original, dumped)
+    try:
+        is_for_json = chosen != dump_other(dumped)
+    except ValueError:
+        is_for_json = True
+    contents = _leaves(original, bytes)
+    encodes_bytes = bool(contents) and contents != _leaves(dumped, bytes)
+    return chosen if is_for_json or encodes_bytes else _with_json_rules(original, dumped)
 
 
 def _with_json_rules(original: Any, dumped: Any) -> Any:
@@ -147,6 +212,8 @@ def _with_json_rules(original: Any, dumped: Any) -> Any:
                     member = members.pop(field.name)
                     members[json_name(field)] = _with_json_rules(getattr(original, field.name), member)
             return members
+        case TextBytes(), bytes() if original == dumped:
+            return original
         case dict(), dict():
             return {key: _with_json_rules(original.get(key), item) for key, item in dumped.items()}
         case list() | tuple() | deque(), list() | tuple() | deque() if len(original) == len(dumped):
@@ -168,6 +235,8 @@ def _with_model_rules(model: Any, dumped: Any) -> Any:
         key = field.serialization_alias or name
         if key in members and name in customized:
             members[key] = _dump(model, "json", include={name})[key]
+        elif key in members and name in _fields_with_functions(model_type, "serializer"):
+            members[key] = _serialized_field(model, name, key, members[key])
         elif key in members:
             members[key] = _with_json_rules(getattr(model, name), members[key])
     return members
@@ -194,7 +263,7 @@ def _prepared(value: Any, target: Any, place: str) -> Any:
         case _ if _is_root_model(hint.origin):
             return _prepared(value, _annotation(_fields(hint.origin)["root"]), place)
         case str() if hint.origin in (bytes, bytearray) or _is_pydantic_type(hint, "SecretBytes"):
-            return read_scalar(value, bytes, place)
+            return _read_bytes(value)
         case int() | float() if hint.origin is Decimal:
             return read_scalar(value, Decimal, place)
         case _ if hint.origin is datetime or _is_pydantic_type(hint, "AwareDatetime"):
@@ -214,6 +283,14 @@ def _prepared(value: Any, target: Any, place: str) -> Any:
         case dict() if hint.is_typed_dict or dataclasses.is_dataclass(hint.origin):
             return _prepared_members(_with_field_names(value, hint), hint, place)
     return value
+
+
+def _read_bytes(text: str) -> bytes:
+    """Swift's `Data` is always base64, so other text is a `String`, or a checkpoint of release 0.5."""
+    try:
+        return base64.b64decode(text, validate=True)
+    except ValueError:
+        return TextBytes(text.encode())
 
 
 def _is_pydantic_type(hint: Hint, name: str) -> bool:
@@ -266,9 +343,48 @@ def _prepared_members(members: dict[str, Any], hint: Hint, place: str) -> dict[s
 
 
 def _prepared_model(members: dict[str, Any], hint: Hint, place: str) -> dict[str, Any]:
-    if _config(hint.origin).get("val_json_bytes") == "hex":
-        return members
     _adapter(hint.whole)
+    own_bytes = _fields_that_decode_bytes(members, hint, place)
+    return _prepared_fields(members, hint, place, skipped=own_bytes)
+
+
+@lru_cache(maxsize=1024)
+def _bytes_fields(model_type: Any) -> set[str]:
+    return {
+        name
+        for name, field in _fields(model_type).items()
+        if any(hint.origin is bytes for hint in _nested_hints(field.annotation))
+    }
+
+
+def _fields_that_decode_bytes(members: dict[str, Any], hint: Hint, place: str) -> set[str]:
+    """Returns the fields that need the text of their bytes, because the model decodes it.
+
+    Only a trial can tell a validator that decodes the text from one that checks or edits the content.
+    """
+    if "val_json_bytes" in _config(hint.origin):
+        return _bytes_fields(hint.origin)
+    candidates = _bytes_fields(hint.origin) & _fields_with_functions(hint.origin, "validator")
+    if not candidates:
+        return set()
+    # A validator can change its argument.
+    with_text = _prepared_fields(deepcopy(members), hint, place, skipped=candidates)
+    try:
+        trial = _validate(with_text, hint.whole)
+    except Exception:
+        # A validator that expects the content can fail in any way.
+        return set()
+    texts = set(_leaves(members, str))
+    return {name for name in candidates if _encodings(getattr(trial, name)) & texts}
+
+
+def _encodings(value: object) -> set[str]:
+    """Returns the usual text forms of all nonempty bytes in a value."""
+    encoders = (base64.b64encode, base64.urlsafe_b64encode, base64.b16encode, binascii.hexlify)
+    return {encode(content).decode() for content in _leaves(value, bytes) if content for encode in encoders}
+
+
+def _prepared_fields(members: dict[str, Any], hint: Hint, place: str, skipped: set[str]) -> dict[str, Any]:
     for name, field in _fields(hint.origin).items():
         # Unlike a generic model, a generic dataclass keeps its type variables in its fields.
         target = member_types(hint.whole)[name] if hint.arguments else _annotation(field)
@@ -276,7 +392,7 @@ def _prepared_model(members: dict[str, Any], hint: Hint, place: str) -> dict[str
         paths = [getattr(choice, "path", [choice]) for choice in getattr(alias, "choices", [alias])]
         present = [path for path in [*paths, [name]] if path[0] in members]
         if present:
-            members = _prepared_at(members, present[0], target, place)
+            members = _prepared_at(members, present[0], Any if name in skipped else target, place)
         elif field.is_required() and resolve(target).is_optional:
             # Swift omits a property that is nil.
             members = members | {paths[0][0]: None}

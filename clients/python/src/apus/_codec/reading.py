@@ -1,6 +1,7 @@
 """Converts parsed JSON to the type that the caller has asked for."""
 
 import dataclasses
+import json
 from collections import OrderedDict
 from contextlib import suppress
 from enum import Enum
@@ -23,6 +24,8 @@ def read(value: Any, target: Any, place: str) -> Any:
         return _read_union(value, hint, place)
     if is_model(hint.origin):
         return read_model(value, hint.whole, place)
+    if hasattr(hint.origin, "model_validate_json"):
+        return hint.origin.model_validate_json(json.dumps(value))
     if hint.origin in SCALARS:
         return read_scalar(value, hint.origin, place)
     match value:

@@ -34,6 +34,10 @@ class RemoteDate(datetime):
         return (*super().__reduce_ex__(protocol), vars(self))
 
 
+class TextBytes(bytes):
+    """Bytes that arrived as ordinary text instead of base64, and are sent back in that form."""
+
+
 class Pairs(dict[Any, Any]):
     """A dictionary that arrived as alternating keys and values, and is sent back in that form."""
 

@@ -16,7 +16,7 @@ from uuid import UUID
 
 from .hints import json_name
 from .models import dump_model, dump_other, is_model
-from .scalars import ExactNumber, Pairs, RemoteDate
+from .scalars import ExactNumber, Pairs, RemoteDate, TextBytes
 
 _ENCODER: json.JSONEncoder = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"))
 # Swift's `Decimal` is a 128-bit integer times a power of ten.
@@ -25,12 +25,24 @@ EXPONENTS: range = range(-128, 128)
 UTC_OFFSET_MAX: timedelta = timedelta(hours=14)
 
 
+@dataclasses.dataclass(frozen=True)
+class Encoded:
+    content: bytes
+    # The form with Pydantic's text for the decimals of models, if there are any. A Swift `String` needs it.
+    with_text_decimals: bytes | None
+
+
 def encode(value: object, place: str = "the value") -> bytes:
     """Raises a `TypeError` or a `ValueError` that names the field."""
-    try:
-        return _Writer(is_in_model=False).write(value, place).encode()
-    except RecursionError:
-        raise ValueError(f"{place} contains itself, or is nested too deeply") from None
+    return _Writer().encode(value, place)
+
+
+def encode_forms(value: object, place: str = "the value") -> Encoded:
+    writer = _Writer()
+    content = writer.encode(value, place)
+    if not writer.has_model_decimal:
+        return Encoded(content, None)
+    return Encoded(content, _Writer(uses_text_decimals=True).encode(value, place))
 
 
 def dataclass_members(value: Any) -> dict[str, Any]:
@@ -40,7 +52,15 @@ def dataclass_members(value: Any) -> dict[str, Any]:
 @dataclasses.dataclass
 class _Writer:
     # Within a model, Pydantic converts the types that have no rule here, such as URLs.
-    is_in_model: bool
+    is_in_model: bool = False
+    uses_text_decimals: bool = False
+    has_model_decimal: bool = False
+
+    def encode(self, value: object, place: str) -> bytes:
+        try:
+            return self.write(value, place).encode()
+        except RecursionError:
+            raise ValueError(f"{place} contains itself, or is nested too deeply") from None
 
     def write(self, value: Any, place: str) -> str:
         match value:
@@ -59,7 +79,9 @@ class _Writer:
             case float() if math.isfinite(value):
                 return float.__repr__(value)
             case Decimal() if value.is_finite():
-                return _write_decimal(value, place)
+                self.has_model_decimal |= self.is_in_model
+                is_text = self.is_in_model and self.uses_text_decimals
+                return f'"{value}"' if is_text else _write_decimal(value, place)
             case float() | Decimal():
                 raise ValueError(f"{place} is {value}, which JSON cannot represent")
             case Pairs():
@@ -68,6 +90,8 @@ class _Writer:
                 return self._write_members(value, place)
             case list() | tuple():
                 return self._write_items(value, place)
+            case TextBytes():
+                return _write_text(value.decode(), place)
             case bytes() | bytearray() | memoryview():
                 return f'"{base64.b64encode(bytes(value)).decode()}"'
             case Set():
@@ -75,14 +99,23 @@ class _Writer:
                 items = sorted(self.write(item, f"an item of {place}") for item in value)
                 return f"[{','.join(items)}]"
             case _ if is_model(type(value)):
-                return _Writer(is_in_model=True).write(dump_model(value), place)
+                return self._write_model(value, place)
         return self.write(self._simplified(value, place), place)
+
+    def _write_model(self, model: object, place: str) -> str:
+        inner = _Writer(is_in_model=True, uses_text_decimals=self.uses_text_decimals)
+        text = inner.write(dump_model(model), place)
+        self.has_model_decimal |= inner.has_model_decimal
+        return text
 
     def _simplified(self, value: Any, place: str) -> object:
         """Converts a value to a type that `write` handles directly."""
         match value:
             case RemoteDate() if value.original is not None:
                 return value.original
+            case datetime() if self.is_in_model:
+                # A Swift `String` or a dictionary's key keeps Pydantic's spelling of UTC.
+                return _date_text(value, place).replace("+00:00", "Z")
             case datetime():
                 return _date_text(value, place)
             case date() | time():

@@ -1,0 +1,115 @@
+"""Pydantic models that gave a right result with release 0.5 keep their JSON."""
+
+import base64
+import dataclasses
+import json
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Annotated, Any, Self, TypedDict
+
+import pydantic
+import pytest
+
+from apus._codec import check_type, decode, encode
+from apus._job import success
+
+CONTENT: bytes = b"\xfb\xff\0\1"
+
+
+def model_of(annotation: Any, **config: Any) -> Any:
+    return pydantic.create_model("Model", item=(annotation, ...), __config__=config)
+
+
+def hex_in_json(value: bytes, info: pydantic.SerializationInfo) -> object:
+    return value.hex() if info.mode == "json" else value
+
+
+def from_base64(value: Any) -> bytes:
+    return base64.b64decode(value)
+
+
+@pytest.mark.parametrize(
+    ("model", "value", "text"),
+    [
+        (model_of(Annotated[bytes, pydantic.PlainSerializer(base64.b64encode)]), CONTENT, "+/8AAQ=="),
+        (model_of(Annotated[bytes, pydantic.PlainSerializer(hex_in_json)]), CONTENT, "fbff0001"),
+        (model_of(Annotated[bytes, pydantic.PlainSerializer(lambda value: value)]), b"a", "YQ=="),
+        (model_of(bytes, ser_json_bytes="utf8"), b"test", "test"),
+        (model_of(pydantic.NaiveDatetime), datetime(2026, 7, 1), "2026-07-01T00:00:00"),
+        (model_of(datetime), datetime(2026, 7, 1, tzinfo=UTC), "2026-07-01T00:00:00Z"),
+    ],
+)
+def test_a_model_sends_its_own_form(model: Any, value: object, text: str) -> None:
+    assert json.loads(encode(model(item=value))) == {"item": text}
+
+
+@pytest.mark.parametrize(
+    ("model", "text", "value"),
+    [
+        (model_of(Annotated[bytes, pydantic.BeforeValidator(from_base64)]), "+/8AAQ==", CONTENT),
+        (model_of(list[Annotated[bytes, pydantic.AfterValidator(from_base64)]]), ["+/8AAQ=="], [CONTENT]),
+        (model_of(Annotated[bytes, pydantic.BeforeValidator(bytes.fromhex)]), "fbff0001", CONTENT),
+        (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value)]), "+/8AAQ==", CONTENT),
+        (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value[:2])]), "YWJj", b"ab"),
+        (model_of(bytes, val_json_bytes="base64"), "-_8AAQ==", CONTENT),
+        (model_of(bytes, val_json_bytes="utf8"), "test", b"test"),
+    ],
+)
+def test_a_model_decodes_bytes_once(model: Any, text: object, value: object) -> None:
+    assert decode({"item": text}, model).item == value
+
+
+def test_decorated_conversions_apply_once() -> None:
+    class File(pydantic.BaseModel):
+        converted: bytes
+        plain: bytes
+
+        @pydantic.field_validator("converted", mode="before")
+        @classmethod
+        def read(cls, text: str) -> bytes:
+            return base64.b64decode(text)
+
+        @pydantic.field_serializer("converted")
+        def write(self, content: bytes) -> bytes:
+            return base64.b64encode(content)
+
+    members = {"converted": "+/8AAQ==", "plain": "+/8AAQ=="}
+    file = decode(members, File)
+    assert file.converted == file.plain == CONTENT
+    assert json.loads(encode(file)) == members
+
+
+def test_text_that_is_not_base64_is_read_as_bytes_and_sent_back_as_text() -> None:
+    model = decode({"item": "page 2"}, model_of(bytes))
+    assert model.item == b"page 2"
+    assert json.loads(encode(model)) == {"item": "page 2"}
+
+
+def test_a_typed_task_sends_a_decimal_in_the_declared_form() -> None:
+    output = model_of(Decimal)(item="19.90")
+    assert success(output, TypedDict("Output", {"item": str | None})) == b'"output":{"item":"19.90"}'
+    assert success(output, TypedDict("Output", {"item": Decimal})) == b'"output":{"item":19.90}'
+
+
+def test_a_class_with_the_methods_of_a_model_is_a_result_type() -> None:
+    class Adapter:
+        @classmethod
+        def model_validate_json(cls, text: str) -> Self:
+            return cls()
+
+    check_type(Adapter)
+    assert isinstance(decode({}, Adapter), Adapter)
+
+
+def test_a_model_can_contain_a_dataclass_that_names_a_local_type() -> None:
+    class Part(pydantic.BaseModel):
+        count: int
+
+    @dataclasses.dataclass
+    class Line:
+        part: "Part"
+
+    class Order(pydantic.BaseModel):
+        line: Line
+
+    assert decode({"line": {"part": {"count": 1}}}, Order).line.part.count == 1
