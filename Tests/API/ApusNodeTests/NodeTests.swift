@@ -8,6 +8,7 @@ import ApusStorage
 import Foundation
 import Logging
 import Synchronization
+import TestTiers
 import Testing
 
 private struct Counter: DurableActor {
@@ -165,7 +166,7 @@ struct NodeTests {
         try await node.stop()
     }
 
-    @Test("W6: a client receives a run's result after a node restart")
+    @Test("W6: a client receives a run's result after a node restart", .systemTier)
     func runOutputSurvivesRestart() async throws {
         let node = try await TestNode(idle: .zero)
         let client = try node.client()

@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusWorkflowCore
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusTesting
@@ -236,7 +237,9 @@ private struct Pickers<Body: Codable & Sendable>: Registry { let picker = Picker
 
 @Suite("The deploy check's verdicts for pending operations", .timeLimit(.minutes(3)))
 struct PendingVerdictTests {
-    @Test("W106 to W108: a change passes exactly if the run has the same effects, whenever its actor wakes")
+    @Test(
+        "W106 to W108: a change passes exactly if the run has the same effects, whenever its actor wakes",
+        .systemTier)
     func verdictsAreTrue() async throws {
         let node = try await TestNode(Subjects(), timeout: .seconds(120))
         let variants = ["control", "quiet", "woken", "paused"]

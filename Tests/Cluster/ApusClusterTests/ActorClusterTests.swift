@@ -206,7 +206,7 @@ struct ActorClusterTests {
     }
 
     @Test(
-        "A41: an observer of a remote actor receives each change exactly once across a failover"
+        "A41: an observer of a remote actor receives each change exactly once across a failover", .systemTier
     )
     func observerSurvivesFailover() async throws {
         let running = try Cluster()

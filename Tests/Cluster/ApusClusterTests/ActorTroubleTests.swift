@@ -80,7 +80,7 @@ struct Worker: DurableActor {
 struct ActorTroubleTests {
     private typealias Cluster = ActorCluster
 
-    @Test("D42: timers take effect once and never early across repeated ownership changes")
+    @Test("D42: timers take effect once and never early across repeated ownership changes", .systemTier)
     func timersFireOnceAcrossMoves() async throws {
         let running = try Cluster()
         let map = try await running.startAll()

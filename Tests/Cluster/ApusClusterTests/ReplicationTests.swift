@@ -266,7 +266,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("I19: a running node that is declared down stops and acknowledges no more writes")
+    @Test("I19: a running node that is declared down stops and acknowledges no more writes", .systemTier)
     func nodeDeclaredDownStops() async throws {
         let running = try await startCluster()
         let map = try await running.waitUntilSettled(3)
@@ -308,7 +308,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("A restarted follower resumes replication without any other map change")
+    @Test("A restarted follower resumes replication without any other map change", .systemTier)
     func restartedFollowerResumesReplication() async throws {
         var settings = ClusterLab.replication
         // Make the owner wait for the follower instead of shrinking the in-sync set.
@@ -343,7 +343,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("The only voter can restart when all of its known peers are non-voters")
+    @Test("The only voter can restart when all of its known peers are non-voters", .systemTier)
     func soleVoterCanRestart() async throws {
         let running = RunningCluster(try ClusterLab(members: 2))
         // Without a controller, node 2 never becomes a voter.
@@ -359,7 +359,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("D22: a node that falls behind the retained journal receives a snapshot")
+    @Test("D22: a node that falls behind the retained journal receives a snapshot", .systemTier)
     func laggingNodeReceivesSnapshot() async throws {
         let running = try await startCluster(journalBytesMax: 64 << 10)
         let map = try await running.waitUntilSettled(3)

@@ -1,6 +1,7 @@
 import ApusGateway
 import ApusProtocol
 import TestSupport
+import TestTiers
 import Testing
 
 @Suite("Invalid HTTP requests") struct BadHTTPTests {
@@ -148,7 +149,7 @@ import Testing
         }
     }
 
-    @Test("A pipelining client that never reads is paused and then disconnected")
+    @Test("A pipelining client that never reads is paused and then disconnected", .systemTier)
     func nonReadingClientIsDisconnected() async throws {
         var configuration = GatewayConfiguration()
         configuration.deadlines.stalledWrite = .seconds(3)

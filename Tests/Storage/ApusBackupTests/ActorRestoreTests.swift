@@ -7,6 +7,7 @@ import ApusStorage
 import Foundation
 import Logging
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusBackup
@@ -130,7 +131,7 @@ final class ActorRestoreTests {
         return Int(output.text)
     }
 
-    @Test("A restore can be undone")
+    @Test("A restore can be undone", .systemTier)
     func aRestoreCanBeUndone() async throws {
         for _ in 0..<3 { try await addLedgerEntry(bytes: 800_000) }
         try await performRequest(.send(queue: "unread", body: Payload("1")))

@@ -9,6 +9,7 @@ import ArgumentParser
 import Foundation
 import Logging
 import NIOHTTP1
+import TestTiers
 import Testing
 
 @testable import ApusBackup
@@ -83,7 +84,9 @@ final class BackupSafetyTests {
         #expect(try ClusterState.decode(stored.snapshot.state).map?.access == table)
     }
 
-    @Test("A backup takes over an expired lease, and the former holder can no longer end the lease")
+    @Test(
+        "A backup takes over an expired lease, and the former holder can no longer end the lease", .systemTier
+    )
     func expiredLeaseIsTakenOver() async throws {
         let (node, connection) = try await start("first")
         _ = try await connection.post("/backup/hold", "killed")

@@ -169,7 +169,9 @@ struct DatabaseTurnTests {
             ])
     }
 
-    @Test("Queries cannot write, a handle expires with its turn, and an oversized turn has no effect")
+    @Test(
+        "Queries cannot write, a handle expires with its turn, and an oversized turn has no effect",
+        .systemTier)
     func databaseRestrictionsAreEnforced() async throws {
         let seen = try await WorkflowHarness { _ in Library() }.runWithoutCrashes { node in
             _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))

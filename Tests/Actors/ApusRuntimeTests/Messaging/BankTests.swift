@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -86,7 +87,9 @@ struct BankTests {
         return (from, to, Int(random.next() % 60))
     }
 
-    @Test("I20, W60: the total survives a crash at any record") func totalSurvivesCrashes() async throws {
+    @Test("I20, W60: the total survives a crash at any record", .systemTier) func totalSurvivesCrashes()
+        async throws
+    {
         // Use few orders, because the scenario is repeated with a crash after each record.
         try await WorkflowHarness<Banking> { _ in Banking() }.run { node in
             for key in Self.accounts { _ = try await node.call("account", key, "open", "100") }

@@ -4,6 +4,7 @@ import ApusProtocol
 import ApusRuntime
 import Logging
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -218,7 +219,7 @@ struct GateTests {
         try await node.host.stop()
     }
 
-    @Test("A2: destroying an actor fails waiting requests, deletes its state and frees its key")
+    @Test("A2: destroying an actor fails waiting requests, deletes its state and frees its key", .systemTier)
     func destroyFailsWaitingRequests() async throws {
         let node = try HeldHost { workflow, _ in
             try await workflow.step("long", timeout: nil) { try await Task.sleep(for: .seconds(3_600)) }

@@ -2,6 +2,7 @@ import Apus
 import ApusProtocol
 import ApusRuntime
 import ApusWorkflowCore
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -78,7 +79,9 @@ struct RecoveryTests {
         }
     }
 
-    @Test("W81 W42: a recovered branch takes back the message that it returned when it was cancelled")
+    @Test(
+        "W81 W42: a recovered branch takes back the message that it returned when it was cancelled",
+        .systemTier)
     func recoveredBranchRetakesMessage() async throws {
         try await inAllModes(expecting: ["failed", "1", "completed", #"["pen","pen shipped"]"#, "0"]) {
             workflow, log in

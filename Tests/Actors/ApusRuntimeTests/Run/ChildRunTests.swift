@@ -1,6 +1,7 @@
 import Apus
 import ApusProtocol
 import ApusRuntime
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -81,7 +82,9 @@ private struct Factory: Registry {
 
 @Suite("Child runs")
 struct ChildRunTests {
-    @Test("W60: a run starts children, awaits their results, and cancels a linked child when it ends")
+    @Test(
+        "W60: a run starts children, awaits their results, and cancels a linked child when it ends",
+        .systemTier)
     func runStartsAndAwaitsChildren() async throws {
         let (end, _) = try await WorkflowHarness { Factory($0) }.run { node -> [String] in
             try await node.create("supplier", "bell")

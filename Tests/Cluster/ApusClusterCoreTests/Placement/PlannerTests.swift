@@ -1,4 +1,5 @@
 import ApusBase
+import TestTiers
 import Testing
 
 @testable import ApusClusterCore
@@ -21,7 +22,7 @@ struct PlannerTests {
         #expect(fleet.planner.plan(fleet.map).isEmpty)
     }
 
-    @Test("A node failure copies no more replicas than the node held", arguments: [3, 4, 7, 10])
+    @Test("A node failure copies no more replicas than the node held", .systemTier, arguments: [3, 4, 7, 10])
     func nodeFailureCopiesOnlyLostReplicas(nodes: Int) {
         for replicationFactor in 2...min(3, nodes - 1) {
             var fleet = Fleet(nodes: nodes, partitions: 128, replicationFactor: replicationFactor)
@@ -35,7 +36,7 @@ struct PlannerTests {
     }
 
     @Test(
-        "A joining node receives about its fair share, and no other replicas move",
+        "A joining node receives about its fair share, and no other replicas move", .systemTier,
         arguments: [1, 2, 3, 5, 9])
     func joiningNodeGetsFairShare(nodes: Int) {
         for replicationFactor in 1...2 {
@@ -155,7 +156,7 @@ struct PlannerTests {
         #expect(work.copies == 32)
     }
 
-    @Test("Above twenty nodes, the scatter width is limited as far as balance allows")
+    @Test("Above twenty nodes, the scatter width is limited as far as balance allows", .systemTier)
     func scatterWidthIsLimited() {
         func settled(widthMax: Int) -> Fleet {
             var fleet = Fleet(Array(repeating: ("", 1), count: 24), partitions: 512)

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusStorage
 import Foundation
+import TestTiers
 import Testing
 
 /// The `.page` items of an actor, as the state store keeps them.
@@ -129,7 +130,9 @@ struct StagingTests {
         }
     }
 
-    @Test("A migration larger than the memory limit and the turn limit runs through temporary files")
+    @Test(
+        "A migration larger than the memory limit and the turn limit runs through temporary files",
+        .systemTier)
     func largeMigrationUsesTemporaryFiles() throws {
         let table = ItemTable()
         let limits = DatabaseLimits(changedBytesMax: 1 << 20, statementTime: nil, memoryBytesMax: 56 << 20)

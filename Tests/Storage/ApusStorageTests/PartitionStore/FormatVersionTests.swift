@@ -1,5 +1,6 @@
 import ApusBase
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusStorage
@@ -106,7 +107,7 @@ struct FormatVersionTests {
         try store.close()
     }
 
-    @Test("A record with more operations than a node may write is read to its end")
+    @Test("A record with more operations than a node may write is read to its end", .systemTier)
     func recordWithMoreOperationsThanNodeMayWriteIsReadToItsEnd() throws {
         // Each `[3, 0]` pair encodes one `wake(at: nil)` operation.
         let body = [1] + repeatElement([3, 0] as [UInt8], count: TurnBody.operationsMax + 1).joined()
