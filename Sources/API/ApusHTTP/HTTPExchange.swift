@@ -118,14 +118,16 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
     }
 
     private func finish(_ outcome: Result<Void, any Error>) {
+        let succeeded = (try? outcome.get()) != nil
         let before: State? = state.withLock { state in
             defer { (state.task, state.timer, state.drainPromise, state.readers) = (nil, nil, nil, []) }
             guard state.outcome == nil else { return nil }
+            // A reader that sees the outcome can send its next request at once, on the same connection.
+            if succeeded { permit.countIdleConnection() }
             state.outcome = outcome
             return state
         }
         guard let before else { return }
-        let succeeded = (try? outcome.get()) != nil
         if !succeeded { before.task?.cancel() }
         before.timer?.cancel()
         before.drainPromise?.succeed()

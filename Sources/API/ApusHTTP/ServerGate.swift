@@ -13,10 +13,14 @@ final class ServerGate: Sendable {
         fileprivate let gate: ServerGate
         fileprivate let start = ContinuousClock.now
 
+        /// Records that a later request may reuse this request's connection.
+        func countIdleConnection() {
+            gate.state.withLock { $0.idleConnections += 1 }
+        }
+
         func release(succeeded: Bool) {
             gate.update { state in
-                if succeeded { state.idleConnections += 1 }
-                return state.admission.finish(pool: pool, after: succeeded ? .now - start : nil)
+                state.admission.finish(pool: pool, after: succeeded ? .now - start : nil)
             }
         }
     }
