@@ -16,8 +16,10 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     package static let v4 = Self(rawValue: 4)
     /// Adds the formats introduced after release 0.4. See docs/internals/formats.md.
     package static let v5 = Self(rawValue: 5)
+    /// Adds the formats introduced after release 0.5. See docs/internals/formats.md.
+    package static let v6 = Self(rawValue: 6)
     /// The newest version that this program supports.
-    package static let current = v5
+    package static let current = v6
 
     package var description: String { String(rawValue) }
 
