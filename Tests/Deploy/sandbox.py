@@ -1,6 +1,8 @@
 """Processes, certificates and the manual's commands for the deployment tests."""
 
+import contextlib
 import os
+import random
 import re
 import socket
 import subprocess
@@ -16,9 +18,11 @@ CHART: Path = DEPLOY / "kubernetes/chart"
 
 
 def free_port() -> int:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return int(listener.getsockname()[1])
+    """Returns a port below the ephemeral range, so that no outgoing connection takes it."""
+    while True:
+        port = random.randrange(12_000, 32_000)
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
 
 
 def commands(page: str, heading: str) -> list[str]:

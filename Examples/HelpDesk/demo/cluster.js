@@ -1,13 +1,12 @@
 import { spawn } from "node:child_process"
 import { randomBytes } from "node:crypto"
-import { once } from "node:events"
 import { mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { setTimeout as pause } from "node:timers/promises"
 import { Address } from "../../../clients/javascript/src/address.js"
 import { Routes } from "../../../clients/javascript/src/routes.js"
+import { freePorts } from "./ports.js"
 
 const restartDelayMs = 5000
 const connectDeadlineMs = 120_000
@@ -29,7 +28,7 @@ export class Cluster {
     writeFileSync(secretFile, this.jwtSecret, { mode: 0o600 })
     const log = openSync(this.#log, "a")
     const env = { ...process.env, ...environment, APUS_OPERATOR_TOKEN: this.operatorToken }
-    const addresses = await freeAddresses(6)
+    const addresses = (await freePorts(6)).map(port => `127.0.0.1:${port}`)
     this.nodes = [0, 1, 2].map(index => ({
       url: `http://${addresses[index]}`,
       args: [
@@ -132,13 +131,4 @@ async function fetchFromBusyNode(url, request) {
       if (error.cause?.code !== "UND_ERR_CONNECT_TIMEOUT" || performance.now() > deadline) throw error
     }
   }
-}
-
-/** @param {number} count @returns {Promise<string[]>} */
-async function freeAddresses(count) {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"))
-  await Promise.all(servers.map(server => once(server, "listening")))
-  const addresses = servers.map(server => `127.0.0.1:${server.address().port}`)
-  await Promise.all(servers.map(server => once(server.close(), "close")))
-  return addresses
 }

@@ -23,8 +23,9 @@ before(async () => {
   if (!programs) throw new Error("APUS_PROGRAMS must be the folder of the built programs")
   scenes = await serve({ folder: fileURLToPath(new URL("pages", import.meta.url)) })
   example = await serve({ nodes: urls })
-  const origins = [scenes, example].map(server => `http://127.0.0.1:${server.address().port}`);
-  [nodes, browser] = await Promise.all([Nodes.start({ count: 3, origins }), Chromium.start()])
+  const origins = [scenes, example].map(server => `http://127.0.0.1:${server.address().port}`)
+  nodes = await Nodes.start({ count: 3, origins })
+  browser = await Chromium.start()
   urls.push(...nodes.urls)
 })
 after(async () => {

@@ -19,9 +19,9 @@ before(async () => {
   delete process.env.CHAT_MODEL_URL
   const folder = fileURLToPath(new URL("../../../../Examples/Chat/page", import.meta.url))
   server = await serve({ folder, nodes: urls })
-  origin = `http://127.0.0.1:${server.address().port}`;
-  [nodes, browser] = await Promise.all([
-    Nodes.start({ count: 3, origins: [origin], program: "chat-node" }), Chromium.start()])
+  origin = `http://127.0.0.1:${server.address().port}`
+  nodes = await Nodes.start({ count: 3, origins: [origin], program: "chat-node" })
+  browser = await Chromium.start()
   urls.push(...nodes.urls)
 })
 after(async () => {

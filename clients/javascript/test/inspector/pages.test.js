@@ -12,8 +12,9 @@ let nodes
 let browser
 
 before(async () => {
-  if (!programs) throw new Error("APUS_PROGRAMS must be the folder of the built programs");
-  [nodes, browser] = await Promise.all([Nodes.start(), Chromium.start()])
+  if (!programs) throw new Error("APUS_PROGRAMS must be the folder of the built programs")
+  nodes = await Nodes.start()
+  browser = await Chromium.start()
 })
 after(async () => {
   await browser?.stop()

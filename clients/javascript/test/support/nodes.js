@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from "node:fs/promises"
-import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { freePorts } from "../../../../Examples/HelpDesk/demo/ports.js"
 import { Routes, readMap } from "../../src/routes.js"
 import { begin } from "./children.js"
 import { until } from "./until.js"
@@ -18,6 +18,7 @@ class Program {
       { env: { ...process.env, ...environment }, stdio: ["ignore", "pipe", "pipe"] })
     program.ended = new Promise(resolve => program.process.once("exit", resolve))
     let said = ""
+    program.output = () => said
     const { stdout, stderr } = program.process
     for (const stream of [stdout, stderr]) stream.on("data", data => { said += data })
     const line = await until(`${name} listens`, () => {
@@ -35,15 +36,7 @@ class Program {
   }
 }
 
-/** Free ports of this machine; nobody else takes them in the next moment. @param {number} count */
-export async function freePorts(count) {
-  const servers = await Promise.all(Array.from({ length: count }, () => new Promise(resolve => {
-    const server = createServer().listen(0, "127.0.0.1", () => resolve(server))
-  })))
-  const ports = servers.map(server => server.address().port)
-  await Promise.all(servers.map(server => new Promise(resolve => server.close(resolve))))
-  return ports
-}
+export { freePorts }
 
 /** @param {string} url @param {string} [method] @param {unknown} [body] @returns {Promise<any>} */
 export async function ask(url, method = "GET", body) {
@@ -71,8 +64,14 @@ export class Nodes {
     nodes.outside = await Program.start("mock-services", ["--listen", "127.0.0.1:0"])
     nodes.ports = await freePorts(2 * count)
     nodes.count = count
-    for (let index = 0; index < count; index++) await nodes.begin(index)
-    if (count > 1) await nodes.#found()
+    try {
+      for (let index = 0; index < count; index++) await nodes.begin(index)
+      if (count > 1) await nodes.#found()
+    } catch (cause) {
+      // The caller cannot stop these nodes, and a running child would keep the test process alive.
+      await nodes.stop()
+      throw new Error(`the nodes did not start:\n${nodes.all.map(node => node.output()).join("\n")}`, { cause })
+    }
     return nodes
   }
 
