@@ -43,6 +43,8 @@ package protocol RunDriver: AnyObject, Sendable {
     ) async throws
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult
     @concurrent func sleep(_ name: String, in scope: WorkflowCore.Node, until: SleepDeadline) async throws
+    /// Waits for a condition on the state. Returns false on timeout.
+    @concurrent func wait(_ request: ConditionWaitRequest) async throws -> Bool
     @concurrent func nextMessages(
         _ request: MessageWaitRequest
     ) async throws -> (node: WorkflowCore.Node, taken: [TakenMessage])
@@ -271,6 +273,14 @@ package enum BranchResult: Sendable {
     case completed(OperationResult)
     case failed(FailureRecord)
     case cancelled
+}
+
+package struct ConditionWaitRequest: Sendable {
+    package var name: String
+    package var scope: WorkflowCore.Node
+    package var timeout: Duration?
+    /// Applies the user's condition to the latest state.
+    package var isMet: @Sendable () -> Bool
 }
 
 package struct MessageWaitRequest: Sendable {

@@ -2,7 +2,7 @@ import ApusWorkflowCore
 
 /// The type of an operation that you removed from a workflow.
 public enum RemovedOperation: CaseIterable, Sendable {
-    case step, turn, sleep, next, loop, join, race, attempt, call, send, checkpoint, version
+    case step, turn, sleep, next, loop, join, race, attempt, call, send, checkpoint, version, wait
 
     var kind: OperationKind {
         switch self {
@@ -18,6 +18,7 @@ public enum RemovedOperation: CaseIterable, Sendable {
         case .send: .send
         case .checkpoint: .checkpoint
         case .version: .version
+        case .wait: .wait
         }
     }
 }

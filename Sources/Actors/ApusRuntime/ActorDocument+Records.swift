@@ -150,6 +150,9 @@ extension EntryDocument {
                     ($0.id, $0.queue, $0.body) = (message.number, message.queue, .encoded(message.body))
                 }
             }
+        case .wait(let end, let state):
+            deadline = end?.instant
+            if state != .met { status = state == .waiting ? "waiting" : "timedOut" }
         case .loop(let count, _, let result):
             (status, iteration, value) = (
                 result == nil ? "running" : status, count, result.map(JSONValue.encoded)

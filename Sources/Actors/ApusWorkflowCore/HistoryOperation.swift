@@ -32,6 +32,8 @@ package enum HistoryOperation: Hashable, Sendable {
     case version(UInt64)
     /// The items of the enclosing `forEach`.
     indirect case items(FanOutItems)
+    /// A wait for a condition on the actor's state.
+    case wait(deadline: UInt64?, ConditionState)
 
     package var kind: OperationKind {
         switch self {
@@ -51,6 +53,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .iteration: .iteration
         case .version: .version
         case .items: .items
+        case .wait: .wait
         }
     }
 
@@ -122,6 +125,9 @@ package enum HistoryOperation: Hashable, Sendable {
             writer.blob(state)
         case .version(let number): writer.varint(number)
         case .items(let items): items.write(to: &writer)
+        case .wait(let deadline, let state):
+            writer.optional(deadline) { $0.varint($1) }
+            writer.byte(state.rawValue)
         }
     }
 
@@ -176,6 +182,9 @@ package enum HistoryOperation: Hashable, Sendable {
             let startedAt = try reader.varint()
             return .iteration(startedAt: startedAt, state: try reader.blob())
         case .version: return .version(try reader.varint().validatedCounter("a version of the code"))
+        case .wait:
+            let deadline = try reader.optional { reader throws(WireError) in try reader.varint() }
+            return .wait(deadline: deadline, try ConditionState.read(&reader))
         }
     }
 

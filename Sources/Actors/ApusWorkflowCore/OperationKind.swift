@@ -1,7 +1,7 @@
 /// The kinds of operation in a run's history.
 package enum OperationKind: UInt8, Sendable, CaseIterable {
     case step = 1, turn, sleep, next, loop, completion, call, send, join, race, rollback,
-        checkpoint, attempt, iteration, version, items
+        checkpoint, attempt, iteration, version, items, wait
 
     /// Whether entries of this kind are used only for replay, and are omitted when the history is displayed.
     package var isHidden: Bool { self == .iteration || self == .items }
@@ -21,6 +21,7 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
         case .join, .race, .rollback, .checkpoint, .attempt, .iteration: 5
         case .version: 7
         case .items: 12
+        case .wait: 14
         }
     }
 }

@@ -105,7 +105,7 @@ extension WorkflowCore {
         return switch recorded {
         case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
             .sleep(_, done: false),
-            .next(_, taken: nil), .call(_, _, .waiting):
+            .next(_, taken: nil), .call(_, _, .waiting), .wait(_, .waiting):
             false
         case .step(.uncommitted(_, let failure), _, _, _): !failure.isCommitPending
         case nil: !items[Int(node.index)].children.isEmpty

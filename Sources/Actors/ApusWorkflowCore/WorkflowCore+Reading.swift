@@ -44,7 +44,7 @@ extension HistoryOperation {
         case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
             .rollback(.started, _, _, _),
             .rollback(.retrying, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
-            .loop(_, _, result: nil), .call(_, _, .waiting):
+            .loop(_, _, result: nil), .call(_, _, .waiting), .wait(_, .waiting):
             true
         case .step(.uncommitted(_, let failure), _, _, _): failure.isCommitPending
         default: false

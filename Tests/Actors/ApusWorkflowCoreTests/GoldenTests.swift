@@ -65,6 +65,8 @@ struct GoldenTests {
         (.attempt(failure), [13, 1, 1, 0x45, 2, 0x6E, 0x6F]),
         (.iteration(startedAt: 300, state: [0x5B, 0x5D]), [14, 0xAC, 2, 2, 0x5B, 0x5D]),
         (.version(300), [15, 0xAC, 2]),
+        (.wait(deadline: nil, .waiting), [17, 0, 0]), (.wait(deadline: nil, .met), [17, 0, 1]),
+        (.wait(deadline: 300, .timedOut), [17, 1, 0xAC, 2, 2]),
         (
             .items(FanOutItems([Array("[]".utf8)], ids: [Array("[]".utf8)])),
             [16, 1, 1, 0, 1] + repeatElement(0, count: 17)
@@ -81,6 +83,7 @@ struct GoldenTests {
             case .join, .race, .rollback, .checkpoint, .attempt, .iteration: 5
             case .version: 7
             case .items: 12
+            case .wait: 14
             }
         let digest = [UInt8](repeating: 0, count: version > 8 ? 8 : 0)
         return [version] + headerBytes.dropFirst() + digest
@@ -299,8 +302,8 @@ struct GoldenTests {
 
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
-        #expect(throws: WireError.version(what: "history entry", found: 14, newest: 13)) {
-            try HistoryEntry.decode([14] + Self.headerBytes.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 15, newest: 14)) {
+            try HistoryEntry.decode([15] + Self.headerBytes.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.entryHeader(.race) + [16, 1])

@@ -68,6 +68,7 @@ extension FuzzTarget {
             .rollback(
                 .completed(value: [1]), attempts: 2, log: AttemptLog(failures: [attempt]), startedAt: 5),
             .items(FanOutItems([Array(#"{"a":[1]}"#.utf8)])),
+            .wait(deadline: nil, .waiting), .wait(deadline: 9, .timedOut),
             .checkpoint, .attempt(nil), .attempt(failure), .iteration(startedAt: 9, state: [1]),
             .loop(iteration: .max, state: [], result: nil), .sleep(until: 0, done: true),
         ]

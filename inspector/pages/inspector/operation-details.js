@@ -6,7 +6,7 @@ import { isOpen, wordOf } from "./statuses.js"
 import { durationOf } from "./tree-times.js"
 import { clock, count, duration, instant, several } from "./words.js"
 
-const rewindableKinds = ["step", "turn", "next", "sleep", "call", "join", "race", "loop"]
+const rewindableKinds = ["step", "turn", "next", "wait", "sleep", "call", "join", "race", "loop"]
 
 /**
  * Whether a run can be rewound to an operation.

@@ -85,10 +85,10 @@ function measure(operation, from, cutAt, rewinds) {
     && !(kind === "loop" && status === "failed")
   if (kind === "step" || kind === "rollback") operation.start = startedAt ?? instant(open?.attemptStartedAt)
   else if (instantKinds.has(kind)) operation.start = at
-  else operation.start = !hasOutcome && ["sleep", "next", "call"].includes(kind) ? at ?? from : from
+  else operation.start = !hasOutcome && ["sleep", "next", "wait", "call"].includes(kind) ? at ?? from : from
   const childrenEnd = measureChildren(operation, hasOutcome ? at : cutAt, rewinds)
   if (isOpen(status)) return
-  const isLeaf = ["step", "rollback", "sleep", "next", "call"].includes(kind)
+  const isLeaf = ["step", "rollback", "sleep", "next", "wait", "call"].includes(kind)
   if (hasOutcome) operation.end = at
   else if (status === "cancelled") operation.end = latest(cutAt, isLeaf ? at : childrenEnd)
   else operation.end = childrenEnd

@@ -15,6 +15,7 @@ struct RecordableTurn {
     var posts: [OutgoingPost] = []
     /// The connection changes to deliver to clients after the commit.
     var connections: [ConnectionChange] = []
+    var changesState: Bool = false
     var hasMessages = false
     var hasSchedules = false
     /// Whether the turn has added stream changes to the pending operations.
@@ -36,6 +37,7 @@ struct RecordableTurn {
         both.broadcasts += next.broadcasts
         both.posts += next.posts
         both.connections += next.connections
+        both.changesState = changesState || next.changesState
         both.hasMessages = hasMessages || next.hasMessages
         both.hasSchedules = hasSchedules || next.hasSchedules
         both.changesStreams = changesStreams || next.changesStreams
@@ -85,7 +87,10 @@ struct TurnRunner {
             if change != nil { try host.admission.require(.storage, for: "writing to the actor's database") }
             var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others + (change?.count ?? 0)
             var turn = RecordableTurn(destroysActor: effects.destroysActor)
-            if let state = effects.state { turn.operations = [.set(.state, state)] }
+            if let state = effects.state {
+                turn.operations = [.set(.state, state)]
+                turn.changesState = true
+            }
             if effects.concernsParts {
                 parts.visit { bytes += $0.byteCount(of: effects, host) }
                 try checkSize(bytes, returning: value)

@@ -36,6 +36,8 @@ struct Deactivation: ActorProcedure {
             return actor.armTimer()
         }
         if let turn, !turn.isEmpty { actor.record(turn) {} }
+        // Without this check, a hook that changes the state would wake the actor after each hibernation.
+        run.conditions.checkIfNeeded()
         // The hook may have destroyed the actor.
         guard actor.lifecycle.isActive else { return }
         actor.lifecycle.leave()

@@ -60,6 +60,11 @@ struct ReplayReview {
         }
     }
 
+    func condition(_ request: ConditionWaitRequest) {
+        guard case .wait(let deadline, .waiting) = entry(request.name, in: request.scope) else { return }
+        compareTimeout(of: request.name, deadline, request.timeout != nil)
+    }
+
     func call(_ name: String, in scope: Node, to target: ActorAddress, hasTimeout: Bool) {
         switch entry(name, in: scope) {
         case .call(let sent, _, _) where sent.target != "\(target)",

@@ -105,6 +105,8 @@ struct ActorRun {
 
     /// Returns the wake time to store for the run, so that it continues after hibernation or a node restart.
     func wakeTime(after stored: WakeTime, isLeaving: Bool = false) -> WakeTime {
+        // A crash could lose the record of a condition that the latest turn has met.
+        if run.state.conditions.needsCheck, isWaiting, !isStopped { return .atOnce }
         // Wake immediately if a message is ready, because a crash could lose the record that delivers it.
         let isDue = run.state.core.isWaiting && run.messages.firstArrival != nil
         return run.state.core.wakeTime(after: stored, isLeaving: isLeaving) {
@@ -150,6 +152,7 @@ struct ActorRun {
     }
 
     var leftovers: LeftoverMessages { run.leftovers }
+    var conditions: RunConditions { run.conditions }
     var calls: RunCalls { RunCalls(run: run) }
     var permits: StepPermits { run.permits }
     var jobs: RemoteSteps { run.jobs }

@@ -27,6 +27,7 @@ final class RunState: @unchecked Sendable {
     let outbox = OutboxGate.State()
     var permits = StepPermits.State()
     var waits = RunWaits.State()
+    var conditions: RunConditions.State = RunConditions.State()
     var traces = RunTraces.State()
     var catchUp: CatchUp.State?
     var previousEntries: [HistoryEntry]?
@@ -60,6 +61,7 @@ struct RunContext: Sendable {
     var permits: StepPermits { StepPermits(run: self) }
     var jobs: RemoteSteps { RemoteSteps(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
+    var conditions: RunConditions { RunConditions(run: self) }
     var traces: RunTraces { RunTraces(run: self) }
     var catchUp: CatchUp { CatchUp(run: self) }
     var leftovers: LeftoverMessages { LeftoverMessages(run: self) }

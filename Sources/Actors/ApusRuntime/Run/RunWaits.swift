@@ -73,6 +73,7 @@ struct RunWaits {
     private func remove(_ ticket: RunCore.Ticket) -> Wait? {
         let wait = run.state.waits.activeWaits.removeValue(forKey: ticket)
         if wait?.batch != nil { run.state.waits.batches[ticket] = nil }
+        run.conditions.remove(ticket)
         return wait
     }
 
@@ -136,6 +137,8 @@ struct RunWaits {
     /// Delivers the available messages, and then ends the waits whose deadlines have passed.
     /// - Returns: The time up to which it did so, or nil if a catch-up must first wait for the workflow.
     func endDue(at time: Timestamp) -> Timestamp? {
+        // A condition that an earlier turn has met precedes every deadline.
+        run.conditions.checkIfNeeded()
         let horizon = run.catchUp.advanceHorizon(at: time)
         guard let horizon else { return nil }
         run.messages.offer(availableAt: run.catchUp.isActive ? horizon : nil)

@@ -93,6 +93,11 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
+    @concurrent func wait(_ request: ConditionWaitRequest) async throws -> Bool {
+        try await audit?.check(request.name, in: request.scope)
+        return try await run.performOperation { try self.run.conditions.wait(request, resuming: $0) }
+    }
+
     @concurrent func nextMessages(
         _ request: MessageWaitRequest
     ) async throws -> (node: Node, taken: [TakenMessage]) {

@@ -77,7 +77,7 @@ struct RunActivity {
         switch wait.goal {
         case .sleep: return .sleeping
         case .retry: return .retrying
-        case .message, .answer, .room, .permit, .worker, .job: return .waiting
+        case .message, .answer, .room, .permit, .worker, .job, .condition: return .waiting
         }
     }
 
@@ -105,6 +105,7 @@ struct RunActivity {
     ) -> String {
         switch goal {
         case .sleep: return "a timer"
+        case .condition: return "the condition \"\(history.path(of: activeBranch.node).name)\""
         case .retry: return "the next attempt of step \"\(history.path(of: activeBranch.node))\""
         case .message(let queues, _):
             return "a message in " + queues.map { "\"\($0)\"" }.joined(separator: " or ")

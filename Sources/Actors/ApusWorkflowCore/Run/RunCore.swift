@@ -31,6 +31,8 @@ package struct RunCore: ~Copyable, Sendable {
             case worker(step: String, task: String)
             /// The outcome of a remote step's attempt.
             case job
+            /// A condition on the actor's state.
+            case condition
         }
 
         package var goal: Goal

@@ -119,7 +119,7 @@ package struct RunText: Sendable {
         case "loop":
             let iteration = entry.iteration.map { "iteration \($0)" } ?? ""
             return entry.status == "completed" ? Phrases.preview(entry.value) : iteration
-        case "next":
+        case "wait" where entry.status == "waiting", "next":
             if let messages = entry.messages, let first = messages.first {
                 let more = messages.count > 1 ? " and \(messages.count - 1) more" : ""
                 return "\(first.queue) \(Phrases.preview(first.body))\(more)"

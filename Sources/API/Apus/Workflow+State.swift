@@ -1,0 +1,47 @@
+extension Workflow {
+    /// Reads a value from the actor's state and records it, so that every replay gets the same value.
+    ///
+    /// ```swift
+    /// let cents = try await workflow.read("due", \.due)
+    /// ```
+    ///
+    /// The history shows the operation as a turn.
+    public mutating func read<Value: Codable & Sendable>(
+        _ name: String, _ select: @escaping @Sendable (Definition.State) -> Value
+    ) async throws -> Value {
+        try await turn(name) { select($0.state) }
+    }
+
+    /// Waits until a condition on the actor's state is true, across restarts and hibernation.
+    ///
+    /// ```swift
+    /// try await workflow.wait("resumed") { !$0.isPaused }
+    /// ```
+    ///
+    /// The wait can miss a change that another turn reverts at once. To handle every change, use a queue.
+    /// - Parameters:
+    ///   - name: A name that is unique within its scope.
+    ///   - isMet: The condition. It must be fast, and must depend only on the state and on constants.
+    public mutating func wait(
+        _ name: String, until isMet: @escaping @Sendable (Definition.State) -> Bool
+    ) async throws {
+        _ = try await waitForCondition(name, timeout: nil, isMet)
+    }
+
+    /// Waits until a condition on the actor's state is true. Returns `false` if `timeout` passes first.
+    public mutating func wait(
+        _ name: String, within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
+    ) async throws -> Bool {
+        try await waitForCondition(name, timeout: timeout, isMet)
+    }
+
+    private func waitForCondition(
+        _ name: String, timeout: Duration?, _ isMet: @escaping @Sendable (Definition.State) -> Bool
+    ) async throws -> Bool {
+        let instance = instance
+        let request = ConditionWaitRequest(name: name, scope: scope, timeout: timeout) {
+            isMet(instance.state)
+        }
+        return try await driver.wait(request)
+    }
+}
