@@ -39,7 +39,7 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     /// - Parameters:
     ///   - name: The queue's name. The default is the name of the property.
     ///   - formerly: The queue's name before a rename. Messages stay stored under it, and both names work.
-    ///   - capacity: The maximum number of waiting messages. Further messages are rejected with `queue.full`.
+    ///   - capacity: The number of waiting messages at which clients are rejected with `queue.full`.
     ///   - messageBytesMax: The maximum size of a message as JSON.
     ///   - attempts: The maximum number of deliveries. A message is redelivered if the loop iteration that
     ///     took it throws before completing it. After the last attempt, a waiting sender receives the error.

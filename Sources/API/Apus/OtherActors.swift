@@ -92,6 +92,8 @@ package struct OutgoingPost: Sendable {
     package var options: MessageOptions
     /// The trace context of the sending turn.
     package var trace: TraceContext?
+    /// The largest body that the target's queue accepts, as the sender's code declares it.
+    package var bodyBytesMax: Int = .max
 
     init(oneWay call: OutgoingCall) {
         (target, queue, body) = (call.target, call.action, call.input)
@@ -106,6 +108,7 @@ package struct OutgoingPost: Sendable {
         try options.validate()
         self.target = target
         self.queue = try DeclarationTable<Queues>.shared.name(queue)
+        self.bodyBytesMax = DeclarationTable<Queues>.shared.group[keyPath: queue].rules.messageBytesMax
         self.body = try PayloadCoding.encode(body)
         self.delay = delay
         self.options = options

@@ -94,8 +94,8 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// ```
     ///
     /// Messages from one actor to another arrive in order. An undeliverable message is stored with the sender
-    /// and listed in its description. The turn fails with `outbox.full` if too many messages are waiting for
-    /// the target's partition.
+    /// and listed in its description. The turn fails with `message.too_large` if the body exceeds the queue's
+    /// limit, and with `outbox.full` if too many messages are waiting for the target's partition.
     /// - Parameters:
     ///   - body: The message.
     ///   - queue: The target's queue.

@@ -19,6 +19,7 @@ extension Workflow {
     ///   - delay: The minimum time before the message is delivered.
     ///   - priority: A value from 0 to 9. Higher priorities are delivered first.
     ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
+    /// - Throws: `message.too_large` if the body exceeds the queue's limit.
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
         of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,
@@ -37,8 +38,8 @@ extension Workflow {
     /// let price = try await workflow.request("quote", item, to: \.quotes, of: \Shop.supplier, "acme")
     /// ```
     /// `delay`, `priority` and `deduplicationKey` work as in `send`.
-    /// - Throws: An `ActorError` if the queue is full, or if the other run fails on the message or has ended.
-    ///   The error is recorded like a result.
+    /// - Throws: An `ActorError` if the queue's backlog is full, or if the other run fails on the message or
+    ///   has ended. The error is recorded like a result.
     public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
         of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,

@@ -51,8 +51,8 @@ extension ActorDocument {
 
     mutating func add(_ mailbox: MailboxCore, _ lost: UndeliveredMessages) {
         for (queue, count) in mailbox.counts { queues[queue] = count }
-        guard lost.totalCount > 0 else { return }
-        let last = lost.retainedMessages.map { message -> JSONMembers in
+        guard !lost.numbers.isEmpty else { return }
+        let last = lost.recentMessages.map { message -> JSONMembers in
             var reason: String?
             if case .failure(let error)? = try? ReplyRecord.decode(message.error) {
                 reason = "\(error.group).\(error.code): \(error.message)"
@@ -63,7 +63,7 @@ extension ActorDocument {
                 "body": JSONValue.encoded(message.body), "error": reason,
             ]
         }
-        undelivered = .ordered(["count": lost.totalCount, "last": last])
+        undelivered = .ordered(["count": lost.numbers.count, "last": last])
     }
 }
 

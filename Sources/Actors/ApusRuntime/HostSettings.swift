@@ -46,9 +46,11 @@ package struct HostSettings: Sendable {
 
     /// How long user code may block a shard's thread before this is logged.
     package var blockedThreadThreshold: Duration
-    /// How long a message from another actor waits for room in a full queue before it is returned as
-    /// undelivered. It blocks later messages from the same partition meanwhile.
-    package var fullQueueTimeout: Duration
+    /// The size up to which a queue accepts messages from other actors beyond its capacity.
+    package var queueBacklogBytesMax: Int = 64 << 20
+    /// How long a message waits while it would add to a full outbox or to a full backlog of steps. It is then
+    /// delivered anyway, because draining them may depend on later messages of its stream.
+    package var blockedStreamTimeout: Duration
     /// How long a graceful stop waits for running steps before it cancels them.
     package var stepStopTimeout: Duration
     /// The kinds whose runs this host pauses until an operator resumes them; `*` matches all kinds.
@@ -94,7 +96,7 @@ package struct HostSettings: Sendable {
         shards: Int = 2, liveActorsMax: Int = 50_000, backlogBytesMax: Int = 512 << 20,
         waitersMax: Int = 10_000, arrivalsMax: Int = 1_000,
         idleOverride: Duration? = nil, blockedLimit: Duration = .seconds(3),
-        fullQueueTimeout: Duration = .seconds(60), stepStopTimeout: Duration = .seconds(5)
+        blockedStreamTimeout: Duration = .seconds(60), stepStopTimeout: Duration = .seconds(5)
     ) {
         self.shards = max(1, shards)
         self.liveActorsMax = max(1, liveActorsMax)
@@ -103,7 +105,7 @@ package struct HostSettings: Sendable {
         self.deferredRequestsMax = arrivalsMax
         self.idleOverride = idleOverride
         self.blockedThreadThreshold = blockedLimit
-        self.fullQueueTimeout = fullQueueTimeout
+        self.blockedStreamTimeout = blockedStreamTimeout
         self.stepStopTimeout = stepStopTimeout
     }
 }

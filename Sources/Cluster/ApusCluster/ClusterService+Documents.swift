@@ -121,8 +121,8 @@ extension ClusterService: ActorSearching {
     /// so that results are never incomplete.
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
         guard maps.formatVersion >= .v3 else { throw .searchNeedsUpgrade }
-        if try search.filter.attentionReason() != nil, maps.formatVersion < .v4 {
-            throw .attentionNeedsUpgrade
+        if let reason = try search.filter.attentionReason(), maps.formatVersion < reason.firstVersion {
+            throw .needsUpgrade(reason)
         }
         for attempt in 0..<3 {
             // Wait before retrying, because a new owner needs a moment after the map change before it serves

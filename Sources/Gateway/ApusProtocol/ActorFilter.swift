@@ -77,8 +77,8 @@ public struct ActorFilter: Hashable, Sendable {
     /// Selects runs with (`true`) or without (`false`) an error. A run has an error if it has failed, is
     /// retrying a step, has a failed branch, or is stalled or parked.
     public var isFailing: Bool?
-    /// Selects actors that need attention for this reason: `failedAnswer`, `approval`, `deadLetters` or
-    /// `setAsideValues`.
+    /// Selects actors that need attention for this reason: `failedAnswer`, `approval`, `deadLetters`,
+    /// `undelivered` or `setAsideValues`.
     public var attention: String?
     /// Selects actors that were created at or after this time.
     public var createdAfter: SearchTime?

@@ -49,6 +49,10 @@ public struct Steering: Hashable, Sendable {
         ///   - message: The ID of the message to move. If `nil`, moves a batch of the oldest messages.
         ///   - to: The original queue. Required only if several queues share the dead-letter queue.
         case redeliver(queue: String, message: UInt64? = nil, to: String? = nil)
+        /// Sends the actor's oldest undelivered messages and calls again, in their order.
+        case resendUndelivered
+        /// Deletes the actor's undelivered messages and calls.
+        case discardUndelivered
         /// Reads one chunk of a parked actor's stored data. Used by `apus actors restore`.
         case readImage(piece: UInt64)
         /// Writes one chunk of the data that replaces a parked or missing actor. Used by `apus actors
@@ -103,6 +107,7 @@ extension Steering {
         case .retryNow: ["retrying"]
         case .redeliver: ActorFilter.going + ["paused"]
         case .park, .keep, .unkeep, .unschedule, .cancelMessage, .readImage, .restore: []
+        case .resendUndelivered, .discardUndelivered: []
         }
     }
 

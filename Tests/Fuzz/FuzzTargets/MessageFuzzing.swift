@@ -71,9 +71,10 @@ extension FuzzTarget {
         "UndeliveredMessage", corpus: [sampleUndelivered.encoded()]
     ) {
         bytes in
-        var kept = UndeliveredMessages()
-        try? kept.restore(id: bytes, value: sampleUndelivered.encoded())
-        _ = kept.add(sampleUndelivered)
+        var kept = try? UndeliveredMessages(firstID: bytes) {
+            $0 == bytes ? sampleUndelivered.encoded() : nil
+        }
+        _ = kept?.add(sampleUndelivered, format: .current)
         guard let message = try? UndeliveredMessage.decode(bytes) else { return nil }
         return (try? UndeliveredMessage.decode(message.encoded())) == message
             ? nil : "a message changed on its way: \(message)"
@@ -90,6 +91,7 @@ extension FuzzTarget {
                 MessageDelivery(delayMicros: 1 << 40, priority: 9, deduplicationKey: "k")),
             .call(action: "add", input: [0x31]), .answer(to: 1 << 40, reply: [1, 4]),
             .returned(queue: "q", body: [1], error: [2]),
+            .returned(queue: "q", body: [1], error: [2], MessageDelivery(priority: 1)),
         ]
         return contents.map { content in
             var message = ActorMessage(

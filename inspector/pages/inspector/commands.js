@@ -117,6 +117,18 @@ export const commands = {
     perform: (actor, { from, message, to, ...values }) =>
       actor.call("apus:redeliver", { ...who(values), queue: from, message, to: to || undefined }),
   },
+  resend: {
+    title: "Resend",
+    says: "Sends the undelivered messages again. Messages that fail again return to this list.",
+    fields: ["by"],
+    perform: (actor, values) => actor.call("apus:resend-undelivered", who(values)),
+  },
+  discard: {
+    title: "Discard",
+    says: "Deletes all undelivered messages of this actor. This cannot be undone.",
+    fields: ["by"], isGrave: true,
+    perform: (actor, values) => actor.call("apus:discard-undelivered", who(values)),
+  },
   destroy: {
     title: "Destroy",
     says: "Deletes the actor with its state, history, messages and database. This cannot be undone.",
@@ -148,7 +160,7 @@ export function statusesFor(name, filter) {
  */
 export function fits(name, status) {
   const { fits } = commands[name]
-  if (["create", "unschedule", "cancelMessage", "redeliver"].includes(name)) return false
+  if (["create", "unschedule", "cancelMessage", "redeliver", "resend", "discard"].includes(name)) return false
   if (name === "park") return status !== "parked" && status !== "quarantined"
   if (["rewind", "restart"].includes(name)) return ![undefined, "parked", "quarantined"].includes(status)
   return !fits || fits.includes(status ?? "")

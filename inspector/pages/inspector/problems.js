@@ -32,6 +32,10 @@ export const attentionReasons = {
     // The node scans queued messages for this count.
     advice: "Redeliver or cancel the messages.", view: "queues", intervalMs: 10_000,
   },
+  undelivered: {
+    title: "Undelivered messages", color: "failed", noun: "actor", condition: "with undelivered messages",
+    advice: "Fix the cause and resend the messages, or discard them.", view: "state", intervalMs: 10_000,
+  },
   setAsideValues: {
     title: "Values set aside", color: "retrying", noun: "actor", condition: "with values set aside",
     advice: "Restore or discard the values in $apusSetAside.", view: "state", intervalMs: 10_000,

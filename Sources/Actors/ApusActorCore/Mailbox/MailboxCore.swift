@@ -13,6 +13,9 @@ package struct MailboxCore: Sendable {
 
     package func count(in queue: String) -> Int { queues[queue]?.count ?? 0 }
 
+    /// Returns the approximate size of a queue's messages in memory.
+    package func byteCount(in queue: String) -> Int { queues[queue]?.byteCount ?? 0 }
+
     /// The number of messages in each non-empty queue, sorted by queue name.
     package var counts: [(queue: String, count: Int)] {
         queues.filter { $0.value.count > 0 }.map { ($0.key, $0.value.count) }.sorted { $0.queue < $1.queue }

@@ -17,10 +17,13 @@ struct MessageQueue: Sendable {
     private var isChronological = true
     /// The number of messages that searches have examined. Tests use it to detect full scans.
     private(set) var examinedCount = 0
+    /// The approximate size of all messages in memory.
+    private(set) var byteCount: Int = 0
 
     var count: Int { ready.count + delayed.count }
 
     mutating func insert(_ message: QueuedMessage) {
+        byteCount += message.byteCount
         earliestArrival = min(earliestArrival, message.availableAt)
         guard message.visibleAt == 0 else {
             let index = Self.firstIndex(in: delayed, &examinedCount) { message.visibleAt < $0.visibleAt }
@@ -41,17 +44,24 @@ struct MessageQueue: Sendable {
     mutating func promoteDueMessages(at time: UInt64) {
         while let first = delayed.first, first.visibleAt <= time {
             var message = delayed.removeFirst()
+            byteCount -= message.byteCount
             let priority = message.priority
             message.makeAvailable(after: &lastDeliveryPositions[priority, default: 0])
             insert(message)
         }
     }
 
-    mutating func popFirst() -> QueuedMessage? { ready.popFirst() }
+    mutating func popFirst() -> QueuedMessage? {
+        guard let message = ready.popFirst() else { return nil }
+        byteCount -= message.byteCount
+        assert(count > 0 || byteCount == 0, "an empty queue has no size")
+        return message
+    }
 
     mutating func remove(_ message: QueuedMessage) {
         let index = Self.firstIndex(in: ready, &examinedCount) { !$0.isBefore(message) }
         if index < ready.count, ready[index].number == message.number {
+            byteCount -= ready[index].byteCount
             ready.remove(at: index)
         } else {
             _ = removeAll { $0.number == message.number }
@@ -69,6 +79,7 @@ struct MessageQueue: Sendable {
         }
         ready.removeAll(where: remove)
         delayed.removeAll(where: remove)
+        for message in removed { byteCount -= message.byteCount }
         return removed
     }
 
@@ -78,6 +89,7 @@ struct MessageQueue: Sendable {
         var expired: [QueuedMessage] = []
         if isChronological, delayed.isEmpty {
             while let first = ready.first, first.availableAt < time { expired.append(ready.removeFirst()) }
+            for message in expired { byteCount -= message.byteCount }
             examinedCount += expired.count + 1
             earliestArrival = ready.first?.availableAt ?? .max
         } else {

@@ -38,6 +38,9 @@ package struct QueuedMessage: Hashable, Sendable {
     /// messages of the same priority whose numbers are at most this value.
     private var deliveryPosition: UInt64?
 
+    /// The approximate size in memory. It does not change while the message is queued.
+    var byteCount: Int { 256 + body.count }
+
     /// Identifies the message across moves to and from a dead-letter queue.
     package var firstNumber: UInt64 { originalNumber ?? number }
 

@@ -128,6 +128,7 @@ struct RecordAdmission {
             return ActorRequest.Operation.isCallableByRuns(action) ? (.v2, .runs) : nil
         case .put(.outbox, _, let value), .put(.call, _, let value):
             return format(value, v1: 1, v2: 1, v3: 3, v4: 5)
+        case .put(.undelivered, _, let value) where value.first == 2: return (.v6, .runs)
         case .put(.deduplication, _, let value): return format(value, v1: 1, v2: 1, v3: 2)
         case .put(_, _, let value): return format(value, v1: 1, v2: 1, v3: 1)
         case .ofPartition(let inner): return Self.format(of: inner)

@@ -184,7 +184,7 @@ extension LiveActor: DatabaseHost {
     func reload() { deactivation.reload() }
 }
 
-private struct StoredItems: ActorStorage {
+struct StoredItems: ActorStorage {
     let store: any HostStore
     let actor: ActorID
     let partition: PartitionID
@@ -201,7 +201,7 @@ private struct StoredItems: ActorStorage {
         try store.item(id, of: actor, in: partition, space: space)
     }
 
-    func deduplicationItems(from id: [UInt8], limit: Int) throws -> [StoredItem] {
-        try store.items(from: id, limit: limit, of: actor, in: partition, space: .deduplication)
+    func items(from id: [UInt8], limit: Int, in space: ItemSpace) throws -> [StoredItem] {
+        try store.items(from: id, limit: limit, of: actor, in: partition, space: space)
     }
 }

@@ -104,10 +104,11 @@ extension LiveActor {
     }
 
     /// Runs a synchronous action or `onDestroy` for a call from another actor, and records the response.
+    /// - Returns: false if a one-way call must wait for room in one of the actor's queues.
     /// - Throws: `cluster.upgrade_pending` or a type mismatch, so that the call can be stored and retried.
     func receive(
         _ action: String, _ input: [UInt8], _ message: ActorMessage, at place: InboxPosition
-    ) throws(ActorError) {
+    ) throws(ActorError) -> Bool {
         touch()
         do {
             let site: TurnSite = message.destroysTarget ? .hook("onDestroy") : .action(action)
@@ -122,14 +123,20 @@ extension LiveActor {
             let operations =
                 [partition.inbox.markApplied(place)]
                 + partition.outbox.postResponse(message, at: place, .success(reply))
-            guard !turn.isQuery else { return partition.record(operations) }
-            run.add(caller: message.sender)
-            record(turn, also: operations) {}
+            if turn.isQuery {
+                partition.record(operations)
+            } else {
+                run.add(caller: message.sender)
+                record(turn, also: operations) {}
+            }
         } catch {
             let error = turns.publicError(error, of: "action \(action)")
             if error.awaitedVersion != nil || error.isTypeMismatch { throw error }
+            let lacksRoom = error.is(.queueFull) && parts.queues.hasExhaustedBacklog(self)
+            if message.isOneWay, lacksRoom, !hasRunEnded { return false }
             place.partition.inbox.reject(message, place, error)
         }
+        return true
     }
 }
 

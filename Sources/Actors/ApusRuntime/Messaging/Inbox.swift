@@ -38,6 +38,7 @@ final class Inbox {
     /// The undelivered messages of actors that cannot be loaded. Each entry is cached until the state store
     /// has applied the record at `position`.
     private var undeliveredCache: [ActorID: (messages: UndeliveredMessages, position: LogPosition)] = [:]
+    private var fullBacklogLog: LogThrottle = LogThrottle(every: .seconds(60))
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -113,9 +114,9 @@ final class Inbox {
                 ? try receiveResponse(message, place) : try receiveRequest(message, place)
         } catch let error as ActorError {
             if error == .storeUnavailable || error == .heldAfterExit { return .failed }
-            // If `onCreate` failed because the outbox is full, leave a one-way call with its sender for
+            // If `onCreate` failed because the outbox is full, leave the message with its sender for
             // redelivery. No caller is waiting that could retry it.
-            if message.isOneWay, error.is(.outboxFull), mayBlock(place) { return .held }
+            if message.isOneWay || message.isSend, error.is(.outboxFull), mayBlock(place) { return .held }
             guard !message.isResponse else { return recordResponseWithoutLoading(message, place) }
             if error.awaitedVersion != nil {
                 // A format upgrade is required. Store a call to retry it later, but leave a queue message in
@@ -157,6 +158,7 @@ final class Inbox {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
+        if message.isOneWay, !partition.calls.canSuspend(to: address) { return waitForRoom(message) }
         if message.isOneWay, let actor = partition.actors.occupant(of: address) {
             // Block the stream while the actor is busy. Otherwise the sender's next message could overtake
             // this one-way call.
@@ -196,17 +198,23 @@ final class Inbox {
         case .send(let queue, let body, let delivery):
             actor.run.add(caller: message.sender)
             if missing != nil { actor.commit.awaitsDeploy = true }
-            return try actor.parts.queues.intake.receive(
+            let isAccepted = try actor.parts.queues.intake.receive(
                 body, to: kind.storedNames.queue(queue), delivery, in: message.trace,
-                position: { markApplied(place) },
+                mayUseBacklog: !shard.liveActors.capacity.isShortOfMemory, position: { markApplied(place) },
                 actor)
-                ? .performed : blockStream(message, place)
-        case .call where message.createsTarget: partition.record([markApplied(place)])
+            guard isAccepted else { return waitForRoom(message) }
+        case .call(_, let input) where message.createsTarget:
+            if Payload(input) != .null, actor.input == nil {
+                shard.logger.warning(
+                    "\(address) already exists without an input; the input from \(message.sender) is ignored")
+            }
+            partition.record([markApplied(place)])
         case .call(let action, let input):
             if actor.isParked {
                 partition.calls.begin(message, place)
             } else {
-                try actor.receive(kind.storedNames.action(action), input, message, at: place)
+                let isAccepted = try actor.receive(kind.storedNames.action(action), input, message, at: place)
+                guard isAccepted else { return waitForRoom(message) }
             }
         case .answer, .returned: break
         }
@@ -228,8 +236,8 @@ final class Inbox {
     }
 
     /// Returns whether a message must wait because it would create an actor while too many steps are queued.
-    /// The wait ends after `fullQueueTimeout`, because those steps may depend on later messages in the same
-    /// stream.
+    /// The wait ends after `blockedStreamTimeout`, because those steps may depend on later messages in the
+    /// same stream.
     private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
         guard shard.liveActors.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
         // Do not block the stream for a call that starts a child run. `DeferredStarts` queues such calls.
@@ -241,24 +249,31 @@ final class Inbox {
         return !partition.calls.exists(message.target) && mayBlock(place)
     }
 
-    /// Whether the message may keep blocking its stream. The first call starts the `fullQueueTimeout` period.
+    /// Whether the message may keep blocking its stream. The first call starts `blockedStreamTimeout`.
     private func mayBlock(_ place: InboxPosition) -> Bool {
         let now = shard.reading.monotonic
         guard let first = blockedStreams[place.source], first.number == place.number else {
             blockedStreams[place.source] = (place.number, now)
             return true
         }
-        return now - first.since < UInt64(clamping: shard.settings.fullQueueTimeout.wholeMicroseconds)
+        return now - first.since < UInt64(clamping: shard.settings.blockedStreamTimeout.wholeMicroseconds)
     }
 
-    /// Blocks the stream because the target queue is full. Throws once `fullQueueTimeout` has passed.
-    private func blockStream(
-        _ message: ActorMessage, _ place: InboxPosition
-    ) throws(ActorError) -> DeliveryOutcome {
-        if mayBlock(place) { return .held }
-        guard case .send(let queue, _, _) = message.content else { return .failed }
-        throw ActorError(
-            .queueFull, "queue \"\(queue)\" stayed full for \(shard.settings.fullQueueTimeout)")
+    /// Whether a message has blocked its stream for `blockedStreamTimeout`.
+    func isOverdue(_ place: InboxPosition) -> Bool {
+        blockedStreams[place.source]?.number == place.number && !mayBlock(place)
+    }
+
+    /// Leaves a message with its sender until its target has room, without a time limit.
+    private func waitForRoom(_ message: ActorMessage) -> DeliveryOutcome {
+        fullBacklogLog.logIfDue(shard.reading.monotonic) { _ in
+            shard.logger.warning(
+                """
+                the backlog of \(message.target) is full; its senders wait, and so do later messages from \
+                their partitions to partition \(partition.id.rawValue)
+                """)
+        }
+        return .held
     }
 
     /// Sends an error response for a message that can never be processed, and advances its stream.
@@ -297,11 +312,10 @@ final class Inbox {
                     time: partition.now(shard.reading).rawValue)
                 _ = shard.append(
                     ActorCommit.record(of: stored.id, answer, [markApplied(place)]), to: partition)
-            case .returned(let queue, let body, let error):
+            case .returned(let queue, let body, let error, let delivery):
                 let returned = UndeliveredMessage(
                     time: partition.now(shard.reading).rawValue, target: message.sender, queue: queue,
-                    body: body,
-                    error: error)
+                    body: body, error: error, delivery: delivery)
                 try storeUndelivered(returned, with: stored.id, place)
             case .send, .call: return drop(message, place)
             }
@@ -319,8 +333,9 @@ final class Inbox {
         undeliveredCache = undeliveredCache.filter { $0.value.position > applied }
         var messages =
             try undeliveredCache[sender]?.messages
-            ?? UndeliveredMessages(shard.store.items(of: sender, in: partition.id, space: .undelivered))
-        let record = ActorCommit.record(of: sender, nil, messages.add(message) + [markApplied(place)])
+            ?? UndeliveredMessages(StoredItems(store: shard.store, actor: sender, partition: partition.id))
+        let operations = messages.add(message, format: shard.store.formatVersion)
+        let record = ActorCommit.record(of: sender, nil, operations + [markApplied(place)])
         undeliveredCache[sender] = (messages, shard.append(record, to: partition))
         shard.counters.messagesUndelivered += 1
     }
@@ -335,12 +350,12 @@ final class Inbox {
                 {
                     return .performed
                 }
-            case .returned(let queue, let body, let error):
+            case .returned(let queue, let body, let error, let delivery):
                 try actor.parts.outbox.loadUndelivered(actor)
                 actor.parts.outbox.recordRejected(
                     UndeliveredMessage(
                         time: actor.now.rawValue, target: message.sender, queue: queue, body: body,
-                        error: error), markApplied(place), actor)
+                        error: error, delivery: delivery), markApplied(place), actor)
                 return .performed
             case .send, .call: break
             }
@@ -351,7 +366,7 @@ final class Inbox {
     /// Discards a response whose caller no longer exists or has timed out.
     private func drop(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
         shard.counters.answersDropped += 1
-        if case .returned(let queue, _, _) = message.content {
+        if case .returned(let queue, _, _, _) = message.content {
             let (noun, name) = UndeliveredMessage.destination(queue)
             shard.counters.messagesUndelivered += 1
             shard.logger.error(

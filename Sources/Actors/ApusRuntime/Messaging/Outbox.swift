@@ -94,9 +94,10 @@ final class Outbox {
         if case .failure = result, reply.count > ActorMessage.payloadBytesMax {
             reply = ReplyRecord.encode(.failure(.tooLarge("the error", limit: ActorMessage.payloadBytesMax)))
         }
+        let keepsOptions = shard.store.formatVersion >= .v6
         let content: ActorMessage.Content =
-            if case .send(let queue, let body, _) = message.content {
-                .returned(queue: queue, body: body, error: reply)
+            if case .send(let queue, let body, let delivery) = message.content {
+                .returned(queue: queue, body: body, error: reply, keepsOptions ? delivery : MessageDelivery())
             } else if message.isOneWay, case .call(let action, let input) = message.content {
                 .returned(queue: UndeliveredMessage.actionPrefix + action, body: input, error: reply)
             } else {

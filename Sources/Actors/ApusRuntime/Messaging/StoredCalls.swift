@@ -66,10 +66,14 @@ final class StoredCalls {
     func suspend(_ request: ShardRequest) -> Bool {
         let address = request.request.target
         let count = suspendedCalls[address]?.count ?? 0
-        guard request.isStoredCall, count < shard.settings.waitersMax else { return false }
+        guard request.isStoredCall, canSuspend(to: address) else { return false }
         suspendedCalls[address] = (count + 1, partition.position)
         request.abandon()
         return true
+    }
+
+    func canSuspend(to address: ActorAddress) -> Bool {
+        (suspendedCalls[address]?.count ?? 0) < shard.settings.waitersMax
     }
 
     func hasSuspended(to address: ActorAddress) -> Bool { suspendedCalls[address] != nil }
@@ -194,6 +198,7 @@ final class StoredCalls {
         }
         (work.parent, work.sender) = (child?.parent, message.sender)
         work.workID = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
+        work.isOneWay = message.isOneWay || message.isSend
         shard.handle(work)
         if case .getOrCreate = operation {
             shard.liveActors.capacity.deferredStarts.trackCreation(in: partition)

@@ -51,7 +51,8 @@ final class ActionPart: ActorPart, ActionOwner {
         _ host: any TurnHost, _ body: () throws -> (ActorReply, TurnEffects?)
     ) {
         do {
-            let (reply, turn) = try host.turns.perform(place, in: request.request.trace, body)
+            let (reply, turn) = try host.turns.perform(
+                place, in: request.request.trace, mayExceedOutboxLimit: request.isOneWay, body)
             if turn.isQuery { return host.replyToRead(request, with: .success(reply)) }
             deduplication.respond(to: request, with: .success(reply), recording: turn, host)
         } catch {
@@ -204,7 +205,10 @@ final class ActionPart: ActorPart, ActionOwner {
         }
         do {
             let place = name.map(TurnSite.turn) ?? .ofAction(action.name)
-            let (value, turn) = try host.turns.perform(place, in: action.trace) {
+            let isOneWay = action.requests.first?.isOneWay == true
+            let (value, turn) = try host.turns.perform(
+                place, in: action.trace, mayExceedOutboxLimit: isOneWay
+            ) {
                 try body(host.now)
             }
             var extra: [TurnOperation] = []

@@ -34,7 +34,8 @@ final class DeduplicationPart: ActorPart {
         repeat { try readPage(host) } while !core.areSessionsLoaded
         guard core.firstUnloadedID != nil else { return }
         // Load all message keys now: turns look them up, and a failed read must not fail a turn.
-        for item in try host.storage.deduplicationItems(from: DeduplicationCore.firstMessageID, limit: .max) {
+        let firstMessageID = DeduplicationCore.firstMessageID
+        for item in try host.storage.items(from: firstMessageID, limit: .max, in: .deduplication) {
             try core.restore(id: item.id, value: item.body)
         }
         loadNextPage(host)
@@ -42,7 +43,7 @@ final class DeduplicationPart: ActorPart {
 
     private func readPage(_ host: any PartHost) throws {
         guard let first = core.firstUnloadedID else { return }
-        let page = try host.storage.deduplicationItems(from: first, limit: Self.entriesPerPage)
+        let page = try host.storage.items(from: first, limit: Self.entriesPerPage, in: .deduplication)
         for item in page { try core.restore(id: item.id, value: item.body) }
         core.firstUnloadedID = page.count < Self.entriesPerPage ? nil : page.last.map { $0.id + [0] }
     }

@@ -6,9 +6,8 @@ import Logging
 
 /// Accepts or rejects the messages that clients and other actors send to an actor's queues.
 struct MessageIntake {
-    /// How many messages from other actors a parked actor's queue accepts beyond its capacity. A full queue
-    /// would block all later messages from the sender's partition.
-    static let parkedMessagesMax = 10_000
+    /// The capacity of a queue that only the sender's code declares.
+    private static let undeclaredCapacity: Int = 10_000
     /// The approximate total size, in bytes, of the webhook events that a full queue still accepts.
     static let webhookBytesMax: Int = 256 << 20
 
@@ -56,11 +55,14 @@ struct MessageIntake {
                 logWaitingEvents(in: queue, "the queue is full", host)
             }
             rules.capacity += min(.max - rules.capacity, Self.webhookBytesMax / (256 + body.bytes.count))
+            // Many small messages from other actors can exceed that count.
+            if queues.mailbox.byteCount(in: queue) < Self.webhookBytesMax { rules.capacity = .max }
         } else if isRefused {
             // Reply after the commit, so that the client never sees an uncommitted end of the run (A12).
             return host.whenCommitted { request.reply(.failure(.runEnded)) }
         }
         queues.expire(in: [queue], host)
+        if request.isStoredCall, hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
         let outgoing = OutgoingMessage(
             queue: queue, body: body.bytes, rules: rules,
             delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
@@ -102,19 +104,25 @@ struct MessageIntake {
         host.logger.warning("webhook events wait in queue \"\(queue)\" of \(host.address); \(cause)")
     }
 
+    /// Whether a queue accepts a message from another actor even beyond its capacity. That message is already
+    /// committed, and leaving it with its sender would delay the later messages between the two partitions.
+    private func hasRoomInBacklog(of queue: String, _ host: any QueueHost) -> Bool {
+        !host.hasRunEnded && queues.mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax
+    }
+
     /// Queues a message from another actor.
+    /// - Parameter mayUseBacklog: whether the node has the memory to exceed the queue's capacity.
     /// - Parameter position: advances the partition's inbox; called only if the message is accepted.
-    /// - Returns: false if the queue is full, in which case the message stays with its sender.
+    /// - Returns: false if the queue and its backlog are full. The message then stays with its sender.
     func receive(
         _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, in trace: TraceContext? = nil,
-        position: () -> TurnOperation,
-        _ host: any QueueHost
+        mayUseBacklog: Bool = true, position: () -> TurnOperation, _ host: any QueueHost
     ) throws(ActorError) -> Bool {
         let options = MessageOptions(priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
         // Accept messages for an undeclared queue, because the sender may be running a newer deployment.
         var rules =
             host.kind.queues[queue] == nil
-            ? Queue<NoInput>(capacity: Self.parkedMessagesMax).rules
+            ? Queue<NoInput>(capacity: Self.undeclaredCapacity).rules
             : try validate(body, for: queue, options, decodes: false, host)
         if !host.isQuarantined, let declaration = host.kind.queues[queue] {
             do throws(ActorError) { try host.turns.validate { try declaration.validate(body: body) } } catch {
@@ -130,16 +138,14 @@ struct MessageIntake {
         }
         guard try !host.rejectsMessages else { throw ActorError.runEnded }
         queues.expire(in: [queue], host)
-        if host.isParked { rules.capacity += Self.parkedMessagesMax }
+        if mayUseBacklog, hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
         let outgoing = OutgoingMessage(
             queue: queue, body: body, rules: rules,
             delay: .microseconds(Int64(clamping: delivery.delayMicros)),
             options: options, sender: RequestOrigin(trace: trace).encoded())
         guard let message = queues.enqueue(outgoing, host) else {
             // Reject instead of waiting if no run can drain the queue.
-            if host.hasRunEnded || host.isParked || host.kind.queues[queue] == nil {
-                throw .queueFull(queue, capacity: rules.capacity)
-            }
+            if host.hasRunEnded { throw .queueFull(queue, capacity: rules.capacity) }
             return false
         }
         let memory = queues.storeKey(delivery.deduplicationKey, of: message, host)

@@ -32,9 +32,9 @@ final class OutboxPart: ActorPart {
     }
 
     /// Throws if the messages of one record exceed the count or size limits, or do not fit in the outbox.
-    func check(_ posts: [OutgoingPost], _ host: any TurnHost) throws(ActorError) {
+    func check(_ posts: [OutgoingPost], mayExceedLimit: Bool, _ host: any TurnHost) throws(ActorError) {
         try checkSizes(of: posts)
-        try checkRoom(for: posts, mayExceedLimit: false, host)
+        try checkRoom(for: posts, mayExceedLimit: mayExceedLimit, host)
     }
 
     func checkRoom(for posts: [OutgoingPost], mayExceedLimit: Bool, _ host: any TurnHost) throws(ActorError) {
@@ -48,7 +48,8 @@ final class OutboxPart: ActorPart {
     private func checkSizes(of posts: [OutgoingPost]) throws(ActorError) {
         guard posts.count <= QueuePart.messagesPerRecordMax else { throw .tooManyMessages }
         for post in posts {
-            try ActorError.checkSize(post.body.count, "the message", limit: ActorMessage.payloadBytesMax)
+            let limit = min(post.bodyBytesMax, ActorMessage.payloadBytesMax)
+            try ActorError.checkSize(post.body.count, "the message", limit: limit)
         }
         guard posts.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
             throw .tooMuchMessageData
@@ -62,7 +63,7 @@ final class OutboxPart: ActorPart {
     func loadUndelivered(_ host: any PartHost) throws(ActorError) {
         guard cachedUndelivered == nil else { return }
         do {
-            cachedUndelivered = try UndeliveredMessages(host.storage.items(in: .undelivered))
+            cachedUndelivered = try UndeliveredMessages(host.storage)
         } catch {
             host.logger.error("cannot read the undelivered messages of \(host.address): \(error)")
             if ActorError.hostFailure(error) == .storeUnavailable { throw .storeUnavailable }
@@ -81,7 +82,17 @@ final class OutboxPart: ActorPart {
         host.increment(\.messagesUndelivered)
         var messages = undeliveredMessages(host)
         defer { cachedUndelivered = messages }
-        return messages.add(message)
+        return messages.add(message, format: host.admission.version)
+    }
+
+    /// Returns the operations that delete the oldest undelivered messages, which must be loaded.
+    func removeUndelivered(_ count: Int) -> [TurnOperation] { cachedUndelivered?.removeFirst(count) ?? [] }
+
+    /// Whether the actor has undelivered messages that the attention filter reports.
+    func needsAttention(_ host: any PartHost) throws(ActorError) -> Bool {
+        guard host.admission.version >= .v6 else { return false }
+        try loadUndelivered(host)
+        return cachedUndelivered?.numbers.isEmpty == false
     }
 
     /// Records a message that its target has rejected, together with the inbox position.
@@ -102,18 +113,24 @@ final class OutboxPart: ActorPart {
 
 extension TurnHost {
     func message(_ post: OutgoingPost) -> ActorMessage {
-        if post.isCall {
-            var call = message(.call(action: post.queue, input: post.body), to: post.target, in: post.trace)
-            // Set `workHash` to the current time to keep the call's idempotency keys unique. Message numbers
-            // alone can repeat after a backup is restored.
-            call.workHash = now.rawValue
-            call.isOneWay = true
-            return call
-        }
-        let delivery = MessageDelivery(
-            delayMicros: UInt64(clamping: post.delay.wholeMicroseconds), priority: post.options.priority,
-            deduplicationKey: post.options.deduplicationKey)
-        return message(.send(queue: post.queue, body: post.body, delivery), to: post.target, in: post.trace)
+        let content: ActorMessage.Content =
+            post.isCall
+            ? .call(action: post.queue, input: post.body)
+            : .send(queue: post.queue, body: post.body, MessageDelivery(post.options, delay: post.delay))
+        return unawaitedMessage(content, to: post.target, in: post.trace)
+    }
+
+    /// Builds a message for a queue, or a one-way call.
+    func unawaitedMessage(
+        _ content: ActorMessage.Content, to target: ActorAddress, in trace: TraceContext?
+    ) -> ActorMessage {
+        var message = message(content, to: target, in: trace)
+        guard case .call = content else { return message }
+        // Set `workHash` to the current time to keep the call's idempotency keys unique. Message numbers
+        // alone can repeat after a backup is restored.
+        message.workHash = now.rawValue
+        message.isOneWay = true
+        return message
     }
 
     func message(
@@ -128,9 +145,20 @@ extension TurnHost {
 }
 
 extension UndeliveredMessages {
-    init(_ items: [StoredItem]) throws {
-        self.init()
-        for item in items { try restore(id: item.id, value: item.body) }
+    init(_ storage: any ActorStorage) throws {
+        guard let first = try storage.items(from: [], limit: 1, in: .undelivered).first else {
+            self.init()
+            return
+        }
+        try self.init(firstID: first.id) { try storage.item($0, in: .undelivered) }
+    }
+}
+
+extension MessageDelivery {
+    init(_ options: MessageOptions, delay: Duration) {
+        self.init(
+            delayMicros: UInt64(clamping: delay.wholeMicroseconds), priority: options.priority,
+            deduplicationKey: options.deduplicationKey)
     }
 }
 

@@ -11,8 +11,8 @@ protocol ActorStorage: Sendable {
     func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]?
     /// Returns the items whose identifiers are in `first...last`.
     func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem]
-    /// A page of the deduplication entries, in the order of their identifiers.
-    func deduplicationItems(from id: [UInt8], limit: Int) throws -> [StoredItem]
+    /// Returns a page of items, in the order of their identifiers.
+    func items(from id: [UInt8], limit: Int, in space: ItemSpace) throws -> [StoredItem]
 }
 
 /// The interface of the actor that all parts use. A part that needs more refines this protocol.

@@ -93,19 +93,38 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
     }
 
+    /// Throws `queue.full` if a turn's messages do not fit.
+    /// - Parameter mayUseBacklog: Whether the turn may exceed a capacity, because no client can retry it.
+    func checkRoom(
+        for messages: [OutgoingMessage], mayUseBacklog: Bool, _ host: any PartHost
+    ) throws(ActorError) {
+        var arriving: [String: Int] = [:]
+        for message in messages where isNew(message) {
+            let queue = message.queue
+            if mayUseBacklog, hasRoomForOwnBacklog(in: queue, host) { continue }
+            arriving[queue, default: 0] += 1
+            guard mailbox.count(in: queue) + arriving[queue, default: 0] <= message.rules.capacity else {
+                throw .queueFull(queue, capacity: message.rules.capacity)
+            }
+        }
+    }
+
+    /// Whether a backlog is so large that even a turn that cannot be retried fails to add to it.
+    func hasExhaustedBacklog(_ host: any PartHost) -> Bool {
+        mailbox.counts.contains { !hasRoomForOwnBacklog(in: $0.queue, host) }
+    }
+
+    /// The actor's own turns get twice the limit, so that messages from other actors cannot make them fail.
+    private func hasRoomForOwnBacklog(in queue: String, _ host: any PartHost) -> Bool {
+        mailbox.byteCount(in: queue) < 2 * host.settings.queueBacklogBytesMax
+    }
+
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.messages.isEmpty else { return }
         if effects.needsRun, try host.rejectsMessages { throw .runEnded }
-        var arriving: [String: Int] = [:]
         let messages = effects.messages.filter(isNew)
         for message in messages {
-            let queue = message.queue
-            let rules = message.rules
-            arriving[queue, default: 0] += 1
-            guard mailbox.count(in: queue) + arriving[queue, default: 0] <= rules.capacity else {
-                throw .queueFull(queue, capacity: rules.capacity)
-            }
-            try ActorError.checkSize(message.body.count, "the message", limit: rules.messageBytesMax)
+            try ActorError.checkSize(message.body.count, "the message", limit: message.rules.messageBytesMax)
         }
         let reserved = QueuedMessage.lastNumber(at: host.logPosition)
         let used = Int(clamping: max(mailbox.lastNumber, reserved) - reserved)
@@ -117,7 +136,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         // Check each message as it is queued, because one turn can send the same key twice.
-        for message in effects.messages where isNew(message) {
+        for var message in effects.messages where isNew(message) {
+            // `checkRoom` has admitted the message.
+            message.rules.capacity = .max
             turn.hasMessages = true
             // If a storage read fails, queue the message rather than lose it or fail the turn.
             if (try? host.rejectsMessages) == true, (try? outbox.loadUndelivered(host)) != nil {
@@ -139,7 +160,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             "\(host.address) sent a message to its own queue \"\(message.queue)\" after its run ended")
         let undelivered = UndeliveredMessage(
             time: host.now.rawValue, target: host.address, queue: message.queue, body: message.body,
-            error: ReplyRecord.encode(.failure(.runEnded)))
+            error: ReplyRecord.encode(.failure(.runEnded)),
+            delivery: MessageDelivery(message.options, delay: message.delay))
         return outbox.storeUndelivered(undelivered, host)
     }
 
@@ -197,6 +219,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         let span = UInt64(clamping: retention.wholeMicroseconds)
         let expired = time > span ? mailbox.expire(queue, before: time - span) : []
         guard !expired.isEmpty else { return nil }
+        host.logger.warning(
+            "unread messages expired in queue \"\(queue)\" of \(host.address): \(expired.count)")
         return (
             expired,
             ActorError(.messageExpired, "the message expired after \(retention) in queue \"\(queue)\"")
@@ -281,7 +305,14 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     private func deadLetter(_ message: TakenMessage, _ host: any TurnHost) -> [TurnOperation] {
         guard let queue = host.kind.queues[message.queue]?.rules.deadLetterQueue,
             var rules = host.kind.queues[queue]?.rules
-        else { return [] }
+        else {
+            host.logger.warning(
+                """
+                message \(message.number) in queue "\(message.queue)" of \(host.address) failed its last \
+                attempt and was deleted; declare `deadLetter:` to keep such messages
+                """)
+            return []
+        }
         if mailbox.count(in: queue) == rules.capacity {
             host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
         }

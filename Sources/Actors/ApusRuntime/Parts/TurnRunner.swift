@@ -64,8 +64,8 @@ struct TurnRunner {
     /// - Parameters:
     ///   - trace: The trace context of the operation that started the turn.
     ///   - others: The number of bytes that the caller adds to the record, excluding the returned value.
-    ///   - mayExceedOutboxLimit: Whether to accept the turn's messages even if the outbox is full. Pass true
-    ///     if the turn cannot be retried.
+    ///   - mayExceedOutboxLimit: Whether to accept the turn's messages even if the outbox or one of the
+    ///     actor's queues is full. Pass true if the turn cannot be retried.
     ///   - body: Runs the user code, and returns its result and effects. The effects are nil for a read-only
     ///     turn.
     func perform<Value>(
@@ -94,6 +94,10 @@ struct TurnRunner {
             if effects.concernsParts {
                 parts.visit { bytes += $0.byteCount(of: effects, host) }
                 try checkSize(bytes, returning: value)
+                if !effects.messages.isEmpty {
+                    try parts.queues.checkRoom(
+                        for: effects.messages, mayUseBacklog: mayExceedOutboxLimit, host)
+                }
                 try parts.visit { try $0.check(effects, host) }
                 if !effects.posts.isEmpty {
                     try parts.outbox.checkRoom(for: effects.posts, mayExceedLimit: mayExceedOutboxLimit, host)

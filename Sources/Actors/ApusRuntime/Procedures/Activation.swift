@@ -38,17 +38,22 @@ struct Activation: ActorProcedure {
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
-        let (_, created) = try actor.turns.perform(.hook("onCreate"), in: trace, others: bytes) {
+        let mustAccept = mustAcceptMessagesOfCreation
+        let (_, created) = try actor.turns.perform(
+            .hook("onCreate"), in: trace, others: bytes, mayExceedOutboxLimit: mustAccept
+        ) {
             try parts.database.migrateNewActor(actor)
             return ((), try instance.create(input: input, now: time, caller: caller?.request.context))
         }
         bytes += created.posts.reduce(created.operations.byteCount) { $0 + actor.message($1).byteCount }
-        let (_, woken) = try actor.turns.perform(.hook("onWake"), others: bytes) {
+        let (_, woken) = try actor.turns.perform(
+            .hook("onWake"), others: bytes, mayExceedOutboxLimit: mustAccept
+        ) {
             ((), try instance.wake(now: time))
         }
         let posts = created.posts + woken.posts
         let events = created.broadcasts + woken.broadcasts
-        if !posts.isEmpty { try parts.outbox.check(posts, actor) }
+        if !posts.isEmpty { try parts.outbox.check(posts, mayExceedLimit: mustAccept, actor) }
         guard !created.destroysActor, !woken.destroysActor else {
             throw ActorError(.actorDestroyed, "actor \(address) destroyed itself during creation")
         }
@@ -69,6 +74,15 @@ struct Activation: ActorProcedure {
             actor.whenCommitted { shard.settings.audit?(text, person, address) }
         }
         if !events.isEmpty { actor.whenCommitted { partition.subscriptions.publish(events, of: address) } }
+    }
+
+    /// Whether another actor's message causes the creation, and cannot wait longer for room in the outbox.
+    private var mustAcceptMessagesOfCreation: Bool {
+        switch shard.caller {
+        case .request(let request): request.isOneWay
+        case .message(_, let place, _): partition.inbox.isOverdue(place)
+        default: false
+        }
     }
 
     /// Writes the actor's creation record, and uses its log position as the actor's ID.

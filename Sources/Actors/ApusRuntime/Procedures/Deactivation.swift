@@ -193,7 +193,7 @@ struct Deactivation: ActorProcedure {
     func expireWhileInUse() {
         guard let end = actor.kind.retention.fixedExpiry(of: run.record), end <= actor.now,
             !parts.isBusy(at: actor.now), parts.schedules.table.wakeTime == nil,
-            parts.connections?.table.hasRecords != true
+            parts.connections?.table.hasRecords != true, (try? parts.outbox.needsAttention(actor)) == false
         else { return }
         let mailbox = parts.queues.mailbox
         let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
@@ -225,6 +225,10 @@ struct Deactivation: ActorProcedure {
     /// - Parameter extra: The operations that store the destroying request's response and its outgoing
     ///   messages.
     func destroy(recording extra: [TurnOperation], _ then: @escaping () -> Void) {
+        // The end of a run has already reported its unread messages.
+        if !actor.hasRunEnded, case let count = parts.queues.mailbox.count, count > 0 {
+            shard.logger.warning("\(address) was destroyed with unread messages: \(count)")
+        }
         actor.commit.removeAll()
         var extra = extra + run.cancelChildren()
         // Store a `destroyed` outcome for each running action, so that a retry receives the same error.

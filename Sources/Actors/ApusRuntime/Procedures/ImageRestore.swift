@@ -61,8 +61,12 @@ struct ImageRestore: ActorProcedure {
         guard piece.head != nil || run.record.parking?.reason == parking.reason else {
             throw ActorError.notRestorable("another restore of \(address) has started in the meantime")
         }
+        let hasUndelivered = try parts.outbox.needsAttention(actor)
         var operations = try piece.head.map(replace) ?? []
         operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
+        // Undelivered messages are not part of an image, so the actor keeps its own and their mark.
+        operations.removeAll { $0 == UndeliveredMessages.attentionMark }
+        if hasUndelivered { operations.append(UndeliveredMessages.attentionMark) }
         let whole = Parking(
             cause: .byHand, reason: Steering.restoredPrefix + source.prefix(100), since: actor.now.rawValue)
         run.park(piece.isLast ? whole : parking)

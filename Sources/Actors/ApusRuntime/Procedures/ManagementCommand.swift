@@ -73,6 +73,11 @@ struct ManagementCommand {
         case .redeliver(let queue, let number, let target):
             return try MessageCommands(actor: actor, recordCommand: recordCommand).redeliver(
                 number, from: queue, to: target)
+        case .resendUndelivered:
+            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
+                .resend(deferUntilApplied: deferUntilApplied)
+        case .discardUndelivered:
+            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
         case .cancel(let rollback):
             if let parent = request.parent, parent.actorHash != actor.run.record.parent?.actorHash {
                 return "the run was not started by \(steering.by)"

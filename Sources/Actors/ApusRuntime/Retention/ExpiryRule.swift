@@ -63,6 +63,8 @@ struct ExpiryRule {
         if try store.item(marker, of: .partition, in: partition, space: .connectedActor) != nil {
             return true
         }
+        let undelivered = AttentionReason.undelivered.itemID
+        if try store.item(undelivered, of: actor.id, in: partition, space: .attention) != nil { return true }
         guard run.status.hasEnded else {
             return try store.history(of: actor.id, in: partition, run.lineage).contains(where: \.awaitsResult)
         }

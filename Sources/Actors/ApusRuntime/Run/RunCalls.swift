@@ -13,6 +13,11 @@ struct RunCalls {
     /// Sends a message to another actor's queue, unless the history shows that it was sent.
     func send(_ name: String, in scope: Node, post: OutgoingPost, resuming call: OpenOperation<Void>) throws {
         run.review?.call(name, in: scope, to: post.target, hasTimeout: false)
+        // A message that is already recorded must replay, whatever the queue's limit is now.
+        if post.body.count > post.bodyBytesMax, run.isNewOperation(name, in: scope) {
+            try run.requireOpen(scope)
+            try ActorError.checkSize(post.body.count, "the message", limit: post.bodyBytesMax)
+        }
         let (node, recorded) = try run.visit(name, kind: .send, in: scope)
         guard recorded == nil else {
             call.succeed()

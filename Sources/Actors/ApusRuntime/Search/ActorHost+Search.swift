@@ -16,7 +16,9 @@ extension ActorHost: ActorSearching {
         let attention = try search.filter.attentionReason().map {
             AttentionFilter(reason: $0, kinds: shards[0].kinds)
         }
-        if attention != nil, store.formatVersion < .v4 { throw .attentionNeedsUpgrade }
+        if let reason = attention?.reason, store.formatVersion < reason.firstVersion {
+            throw .needsUpgrade(reason)
+        }
         var owned: [PartitionID] = []
         for shard in shards {
             owned += await shard.executor.run { shard.partitions.values.filter(\.hasServed).map(\.id) }

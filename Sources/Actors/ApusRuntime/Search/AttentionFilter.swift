@@ -33,6 +33,9 @@ struct AttentionFilter: Sendable {
         if case .live(let live) = actor, reason == .setAsideValues {
             return SetAsideValues.exist(in: live.instance.encodedState)
         }
+        if case .live(let live) = actor, reason == .undelivered {
+            return try live.parts.outbox.needsAttention(live)
+        }
         if case .live(let live) = actor, let known = live.parts.attributes.attention {
             return known.contains(reason)
         }

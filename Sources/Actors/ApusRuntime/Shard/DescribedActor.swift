@@ -61,7 +61,8 @@ enum DescribedActor {
         case .stored(let actor, let partition):
             document = try ActorDocument(
                 actor, in: partition.id, store, parking: partition.actors.statusOverride(of: id))
-            document.add(try mailbox(), try UndeliveredMessages(storedItems(.undelivered)))
+            let storage = StoredItems(store: store, actor: id, partition: partition.id)
+            document.add(try mailbox(), try UndeliveredMessages(storage))
             document.expiresAt = try partition.sweeper.expirySweep.expiry(of: actor)?.instant
         }
         document.kept = try isRetentionExempt().nilIfFalse

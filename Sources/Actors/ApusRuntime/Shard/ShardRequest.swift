@@ -14,6 +14,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     let deadline: UInt64?
     /// Whether this is a call from another actor that the partition stores until it completes.
     let isStoredCall: Bool
+    /// Whether the stored call has no caller that could retry it after `outbox.full` or `queue.full`.
+    var isOneWay: Bool = false
     private var replyHandler: (@Sendable (Result<ActorReply, ActorError>) -> Void)?
     /// The partition that is processing the request. Set by `begin(in:)`, and cleared after the reply.
     private(set) var ownedPartition: OwnedPartition?

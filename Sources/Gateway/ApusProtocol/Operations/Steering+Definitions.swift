@@ -35,6 +35,12 @@ extension Steering {
             "redeliver", "Move dead letters back", #"{"queue":"failed","message":1,"to":"orders"}"#,
             repetition: .needsIdentity
         ) { try .redeliver(queue: queue($0), message: $0.integer("message"), to: $0.string("to")) },
+        define("resend-undelivered", "Resend undelivered messages", repetition: .needsIdentity, since: .v6) {
+            _ in .resendUndelivered
+        },
+        define("discard-undelivered", "Delete undelivered messages", repetition: .needsIdentity, since: .v6) {
+            _ in .discardUndelivered
+        },
         define("read-image", "Read a chunk of a parked actor", #"{"piece":"0"}"#, hasRoute: false) {
             .readImage(piece: try $0.string("piece").flatMap { UInt64($0) } ?? 0)
         },
@@ -63,6 +69,8 @@ extension Steering {
         case .unschedule(let name): ("unschedule", ["schedule": name])
         case .cancelMessage(let message, let queue): ("cancel-message", ["queue": queue, "message": message])
         case .redeliver(let queue, let id, let to): ("redeliver", ["queue": queue, "message": id, "to": to])
+        case .resendUndelivered: ("resend-undelivered", [:])
+        case .discardUndelivered: ("discard-undelivered", [:])
         case .readImage(let piece): ("read-image", ["piece": "\(piece)"])
         case .restore(let piece, let source): ("restore", ["piece": piece, "source": source])
         }
@@ -72,12 +80,13 @@ extension Steering {
         _ name: String, _ summary: String, _ example: String = #"{"by":"ada"}"#,
         scope: AccessScopes = .operate,
         repetition: OperationDefinition.Idempotency = .idempotent, hasRoute: Bool = true,
+        since: FormatVersion = .v1,
         _ command: @escaping @Sendable (OperationArguments) throws -> Command
     ) -> OperationDefinition {
         OperationDefinition(
             name, hasRoute ? "POST /" + name : nil, summary, example: example, scope: scope,
             activation: .wakes,
-            repetition: repetition, reply: .verbatim, label: name
+            repetition: repetition, reply: .verbatim, label: name, since: since
         ) { arguments in
             // Reject invalid members even if this command does not use them. An older node that fails to
             // parse any member forwards the command as an ordinary action, without checking its scope.

@@ -199,7 +199,9 @@ extension ActorService {
 }
 
 extension ActorError {
-    package static let attentionNeedsUpgrade: ActorError = upgradePending(
-        "the filter \"attention\"", needs: .v4)
+    package static func needsUpgrade(_ reason: AttentionReason) -> ActorError {
+        upgradePending("the filter \"attention\"", needs: reason.firstVersion)
+    }
+
     package static let searchNeedsUpgrade = upgradePending("this search", needs: .v3)
 }

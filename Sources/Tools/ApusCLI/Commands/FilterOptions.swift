@@ -33,7 +33,10 @@ struct FilterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Select actors that need attention: failedAnswer, approval, deadLetters or setAsideValues.",
+            """
+            Select actors that need attention: failedAnswer, approval, deadLetters, undelivered or \
+            setAsideValues.
+            """,
             valueName: "reason"))
     var attention: String?
 

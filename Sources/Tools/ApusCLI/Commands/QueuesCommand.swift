@@ -4,8 +4,8 @@ import ArgumentParser
 
 struct QueuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "queues", abstract: "List, cancel and redeliver queued messages.",
-        subcommands: [Show.self, Cancel.self, Redeliver.self])
+        commandName: "queues", abstract: "Manage queued and undelivered messages.",
+        subcommands: [Show.self, Cancel.self, Redeliver.self, Resend.self, Discard.self])
 
     struct Show: NodeCommand {
         static let configuration = CommandConfiguration(
@@ -86,6 +86,25 @@ struct QueuesCommand: AsyncParsableCommand {
         func run() async throws {
             try await target.sendCommand(.redeliver(queue: queue, message: message, to: to))
         }
+    }
+
+    struct Resend: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Send undelivered messages again.",
+            discussion: "Name the sender, or select all senders with --attention undelivered.")
+
+        @OptionGroup var target: ManagementArguments
+
+        func run() async throws { try await target.sendCommand(.resendUndelivered) }
+    }
+
+    struct Discard: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Delete the undelivered messages of a sender.")
+
+        @OptionGroup var target: ManagementArguments
+
+        func run() async throws { try await target.sendCommand(.discardUndelivered) }
     }
 }
 

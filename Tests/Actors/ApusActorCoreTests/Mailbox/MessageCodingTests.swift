@@ -32,6 +32,10 @@ struct MessageCodingTests {
         (.call(action: "a", input: [8, 9]), [2, 1, 0x61, 2, 8, 9]),
         (.answer(to: 300, reply: [5]), [3, 0xAC, 2, 1, 5]),
         (.returned(queue: "q", body: [7], error: [6]), [4, 1, 0x71, 1, 7, 1, 6]),
+        (
+            .returned(queue: "q", body: [7], error: [6], MessageDelivery(priority: 9)),
+            [5, 1, 0x71, 1, 7, 1, 6, 0, 9, 0]
+        ),
     ]
 
     @Test("W60: messages have a stable encoding") func messageEncodingIsStable() throws {
@@ -50,8 +54,8 @@ struct MessageCodingTests {
         #expect(throws: WireError.version(what: "actor message", found: 6, newest: 5)) {
             try ActorMessage.decode([6])
         }
-        #expect(throws: WireError.unknown(what: "message content", value: 5)) {
-            try ActorMessage.decode(Self.headerBytes + [5])
+        #expect(throws: WireError.unknown(what: "message content", value: 6)) {
+            try ActorMessage.decode(Self.headerBytes + [6])
         }
     }
 
@@ -127,7 +131,7 @@ struct MessageCodingTests {
         }
     }
 
-    @Test("W60: all undelivered messages are counted, and the last 100 are kept")
+    @Test("W60: all undelivered messages are stored, and only the last 100 are in memory")
     func undeliveredMessagesAreCounted() throws {
         let message = UndeliveredMessage(time: 300, target: Self.target, queue: "q", body: [7], error: [6])
         let bytes: [UInt8] = [1, 0xAC, 2, 1, 0x6B, 2, 1, 0x74, 0, 1, 0x71, 1, 7, 1, 6]
@@ -136,29 +140,35 @@ struct MessageCodingTests {
         for count in bytes.indices {
             #expect(throws: WireError.self) { try UndeliveredMessage.decode(Array(bytes[..<count])) }
         }
-        #expect(throws: WireError.version(what: "undelivered message", found: 2, newest: 1)) {
-            try UndeliveredMessage.decode([2])
+        #expect(throws: WireError.version(what: "undelivered message", found: 3, newest: 2)) {
+            try UndeliveredMessage.decode([3])
         }
+        var urgent = message
+        urgent.delivery.priority = 9
+        #expect(urgent.encoded() == [2] + bytes.dropFirst() + [0, 9, 0])
+        #expect(try UndeliveredMessage.decode(urgent.encoded()) == urgent)
 
         var table = ItemTable()
         var messages = UndeliveredMessages()
         for number in 0..<250 as Range<UInt64> {
             var next = message
             next.failedAt = number
-            table.perform(messages.add(next))
+            table.perform(messages.add(next, format: .v5))
             if number % 7 == 0 {
-                messages = UndeliveredMessages()
-                for item in table.items { try messages.restore(id: item.id, value: item.value) }
+                let items = Dictionary(uniqueKeysWithValues: table.items.map { ($0.id, $0.value) })
+                messages = try UndeliveredMessages(firstID: TurnOperation.itemID(1)) { items[$0] }
             }
         }
-        #expect(messages.totalCount == 250)
-        #expect(messages.retainedMessages.map(\.failedAt) == Array(150..<250))
-        #expect(table.items.count == 100)
+        #expect(messages.numbers == 1..<251)
+        #expect(messages.recentMessages.map(\.failedAt) == Array(150..<250))
+        #expect(table.items.count == 250)
         var large = message
         large.body = [UInt8](repeating: 0, count: 3 << 20)
-        for _ in 0..<3 { table.perform(messages.add(large)) }
-        #expect(messages.retainedMessages.count == 1)
-        #expect(table.items.count == 1)
+        for _ in 0..<3 { table.perform(messages.add(large, format: .v5)) }
+        #expect(messages.recentMessages.count == 1)
+        table.perform(messages.removeFirst(200))
+        #expect(messages.numbers == 201..<254 && table.items.count == 53)
+        #expect(messages.recentMessage(252) == nil && messages.recentMessage(253) == large)
     }
 
     @Test("W60: stream watermarks have a stable encoding") func watermarkEncodingIsStable() throws {

@@ -398,6 +398,8 @@ import WorkflowTrials
             }
             for key in 0..<20 { try await workflow.step("call-\(key)", limit: .concurrency("\(key)", 1)) {} }
         } _: { node in
+            node.configure { $0.queueBacklogBytesMax = 0 }
+            node.crash()
             try await node.create("a")
             try await node.expect("a", "completed")
             return true

@@ -24,9 +24,11 @@ struct DeliveryTests {
         ) throws {
             store = NodeStore(base, holds: holds)
             let registry: any Registry = registry ?? Lab(EffectLog(), script)
+            var settings = HostSettings(shards: 2, idleOverride: idle)
+            settings.queueBacklogBytesMax = 1_000
             host = ActorHost(
                 kinds: try RegistryReader.kinds(of: registry), store: store, clock: clock,
-                settings: HostSettings(shards: 2, idleOverride: idle),
+                settings: settings,
                 logger: quietLogger()
             ) { _ in }
             clock.onAdvance { [host] in host.clockDidAdvance() }
@@ -289,7 +291,7 @@ struct DeliveryTests {
         return results.all.last
     }
 
-    @Test("A full queue blocks its stream for a minute, even if responses keep arriving")
+    @Test("A full backlog blocks its stream without a time limit, but does not block responses")
     func fullQueueBlocksStream() async throws {
         let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }
         node.takeOwnership(try node.partition("e"))
@@ -299,9 +301,9 @@ struct DeliveryTests {
         response.flow = .answer
         response.messages[0].content = .answer(to: 9, reply: [])
         #expect(try await deliver(message, to: node) == .received(through: 0, isHeld: true))
-        node.clock.advance(by: .seconds(61))
+        node.clock.advance(by: .days(1))
         #expect(try await deliver(response, to: node) == .received(through: 1, isHeld: false))
-        #expect(try await deliver(message, to: node) == .received(through: 1, isHeld: false))
+        #expect(try await deliver(message, to: node) == .received(through: 0, isHeld: true))
         node.host.abandon()
     }
 

@@ -139,7 +139,8 @@ struct MessageTests {
     @Test("W60: an undeliverable message is returned and stored, and does not block later ones")
     func undeliverableMessageIsReturned() async throws {
         let script = Self.script { workflow in
-            try await workflow.send("large", String(repeating: "x", count: 65), to: \.jobs, of: \Lab.lab, "e")
+            let large = String(repeating: "x", count: 65)
+            try await workflow.send("large", large, to: \.jobs, of: \UnknownKinds.lab, "e")
             try await workflow.send("stranger", 1, to: \.knocks, of: \UnknownKinds.stranger, "e")
             try await workflow.send("last", 7, to: \.numbers, of: \Lab.lab, "e")
         }
@@ -193,7 +194,7 @@ struct MessageTests {
         }
     }
 
-    @Test("W60: a full queue holds messages back until there is room")
+    @Test("W60: a full queue accepts the messages of other actors")
     func fullQueueDelaysMessages() async throws {
         let script: LabActor.Script = { workflow, _ in
             guard workflow.key.parts != ["a"] else {
@@ -210,8 +211,8 @@ struct MessageTests {
         try await inAllModes(expecting: #"["0","1","2","3","4","5","6","7","8","9","10","11"]"#, script) {
             node in
             try await node.create()
-            try await node.waitFor("the queue is full") {
-                try await Self.description(node, "e").contains(#""jobs":5"#)
+            try await node.waitFor("all are queued") {
+                try await Self.description(node, "e").contains(#""jobs":12"#)
             }
             try await node.send("lab", "e", "numbers", "1")
             try await node.waitFor("all have come") {
@@ -222,7 +223,7 @@ struct MessageTests {
         }
     }
 
-    @Test("W60: a message to a full queue is returned if the run has ended or the wait times out")
+    @Test("W60: a message to a full queue is returned only if no run can read it")
     func messageToFullQueueIsReturned() async throws {
         let script: LabActor.Script = { workflow, _ in
             switch workflow.key.parts {
@@ -236,12 +237,14 @@ struct MessageTests {
             }
         }
         try await inAllModes(expecting: [true, false], script) { node in
+            try await node.create("e")
+            _ = try await node.settledStatus("e")
             try await node.create()
             var text = ""
-            try await node.waitFor("four came back") {
+            try await node.waitFor("two came back") {
                 node.clock.advance(by: .seconds(10))
                 text = try await Self.description(node, "a")
-                return text.contains(#""undelivered":{"count":4"#)
+                return text.contains(#""undelivered":{"count":2"#)
             }
             return [text.contains("\"body\":\"5\""), text.contains("\"body\":\"4\"")]
         }
@@ -330,6 +333,8 @@ struct MessageTests {
             }
         }
         try await runLive(script) { node in
+            node.configure { $0.queueBacklogBytesMax = 0 }
+            node.crash()
             // Use format version 3. In later versions, messages wait until their target's kind is deployed
             // instead of returning to the sender.
             node.store.formatVersion = .v3
@@ -421,9 +426,14 @@ struct BarrierAndLab: Registry {
 /// Kinds that no test node registers.
 struct UnknownKinds: Registry {
     let stranger = UnknownActor()
+    /// Another program's declaration of a kind that the nodes have.
+    let lab: UnknownActor = UnknownActor()
 }
 
 struct UnknownActor: DurableActor {
-    struct Queues: Declarations { let knocks = Queue<Int>() }
+    struct Queues: Declarations {
+        let knocks = Queue<Int>()
+        let jobs: Queue<String> = Queue()
+    }
     struct Actions: Declarations { let ask = Query<Int> { _ in 1 } }
 }

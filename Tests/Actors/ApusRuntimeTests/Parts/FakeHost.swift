@@ -261,7 +261,7 @@ struct FakeStorage: ActorStorage {
 
     func item(_ id: [UInt8], in space: ItemSpace) -> [UInt8]? { spaces[space]?[id] }
 
-    func deduplicationItems(from id: [UInt8], limit: Int) -> [StoredItem] {
-        Array(items(in: .deduplication).drop { $0.id.lexicographicallyPrecedes(id) }.prefix(limit))
+    func items(from id: [UInt8], limit: Int, in space: ItemSpace) -> [StoredItem] {
+        Array(items(in: space).drop { $0.id.lexicographicallyPrecedes(id) }.prefix(limit))
     }
 }

@@ -74,11 +74,15 @@ struct QueuePartTests {
         #expect(take(from: host).map { Payload($0.body).text } == ["1"])
     }
 
-    @Test("A full queue applies backpressure to other actors unless its actor is parked")
-    func aFullQueueHoldsOtherActorsBackUnlessTheActorIsParked() throws {
-        #expect(try [receive(), receive(), receive()] == [true, true, false])
-        host.isParked = true
-        #expect(try receive())
+    @Test(
+        "Other actors exceed a queue's capacity, and wait when its backlog is full", arguments: [false, true])
+    func otherActorsWaitForTheBacklog(isParked: Bool) throws {
+        host.isParked = isParked
+        host.settings.queueBacklogBytesMax = 1_000
+        #expect(try (1...5).map { _ in try receive() } == [true, true, true, true, false])
+        #expect(send("1").outcome == "queue.full")
+        #expect(take(from: host).count == 4)
+        #expect(queues.mailbox.byteCount(in: "jobs") == 0)
     }
 
     @Test("The sender of an expired message receives an error, also on retry")

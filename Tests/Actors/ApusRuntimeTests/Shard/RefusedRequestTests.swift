@@ -77,7 +77,7 @@ struct RefusedRequestTests {
     struct IncompatibleRegistry: Registry {
         let order = Order()
         struct Order: DurableActor {
-            struct Queues: Declarations { let marks = Queue<String>() }
+            struct Queues: Declarations { let marks = Queue<String>(messageBytesMax: 100_000) }
         }
     }
 

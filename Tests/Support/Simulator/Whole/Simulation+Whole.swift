@@ -21,7 +21,7 @@ extension Simulation {
         var hosting = HostSettings(
             shards: wholeRun.plan.shardCount,
             idleOverride: .microseconds(Int64(clamping: wholeRun.plan.idleMicros)),
-            fullQueueTimeout: .seconds(1_000_000))
+            blockedStreamTimeout: .seconds(1_000_000))
         hosting.steppedSeed = draw(1...UInt64(UInt32.max))
         hosting.rules = settings.disabledRule?.host ?? .all
         let traps = TrapPort(seed: hosting.steppedSeed ?? 0)

@@ -16,6 +16,9 @@ struct Complaint: DurableActor {
         let note: Action<Int, NoOutput> = .init { turn, id in
             turn.call(\Program.notepad, turn.key) { $0.add(id) }
         }
+        let noteEarly: Action<Int, NoOutput> = .init { turn, id in
+            turn.call(\Program.notepad, "late") { $0.add(id) }
+        }
         let countNotepads: AsyncAction<NoInput, Int> = .init { context in
             try await context.index(of: \Program.notepad, under: context.key).count()
         }
@@ -52,13 +55,20 @@ struct Notepad: DurableActor {
     let options: ActorOptions = ActorOptions(creation: .explicit)
 }
 
-/// Tests calls between actors, explicit creation, searches by end users, and webhooks to a full queue or an
-/// ended run.
+/// Tests calls between actors, explicit creation, undelivered calls, searches by end users, and webhooks to a
+/// full queue or an ended run.
 struct Cooperation: Feature {
-    enum Operation: Codable { case create, note(Int), mail(Int), close, destroy, search }
+    enum Operation: Codable {
+        case create, note(Int), mail(Int), close, destroy, search
+        /// Calls a notepad that does not exist yet.
+        case noteEarly(Int)
+        /// Creates that notepad, and sends the undelivered calls again.
+        case resend
+    }
 
     private struct Model {
         var notes: [Int] = []
+        var undelivered: [Int] = []
         var eventCount: Int = 0
         var isClosed: Bool = false
     }
@@ -72,13 +82,16 @@ struct Cooperation: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
     /// Sends one event to a full queue, and one to an ended run.
-    static var closingOperations: [Operation] { [.mail(-1), .mail(-2), .close, .mail(-3)] }
+    static var closingOperations: [Operation] {
+        [.mail(-1), .mail(-2), .noteEarly(-4), .resend, .close, .mail(-3)]
+    }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()
         return dice.pick([
             .create, .create, .note(id), .note(id), .mail(id), .mail(id), .close, .destroy, .search,
+            .noteEarly(id), .noteEarly(id), .resend,
         ])
     }
 
@@ -99,6 +112,14 @@ struct Cooperation: Feature {
             model?.notes.append(id)
             let direct = try await world.send(.POST, Self.notepadPath + "/actions/add", "0")
             try verify(direct.status == 403, "no client calls an internal action", "\(direct)")
+        case .noteEarly(let id):
+            response = try await world.send(.POST, Self.path + "/actions/noteEarly", "\(id)")
+            model?.undelivered.append(id)
+        case .resend:
+            // A closed complaint would expire as soon as it has no undelivered calls.
+            guard model?.isClosed != true else { return }
+            response = try await resend(actor)
+            model?.undelivered = []
         case .close:
             guard model?.isClosed != true else { return }
             response = try await world.send(.POST, Self.path + "/queues/close", #"{"body":true}"#)
@@ -116,7 +137,19 @@ struct Cooperation: Feature {
         guard case .close = operation, model != nil else { return }
         try await actor.deployment.settle()
         try await actor.deployment.advance(by: Complaint.period + .seconds(70))
-        if model?.eventCount == 0 { model = nil } else { model?.isClosed = true }
+        if model?.eventCount == 0, model?.undelivered == [] { model = nil } else { model?.isClosed = true }
+    }
+
+    private func resend(_ actor: TestActor) async throws -> Response {
+        let path = "/v2/actors/notepad/late"
+        _ = try await actor.world.send(.PUT, path)
+        let response = try await actor.world.send(.POST, Self.path + "/resend-undelivered", "{}")
+        try await actor.deployment.settle()
+        let notepad = try await actor.world.get(path)
+        let notes = notepad.body["state"]?["notes"]?.array?.compactMap(\.integer)
+        try verify(notes == model?.undelivered ?? [], "resent calls arrive once and in order", "\(notepad)")
+        _ = try await actor.world.send(.DELETE, path)
+        return response
     }
 
     private func searchAsUsers(_ world: World) async throws {
@@ -132,6 +165,11 @@ struct Cooperation: Feature {
         guard isInUse else { return }
         let complaint = try await actor.world.get(Self.path)
         let notepad = try await actor.world.get(Self.notepadPath)
+        let senders = try await actor.world.get("/actors?kind=complaint&attention=undelivered")
+        let senderCount = model?.undelivered.isEmpty == false ? 1 : 0
+        try verify(
+            (senders.body["actors"]?.array?.count ?? 0) == senderCount, "a search finds undelivered calls",
+            "\(senders)")
         let events: Int? = complaint.isSuccess ? complaint.body["queues"]?["mail"]?.integer ?? 0 : nil
         try verify(events == model?.eventCount, "an actor expires only without unread events", "\(complaint)")
         try verify(

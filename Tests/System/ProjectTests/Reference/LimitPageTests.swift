@@ -64,10 +64,8 @@ struct LimitPageTests {
             Limit("One message or call input to another actor", bytes: ActorMessage.payloadBytesMax),
             Limit("Pending messages from one partition to another", OutboxCore.countMax),
             Limit("Total size of those pending messages", bytes: OutboxCore.bytesMax),
-            Limit(
-                "Time that a message from another actor waits for space in a queue",
-                HostSettings().fullQueueTimeout),
-            Limit("Undelivered messages kept with the sender", UndeliveredMessages.retainedCountMax),
+            Limit("Backlog of a queue before other actors wait", bytes: HostSettings().queueBacklogBytesMax),
+            Limit("Undelivered messages in a description", UndeliveredMessages.recentCountMax),
             Limit("Retained events per event name", RetainedEvents.countMax),
             Limit("Blob", bytes: Blob.bytesMax),
             Limit("Unfinished client uploads per actor", BlobPart.clientUploadsMax),

@@ -17,8 +17,9 @@ package struct ActorMessage: Hashable, Sendable {
         case call(action: String, input: [UInt8])
         /// The response to the call with this message number, as encoded by the host.
         case answer(to: UInt64, reply: [UInt8])
-        /// Returns an undeliverable message to its sender, with the error as encoded by the host.
-        case returned(queue: String, body: [UInt8], error: [UInt8])
+        /// Returns an undeliverable message to its sender, with the error as encoded by the host. Delivery
+        /// options other than the defaults need format version 6.
+        case returned(queue: String, body: [UInt8], error: [UInt8], MessageDelivery = MessageDelivery())
     }
 
     package var sender: ActorAddress
@@ -77,7 +78,7 @@ package struct ActorMessage: Hashable, Sendable {
         case .send(let queue, let body, _): queue.utf8.count + body.count
         case .call(let action, let input): action.utf8.count + input.count
         case .answer(_, let reply): reply.count
-        case .returned(let queue, let body, let error): queue.utf8.count + body.count + error.count
+        case .returned(let queue, let body, let error, _): queue.utf8.count + body.count + error.count
         }
     }
 
@@ -93,9 +94,7 @@ package struct ActorMessage: Hashable, Sendable {
             writer.byte(1)
             writer.string(queue)
             writer.blob(body)
-            writer.varint(delivery.delayMicros)
-            writer.byte(delivery.priority)
-            writer.optional(delivery.deduplicationKey) { $0.string($1) }
+            delivery.write(to: &writer)
         case .call(let action, let input):
             writer.byte(2)
             writer.string(action)
@@ -104,11 +103,12 @@ package struct ActorMessage: Hashable, Sendable {
             writer.byte(3)
             writer.varint(number)
             writer.blob(reply)
-        case .returned(let queue, let body, let error):
-            writer.byte(4)
+        case .returned(let queue, let body, let error, let delivery):
+            writer.byte(delivery.isDefault ? 4 : 5)
             writer.string(queue)
             writer.blob(body)
             writer.blob(error)
+            if !delivery.isDefault { delivery.write(to: &writer) }
         }
         if workHash != nil || isOneWay {
             writer.fixed(workHash ?? 0)
@@ -134,22 +134,19 @@ package struct ActorMessage: Hashable, Sendable {
         case 1:
             let queue = try reader.string()
             let body = try reader.blob()
-            let delay = try reader.varint()
-            let priority = try reader.byte()
-            let key = try reader.optional { reader throws(WireError) in try reader.string() }
-            content = .send(
-                queue: queue, body: body,
-                MessageDelivery(delayMicros: delay, priority: priority, deduplicationKey: key))
+            content = .send(queue: queue, body: body, try MessageDelivery.read(&reader))
         case 2:
             let action = try reader.string()
             content = .call(action: action, input: try reader.blob())
         case 3:
             let number = try reader.varint()
             content = .answer(to: number, reply: try reader.blob())
-        case 4:
+        case let tag where tag == 4 || tag == 5:
             let queue = try reader.string()
             let body = try reader.blob()
-            content = .returned(queue: queue, body: body, error: try reader.blob())
+            let error = try reader.blob()
+            let delivery = tag == 5 ? try MessageDelivery.read(&reader) : MessageDelivery()
+            content = .returned(queue: queue, body: body, error: error, delivery)
         case let tag: throw .unknown(what: "message content", value: UInt64(tag))
         }
         var message = ActorMessage(sender: sender, target: target, actorID: actorID, content: content)
@@ -177,5 +174,20 @@ package struct MessageDelivery: Hashable, Sendable {
         self.delayMicros = delayMicros
         self.priority = priority
         self.deduplicationKey = deduplicationKey
+    }
+
+    var isDefault: Bool { self == MessageDelivery() }
+
+    func write(to writer: inout ByteWriter) {
+        writer.varint(delayMicros)
+        writer.byte(priority)
+        writer.optional(deduplicationKey) { $0.string($1) }
+    }
+
+    static func read(_ reader: inout ByteReader) throws(WireError) -> MessageDelivery {
+        let delay = try reader.varint()
+        let priority = try reader.byte()
+        let key = try reader.optional { reader throws(WireError) in try reader.string() }
+        return MessageDelivery(delayMicros: delay, priority: priority, deduplicationKey: key)
     }
 }

@@ -1,8 +1,9 @@
 import ApusBase
 
-/// An undeliverable message, stored with the sending actor for operators to inspect.
+/// An undeliverable message, stored with the sending actor until an operator resends or discards it.
 package struct UndeliveredMessage: Hashable, Sendable {
-    package static let version: UInt8 = 1
+    /// The newest encoding version. Version 2 appends delivery options other than the defaults.
+    package static let version: UInt8 = 2
 
     /// The prefix that marks `queue` as the action name of a one-way call instead of a queue name.
     package static let actionPrefix: String = "apus:action:"
@@ -23,73 +24,127 @@ package struct UndeliveredMessage: Hashable, Sendable {
     package var body: [UInt8]
     /// The error, as encoded by the host.
     package var error: [UInt8]
+    package var delivery: MessageDelivery
 
-    package init(time: UInt64, target: ActorAddress, queue: String, body: [UInt8], error: [UInt8]) {
+    package init(
+        time: UInt64, target: ActorAddress, queue: String, body: [UInt8], error: [UInt8],
+        delivery: MessageDelivery = MessageDelivery()
+    ) {
         self.failedAt = time
         self.target = target
         self.queue = queue
         self.body = body
         self.error = error
+        self.delivery = delivery
+    }
+
+    /// The message or the one-way call as it was sent.
+    package var content: ActorMessage.Content {
+        guard queue.hasPrefix(Self.actionPrefix) else { return .send(queue: queue, body: body, delivery) }
+        return .call(action: String(queue.trimmingPrefix(Self.actionPrefix)), input: body)
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version, capacity: body.count + error.count + 128)
+        var writer = ByteWriter(version: delivery.isDefault ? 1 : 2, capacity: body.count + error.count + 128)
         writer.varint(failedAt)
         writer.address(target)
         writer.string(queue)
         writer.blob(body)
         writer.blob(error)
+        if !delivery.isDefault { delivery.write(to: &writer) }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> UndeliveredMessage {
-        var reader = try ByteReader(versioned: bytes, "undelivered message", newest: Self.version)
+        var reader = ByteReader(bytes)
+        let version = try reader.checkVersion(of: "undelivered message", newest: Self.version)
         let time = try reader.varint()
         let target = try reader.address()
         let queue = try reader.string()
         let body = try reader.blob()
         let error = try reader.blob()
+        let delivery = version > 1 ? try MessageDelivery.read(&reader) : MessageDelivery()
         try reader.finish()
-        return UndeliveredMessage(time: time, target: target, queue: queue, body: body, error: error)
+        return UndeliveredMessage(
+            time: time, target: target, queue: queue, body: body, error: error, delivery: delivery)
     }
 }
 
-/// An actor's most recent undeliverable messages, and their total count.
+/// An actor's undeliverable messages. All are stored, under consecutive numbers, and only the most recent are
+/// in memory.
 package struct UndeliveredMessages: Sendable {
-    /// The maximum number of retained messages.
-    package static let retainedCountMax = 100
-    /// The maximum total size of the retained bodies. The newest message is kept even if it is larger.
-    package static let bytesMax = 4 << 20
+    /// The maximum number of recent messages.
+    package static let recentCountMax: Int = 100
+    /// The maximum total size of the recent bodies. The newest message is included even if it is larger.
+    private static let recentBytesMax: Int = 4 << 20
+    /// The operation that lists an actor under the attention reason `undelivered`.
+    package static let attentionMark: TurnOperation = .put(
+        .attention, id: AttentionReason.undelivered.itemID, AttentionReason.itemValue)
 
-    /// The total count, including messages that are no longer retained.
-    package private(set) var totalCount: UInt64 = 0
-    /// The retained messages, oldest first.
-    package private(set) var retainedMessages: [UndeliveredMessage] = []
+    /// The numbers of the stored messages.
+    package private(set) var numbers: Range<UInt64> = 1..<1
+    /// The messages with the last numbers, oldest first.
+    package private(set) var recentMessages: [UndeliveredMessage] = []
 
     package init() {}
 
-    /// Adds a message, and evicts the oldest messages that exceed the limits.
-    /// - Returns: the operations to store.
-    package mutating func add(_ message: UndeliveredMessage) -> [TurnOperation] {
-        totalCount += 1
-        retainedMessages.append(message)
-        var bytes = retainedMessages.reduce(0) { $0 + $1.body.count }
-        var operations = [
-            TurnOperation.put(.undelivered, id: TurnOperation.itemID(totalCount), message.encoded())
-        ]
-        while retainedMessages.count > Self.retainedCountMax
-            || (retainedMessages.count > 1 && bytes > Self.bytesMax)
-        {
-            let number = totalCount - UInt64(retainedMessages.count) + 1
-            bytes -= retainedMessages.removeFirst().body.count
-            operations.append(.delete(.undelivered, id: TurnOperation.itemID(number)))
+    /// Finds the stored messages with a logarithmic number of reads, and loads the recent ones.
+    /// - Parameters:
+    ///   - firstID: The identifier of the first stored item.
+    ///   - read: Returns the stored item with an identifier.
+    package init(firstID: [UInt8], read: ([UInt8]) throws -> [UInt8]?) throws {
+        let first = try TurnOperation.itemNumber(firstID).validatedCounter("an undelivered message's number")
+        var last = first
+        var distance: UInt64 = 1
+        while distance > 0 {
+            if try read(TurnOperation.itemID(last + distance)) == nil {
+                distance /= 2
+            } else {
+                last += distance
+                distance *= 2
+            }
         }
-        return operations
+        numbers = first..<last + 1
+        for number in numbers.reversed() {
+            guard !exceedsRecentLimits else { break }
+            guard let item = try read(TurnOperation.itemID(number)) else { break }
+            recentMessages.insert(try UndeliveredMessage.decode(item), at: 0)
+        }
+        if exceedsRecentLimits { recentMessages.removeFirst() }
     }
 
-    /// Loads a stored item. Items must be loaded in identifier order.
-    package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
-        totalCount = try TurnOperation.itemNumber(id).validatedCounter("the count of undelivered messages")
-        retainedMessages.append(try UndeliveredMessage.decode(value))
+    private var exceedsRecentLimits: Bool {
+        let bytes = recentMessages.reduce(0) { $0 + $1.body.count }
+        let count = recentMessages.count
+        return count > Self.recentCountMax || count > 1 && bytes > Self.recentBytesMax
+    }
+
+    /// Returns the message with one of `numbers`, if it is in memory.
+    package func recentMessage(_ number: UInt64) -> UndeliveredMessage? {
+        let index = recentMessages.count - Int(numbers.upperBound - number)
+        return recentMessages.indices.contains(index) ? recentMessages[index] : nil
+    }
+
+    /// Adds a message, and returns the operations that store it.
+    package mutating func add(_ message: UndeliveredMessage, format: FormatVersion) -> [TurnOperation] {
+        var message = message
+        if format < .v6 { message.delivery = MessageDelivery() }
+        let number = numbers.upperBound
+        numbers = numbers.lowerBound..<number + 1
+        recentMessages.append(message)
+        while exceedsRecentLimits { recentMessages.removeFirst() }
+        let put = TurnOperation.put(.undelivered, id: TurnOperation.itemID(number), message.encoded())
+        return format < .v6 ? [put] : [put, Self.attentionMark]
+    }
+
+    /// Removes the oldest messages, and returns the operations that delete them.
+    package mutating func removeFirst(_ count: Int) -> [TurnOperation] {
+        assert(count > 0 && count <= numbers.count, "only stored messages are removed")
+        numbers.removeFirst(count)
+        recentMessages = recentMessages.suffix(numbers.count)
+        let last = TurnOperation.itemID(numbers.lowerBound - 1)
+        let deletion = TurnOperation.deleteRange(.undelivered, from: [], through: last)
+        guard numbers.isEmpty else { return [deletion] }
+        return [deletion, .delete(.attention, id: AttentionReason.undelivered.itemID)]
     }
 }

@@ -11,12 +11,17 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     case deadLetters
     /// The state has unread values that were set aside. The item needs format version 5.
     case setAsideValues
+    /// Messages that the actor sent could not be delivered. The item needs format version 6.
+    case undelivered
 
     /// The reasons that a chat reports.
     package static let chatReasons: [Self] = [.failedAnswer, .approval]
     /// The body of every attention item. It contains only a format version, because the item ID names the
     /// reason.
     package static let itemValue: [UInt8] = [1]
+
+    /// The oldest format version in which a search accepts this reason.
+    package var firstVersion: FormatVersion { self == .undelivered ? .v6 : .v4 }
 
     package var itemID: [UInt8] { Array(rawValue.utf8) }
 }
