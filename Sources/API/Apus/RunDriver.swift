@@ -298,9 +298,24 @@ package struct MessageWaitRequest: Sendable {
 
 /// Selects which queued messages a receive operation takes. Other messages stay in their queue.
 package struct MessageFilter: Sendable {
+    /// A message body that keeps its decoded value for the filters of further waits.
+    package struct Candidate {
+        private let json: [UInt8]
+        private var decoded: (any Sendable)?
+
+        package init(_ json: [UInt8]) { self.json = json }
+
+        fileprivate mutating func value<Body: Decodable & Sendable>(as type: Body.Type) throws -> Body {
+            if let decoded, let body = decoded as? Body { return body }
+            let body = try PayloadCoding.decode(Body.self, from: json)
+            decoded = .some(body)
+            return body
+        }
+    }
+
     /// The user's predicate on the encoded message body. If nil, every message matches. It returns nil
     /// for a body that it cannot decode.
-    package var matches: (@Sendable ([UInt8]) -> Bool?)?
+    package var matches: (@Sendable (inout Candidate) -> Bool?)?
     /// Matching messages up to this sequence number are discarded as stale. It is set only when waiting for a
     /// stop message; see `ForkRequest.isStoppable`.
     package var staleMessageNumberMax: UInt64?
@@ -308,7 +323,7 @@ package struct MessageFilter: Sendable {
     init<Body: Decodable & Sendable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {
         self.staleMessageNumberMax = stopsAfter
         guard let predicate else { return }
-        matches = { (try? PayloadCoding.decode(Body.self, from: $0)).map(predicate) }
+        matches = { (try? $0.value(as: Body.self)).map(predicate) }
     }
 }
 

@@ -31,6 +31,7 @@ extension WorkflowCore {
         adopt(node.index, into: node.index)
         branches[node.index] = progress(of: items[Int(fork.index)].branch)
         if isReplayOnly { branches[node.index]?.isReplayOnly = true }
+        if crashCount(at: node) > 0 { crashedBranches.insert(node.index) }
         enteredBranchCount += 1
         branches[node.index]?.ordinal = enteredBranchCount
         return node
@@ -52,15 +53,27 @@ extension WorkflowCore {
 
     /// Ends a join or race: closes its running branches, and marks their remaining entries as visited.
     package mutating func end(_ fork: Node) {
-        close(fork.index)
+        for branch in openBranches(under: fork) { close(branch: branch.index) }
         skip(fork.index)
     }
 
-    private mutating func close(_ index: Int32) {
-        for child in items[Int(index)].children.values {
-            branches[child] = nil
-            close(child)
+    mutating func close(branch index: Int32) {
+        clearCrashCount(ofBranch: index)
+        branches[index] = nil
+    }
+
+    /// Returns the branches below a node, at any depth, that have started and are not closed.
+    func openBranches(under scope: Node) -> [Node] {
+        var found: [Node] = []
+        var unvisited = Array(items[Int(scope.index)].children.values)
+        while let index = unvisited.popLast() {
+            let isBranch = items[Int(index)].branch == index
+            // A closed branch contains no open one.
+            if isBranch, branches[index] == nil { continue }
+            if isBranch { found.append(node(index)) }
+            unvisited += items[Int(index)].children.values
         }
+        return found
     }
 
     /// Returns whether the node is still valid, meaning that it has not been pruned.
@@ -130,12 +143,18 @@ extension WorkflowCore {
 
     /// Whether the replay has yet to reach an operation that a crash may have interrupted.
     package var hasUncountedCrash: Bool {
-        rootProgress.crashCount > 0 || branches.values.contains { $0.crashCount > 0 }
+        rootProgress.crashCount > 0 || !crashedBranches.isEmpty
     }
 
     /// Clears the crash count of a branch that returned during replay. Such a branch had no running step when
     /// the process crashed.
-    package mutating func recordEnd(of branch: Node) { branches[branch.index]?.crashCount = 0 }
+    package mutating func recordEnd(of branch: Node) { clearCrashCount(ofBranch: branch.index) }
+
+    private mutating func clearCrashCount(ofBranch index: Int32) {
+        guard !crashedBranches.isEmpty else { return }
+        crashedBranches.remove(index)
+        branches[index]?.crashCount = 0
+    }
 
     /// Returns whether the run has made progress since `time`. Attempts of unfinished steps do not count.
     package func hasProgressed(since time: UInt64) -> Bool {
@@ -158,7 +177,7 @@ extension WorkflowCore {
     mutating func resetCrashCount(at index: Int32) {
         var branch = items[Int(index)].branch
         while branch > 0 {
-            branches[branch]?.crashCount = 0
+            clearCrashCount(ofBranch: branch)
             branch = items[Int(items[Int(branch)].parent)].branch
         }
         rootProgress.crashCount = 0

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// Compensations, which reverse the effects of a failed run (W50 to W54). Each is a child node of its step.
 extension WorkflowCore {
     /// Returns the node of a step's compensation, if it has one.
@@ -12,20 +14,18 @@ extension WorkflowCore {
 
     /// The compensations that are due if a scope fails, in the order in which their steps have completed.
     package func rollbacks(under scope: Node) -> [Node] {
-        guard !dueRollbacks.isEmpty else { return [] }
-        return dueRollbacks.filter { isUnder($0.value, scope.index) }.sorted { $0.key < $1.key }
-            .map { node($0.value) }
+        rollbacksByAncestor[scope.index]?.compactMap { dueRollbacks[$0].map(node) } ?? []
     }
 
     /// Returns the next compensation to run. `selection` optionally limits it to these sequence numbers.
     package func lastRollback(under scope: Node, among selection: Set<UInt64>? = nil) -> Node? {
-        dueRollbacks.lazy.filter { selection?.contains($0.key) ?? true && isUnder($0.value, scope.index) }
-            .max { $0.key < $1.key }.map { node($0.value) }
+        let last = rollbacksByAncestor[scope.index]?.last { selection?.contains($0) ?? true }
+        return last.flatMap { dueRollbacks[$0] }.map(node)
     }
 
     /// Returns the sequence numbers of the pending compensations of unfinished steps.
     package func rollbacksOfOpenSteps(under scope: Node) -> Set<UInt64> {
-        Set(dueRollbacks.filter { belongsToUnfinishedStep($0.value) && isUnder($0.value, scope.index) }.keys)
+        Set(rollbacks(under: scope).filter { belongsToUnfinishedStep($0.index) }.compactMap(sequence(of:)))
     }
 
     func belongsToUnfinishedStep(_ rollback: Int32) -> Bool {
@@ -35,10 +35,9 @@ extension WorkflowCore {
     /// Returns the branches of a join or race that have pending compensations.
     package func branchesToCompensate(of fork: Node) -> Set<String> {
         var names: Set<String> = []
-        for index in dueRollbacks.values {
-            var index = index
-            while index > 0, items[Int(index)].parent != fork.index { index = items[Int(index)].parent }
-            if index > 0, case .name(let name) = items[Int(index)].component { names.insert(name) }
+        for case (.name(let name), let branch) in items[Int(fork.index)].children
+        where rollbacksByAncestor[branch] != nil {
+            names.insert(name)
         }
         return names
     }
@@ -62,7 +61,7 @@ extension WorkflowCore {
     package func firstIterationToCompensate(of loop: Node) -> UInt64? {
         guard !dueRollbacks.isEmpty else { return nil }
         return items[Int(loop.index)].children.compactMap { component, child -> UInt64? in
-            guard case .iteration(let number) = component, !rollbacks(under: node(child)).isEmpty else {
+            guard case .iteration(let number) = component, rollbacksByAncestor[child] != nil else {
                 return nil
             }
             return number
@@ -101,25 +100,28 @@ extension WorkflowCore {
     mutating func indexRollback(_ entry: HistoryEntry, _ index: Int32) {
         guard case .rollback(let state, _, _, _) = entry.operation else { return }
         switch state {
-        case .completed, .failed, .uncommitted: dueRollbacks[entry.sequence] = nil
-        case .started, .retrying, .leased: dueRollbacks[entry.sequence] = index
+        case .completed, .failed, .uncommitted: unindexRollback(entry.sequence)
+        case .started, .retrying, .leased:
+            dueRollbacks[entry.sequence] = index
+            var ancestor = index
+            while ancestor > 0 {
+                ancestor = items[Int(ancestor)].parent
+                rollbacksByAncestor[ancestor, default: SortedSet()].insert(entry.sequence)
+            }
+        }
+    }
+
+    mutating func unindexRollback(_ sequence: UInt64) {
+        guard var ancestor = dueRollbacks.removeValue(forKey: sequence) else { return }
+        while ancestor > 0 {
+            ancestor = items[Int(ancestor)].parent
+            rollbacksByAncestor[ancestor]?.remove(sequence)
+            if rollbacksByAncestor[ancestor]?.isEmpty == true { rollbacksByAncestor[ancestor] = nil }
         }
     }
 
     /// The scope or operation that directly contains a node; nil for the root.
     package func parent(of node: Node) -> Node? {
         node.index > 0 && isValid(node) ? self.node(items[Int(node.index)].parent) : nil
-    }
-
-    /// Returns whether `node` is `scope` or is nested in it.
-    package func contains(_ node: Node, in scope: Node) -> Bool { isUnder(node.index, scope.index) }
-
-    func isUnder(_ index: Int32, _ scope: Int32) -> Bool {
-        var index = index
-        while index != scope {
-            guard index > 0 else { return false }
-            index = items[Int(index)].parent
-        }
-        return true
     }
 }

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A run's history as a tree of scopes, with the state of its replay. It is part of `RunCore`, and has no I/O
 /// or clock.
 ///
@@ -38,6 +40,8 @@ package struct WorkflowCore: Sendable {
     var rootProgress: Progress
     /// The progress of the branches started in the current execution, by node index.
     var branches: [Int32: Progress] = [:]
+    /// The branches whose crash count is not zero.
+    var crashedBranches: Set<Int32> = []
     var enteredBranchCount = 0
     /// For each scope, the path of an interrupted step that was just skipped with `removed`. See
     /// `checkSuccessor`.
@@ -49,6 +53,8 @@ package struct WorkflowCore: Sendable {
     package private(set) var nextSequence: UInt64 = 1
     /// The node indexes of pending compensations, by sequence number.
     var dueRollbacks: [UInt64: Int32] = [:]
+    /// The keys of `dueRollbacks` below each node that has any, by node index.
+    var rollbacksByAncestor: [Int32: SortedSet<UInt64>] = [:]
     /// The node indexes of calls that await a response, by outgoing message.
     private var waitingCalls: [Call: Int32] = [:]
 
@@ -59,6 +65,8 @@ package struct WorkflowCore: Sendable {
 
     /// The number of retained entries.
     package private(set) var entryCount = 0
+    /// The size of the step results that were loaded from storage.
+    package private(set) var restoredResultBytes: Int = 0
     /// The number of recorded operations that the current execution has not reached yet.
     package private(set) var unvisitedEntryCount = 0
 
@@ -100,6 +108,7 @@ package struct WorkflowCore: Sendable {
         items[Int(index)].entry = entry
         indexCall(entry.operation, index)
         indexRollback(entry, index)
+        if case .step(.completed(let value), _, _, _) = entry.operation { restoredResultBytes += value.count }
         if case .version = entry.operation {
             unreachedVersions[items[Int(index)].parent, default: []].append(index)
         }
@@ -311,7 +320,7 @@ package struct WorkflowCore: Sendable {
     package mutating func leave(_ scope: Node) throws(Divergence) {
         // If the scope is a branch, clear its crash count, because a finished branch cannot have caused the
         // crash.
-        branches[scope.index]?.crashCount = 0
+        recordEnd(of: scope)
         guard items[Int(scope.index)].unvisitedChildCount == 0 else {
             throw Divergence(path: path(of: scope), reason: .unvisited(unvisitedNames(under: scope.index)))
         }
@@ -409,14 +418,14 @@ package struct WorkflowCore: Sendable {
         for child in items[Int(index)].children.values { remove(child, &sequences) }
         if let entry = items[Int(index)].entry {
             sequences.append(entry.sequence)
-            dueRollbacks[entry.sequence] = nil
+            unindexRollback(entry.sequence)
             if case .call(let sent, _, _) = entry.operation {
                 waitingCalls[Call(partition: sent.partition, number: sent.number)] = nil
             }
             entryCount -= 1
             if !items[Int(index)].isVisited, entry.operation.kind.isVisitedByCode { unvisitedEntryCount -= 1 }
         }
-        branches[index] = nil
+        close(branch: index)
         if !reservedNames.isEmpty { reservedNames[index] = nil }
         if !unreachedVersions.isEmpty { unreachedVersions[index] = nil }
         items[Int(index)] = Item(

@@ -55,6 +55,14 @@ package struct MailboxCore: Sendable {
         queues[name]?.ready ?? []
     }
 
+    /// Returns a counter that increases whenever a message of a queue becomes available.
+    package func arrivalCount(in name: String) -> UInt64 { queues[name]?.arrivalCount ?? 0 }
+
+    /// Returns the period in which a queue's next `count` messages became available.
+    package func arrivalTimes(ofFirst count: Int, in name: String) -> ClosedRange<UInt64>? {
+        queues[name]?.arrivalTimes(ofFirst: count)
+    }
+
     /// The ready and the delayed messages of a queue, in the order of their numbers.
     package func messages(in name: String) -> [QueuedMessage] {
         queues[name].map { (Array($0.delayed) + $0.ready).sorted { $0.number < $1.number } } ?? []
@@ -65,6 +73,11 @@ package struct MailboxCore: Sendable {
         queues.values.flatMap { Array($0.delayed) + $0.ready }.compactMap { message in
             message.originalNumber.map { (message.number, $0) }
         }
+    }
+
+    /// Returns whether `promoteDue` would make a message available.
+    package func hasDueMessage(in name: String, at time: UInt64) -> Bool {
+        queues[name]?.delayed.first.map { $0.visibleAt <= time } ?? false
     }
 
     /// Makes a queue's delayed messages available if they are due.

@@ -15,6 +15,8 @@ struct MessageQueue: Sendable {
     /// Whether `ready` is sorted by `availableAt`. If so, `expire` only needs to remove messages from the
     /// front.
     private var isChronological = true
+    /// How many messages have been added to `ready` so far.
+    private(set) var arrivalCount: UInt64 = 0
     /// The number of messages that searches have examined. Tests use it to detect full scans.
     private(set) var examinedCount = 0
     /// The approximate size of all messages in memory.
@@ -38,6 +40,16 @@ struct MessageQueue: Sendable {
             isChronological = followsPrevious && precedesNext
         }
         ready.insert(message, at: index)
+        arrivalCount += 1
+    }
+
+    /// Returns the earliest and the latest time at which the first `count` ready messages became available.
+    func arrivalTimes(ofFirst count: Int) -> ClosedRange<UInt64>? {
+        let messages = ready.prefix(count)
+        guard let first = messages.first, let last = messages.last else { return nil }
+        if isChronological { return first.availableAt...last.availableAt }
+        let times = messages.lazy.map(\.availableAt)
+        return times.reduce(first.availableAt, min)...times.reduce(last.availableAt, max)
     }
 
     /// Moves the delayed messages that are due to `ready`.

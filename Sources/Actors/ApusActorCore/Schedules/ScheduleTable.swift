@@ -20,6 +20,7 @@ package struct ScheduleTable: Sendable {
 
     /// The schedules, keyed by storage identifier so that names are compared as bytes.
     package private(set) var schedules: [[UInt8]: Schedule] = [:]
+    private var dueOrder: SortedSet<DueTime> = SortedSet()
     /// The running and recent firings, ordered by number.
     package private(set) var firings: [Firing] = []
     /// The firings that this activation has started and not yet ended.
@@ -27,6 +28,16 @@ package struct ScheduleTable: Sendable {
 
     /// The invocations that the deployed code cannot run, each with a message that explains why.
     private var blockedInvocations: [Invocation: String] = [:]
+
+    /// Orders schedules by their next time, then by name.
+    private struct DueTime: Comparable {
+        let time: Timestamp
+        let id: [UInt8]
+
+        static func < (left: Self, right: Self) -> Bool {
+            left.time == right.time ? left.id.lexicographicallyPrecedes(right.id) : left.time < right.time
+        }
+    }
 
     /// An action and its input.
     package struct Invocation: Hashable, Sendable {
@@ -48,11 +59,10 @@ package struct ScheduleTable: Sendable {
     }
 
     /// Throws if adding `schedule` would exceed `schedulesMax`. `others` contains the UTF-8 names of the
-    /// schedules that the same turn has already added.
+    /// new schedules that the same turn has already added.
     package func checkCapacity(_ schedule: Schedule, besides others: Set<[UInt8]>) throws(Rejection) {
-        let names = others.filter { schedules[[0] + $0] == nil && !$0.elementsEqual(schedule.name.utf8) }
-        guard schedules[Self.id(schedule.name)] != nil || schedules.count + names.count < Self.schedulesMax
-        else {
+        let exists = self[schedule.name] != nil || others.contains(Array(schedule.name.utf8))
+        guard exists || schedules.count + others.count < Self.schedulesMax else {
             throw .tooMany
         }
     }
@@ -61,13 +71,23 @@ package struct ScheduleTable: Sendable {
     /// schedules on every start.
     package mutating func set(_ schedule: Schedule) -> [Change] {
         if let known = schedules[Self.id(schedule.name)], known.hasSameDefinition(as: schedule) { return [] }
-        schedules[Self.id(schedule.name)] = schedule
+        store(schedule)
         return [.put(id: Self.id(schedule.name), schedule.encoded())]
     }
 
     /// Removes a schedule and returns the changes to store, which are empty if the schedule does not exist.
     package mutating func cancel(_ name: String) -> [Change] {
-        schedules.removeValue(forKey: Self.id(name)) == nil ? [] : [.delete(id: Self.id(name))]
+        let id = Self.id(name)
+        guard let removed = schedules.removeValue(forKey: id) else { return [] }
+        dueOrder.remove(DueTime(time: removed.nextDueTime, id: id))
+        return [.delete(id: id)]
+    }
+
+    private mutating func store(_ schedule: Schedule) {
+        let id = Self.id(schedule.name)
+        let replaced = schedules.updateValue(schedule, forKey: id)
+        if let replaced { dueOrder.remove(DueTime(time: replaced.nextDueTime, id: id)) }
+        dueOrder.insert(DueTime(time: schedule.nextDueTime, id: id))
     }
 
     /// Preserves due times when `onWake` redeclares existing schedules, so that no firing is skipped.
@@ -85,10 +105,10 @@ package struct ScheduleTable: Sendable {
                 declared.rule = old.rule
                 declared.nextDueTime = old.nextDueTime
             } else if old.nextDueTime <= now {
-                schedules[Self.id(old.name)] = old
+                store(old)
                 changes += queueDueFirings(of: old.name, at: now, includingWorkID: includingWorkID)
             }
-            schedules[Self.id(old.name)] = declared
+            store(declared)
             changes.append(.put(id: Self.id(old.name), declared.encoded()))
         }
         return changes
@@ -116,7 +136,7 @@ package struct ScheduleTable: Sendable {
 
     /// The next time at which an active actor must process its schedules.
     package var timerDeadline: Timestamp? {
-        let next = schedules.values.filter(mayFire).map(\.nextDueTime).min()
+        let next = earliest(where: mayFire)?.nextDueTime
         return [firstInterruptedFiring?.dueTime, next].compactMap { $0 }.min()
     }
 
@@ -124,8 +144,7 @@ package struct ScheduleTable: Sendable {
     /// as due, so that they are repeated after a crash.
     package var wakeTime: Timestamp? {
         let open = firings.first(where: isRunnable)?.dueTime
-        let next = schedules.values.filter { blockedInvocations[$0.invocation] == nil }.map(\.nextDueTime)
-            .min()
+        let next = earliest { blockedInvocations[$0.invocation] == nil }?.nextDueTime
         return [open, next].compactMap { $0 }.min()
     }
 
@@ -140,7 +159,15 @@ package struct ScheduleTable: Sendable {
     }
 
     private func firstDue(at now: Timestamp) -> Schedule? {
-        schedules.values.filter { $0.nextDueTime <= now && mayFire($0) }.min { $0.isDue(before: $1) }
+        guard let next = earliest(where: mayFire), next.nextDueTime <= now else { return nil }
+        return next
+    }
+
+    private func earliest(where isEligible: (Schedule) -> Bool) -> Schedule? {
+        for due in dueOrder {
+            if let schedule = schedules[due.id], isEligible(schedule) { return schedule }
+        }
+        return nil
     }
 
     /// Returns false if the deployed code cannot run the schedule's action, or if the overlap policy is
@@ -198,8 +225,10 @@ package struct ScheduleTable: Sendable {
 
     private mutating func advance(_ schedule: Schedule, to next: Timestamp?) -> [Change] {
         guard let next else { return cancel(schedule.name) }
-        schedules[Self.id(schedule.name)]?.nextDueTime = next
-        return schedules[Self.id(schedule.name)].map { [.put(id: Self.id($0.name), $0.encoded())] } ?? []
+        var advanced = schedule
+        advanced.nextDueTime = next
+        store(advanced)
+        return [.put(id: Self.id(schedule.name), advanced.encoded())]
     }
 
     /// Returns the change that stores a running asynchronous firing, so that a later activation can restart
@@ -278,7 +307,7 @@ package struct ScheduleTable: Sendable {
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
         if id.first == 0 {
             let schedule = try Schedule.decode(value)
-            schedules[Self.id(schedule.name)] = schedule
+            store(schedule)
         } else {
             firings.append(try Firing.decode(value))
         }

@@ -82,7 +82,7 @@ final class Leases {
         guard let actor = lease.actor else { return nil }
         do {
             let claims = try partition.claims.pager.load(actor)
-            return claims.first { $0.accepts(command) }
+            return claims.first(.secret(lease.secret)) { $0.accepts(command) }
         } catch {
             throw .hostFailure(error)
         }

@@ -43,10 +43,10 @@ struct RemoteSteps {
     /// a pause, the attempt ends as interrupted.
     private func reconnect(_ step: StepExecution) {
         let (key, attempt) = adoptLatestAttempt(of: step)
-        let claim = host.claims?[host.id].first { claim in
+        let claim = host.claims?[host.id].first(.idempotencyKey(key)) { claim in
             let isUnattached = claim.ticket == nil
             guard isUnattached, let job = claim.record.job else { return false }
-            return job.idempotencyKey == key && job.attempt.number == attempt.number
+            return job.attempt.number == attempt.number
         }
         guard let claim else {
             abandonAttempt(

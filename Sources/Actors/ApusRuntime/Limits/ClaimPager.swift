@@ -90,7 +90,7 @@ final class ClaimPager {
     /// Loads an actor's paged claims if necessary, and returns all its claims. They stay in memory at least
     /// until the shard's current work item ends. After the end of the epoch, nothing is loaded.
     @discardableResult
-    func load(_ actor: ActorID) throws -> [StepClaim] {
+    func load(_ actor: ActorID) throws -> ActorClaims {
         guard !loadedActors.contains(actor), !partition.hasEnded else { return claims[actor] }
         for entry in try backlog.entries(of: actor) {
             let claim: StepClaim = claims.insert(entry.record, sequence: entry.sequence)
@@ -100,7 +100,6 @@ final class ClaimPager {
             add(claim)
             adjustUnloadedCount(of: claim.phase, by: -1)
         }
-        claims.claimsByActor[actor]?.sort { $0.sequence < $1.sequence }
         return claims[actor]
     }
 
@@ -114,7 +113,7 @@ final class ClaimPager {
         guard !claims.hasPendingChanges else { throw ActorError.moved }
         guard let place = try backlog.place(under: prefix, from: start) else { return nil }
         let actorClaims = try load(place.actor)
-        guard let claim = actorClaims.first(where: { $0.place == place.id }) else {
+        guard let claim = actorClaims.first(.place(place.id)) else {
             throw WireError.invalid("a waiting step has no claim")
         }
         return claim
@@ -211,18 +210,18 @@ final class ClaimPager {
     /// Whether an actor has paged claims, and is in memory or must be woken for one of them.
     private func usesPagedClaims(_ actor: ActorID) -> Bool {
         let isInMemory = partition.actors[actor] != nil
-        return claims[actor].contains { $0.isPaged && (isInMemory || $0.needsStep) }
+        return claims[actor].first(.any) { $0.isPaged && (isInMemory || $0.needsStep) } != nil
     }
 
     /// Drops an actor's paged claims from memory.
     private func unload(_ actor: ActorID) {
-        for claim in claims[actor] where claim.isPaged {
+        for claim in claims[actor].all() where claim.isPaged {
             adjustUnloadedCount(of: claim.phase, by: 1)
             // The next load creates a new object. Make all remaining references ignore this one.
             capacity.move(claim, to: .removed)
             claim.isInherited = false
+            claims.unload(claim)
         }
-        claims.claimsByActor[actor] = claims[actor].filter { !$0.isPaged }.nonEmpty
     }
 }
 

@@ -19,11 +19,12 @@ final class StepClaim {
     let partition: OwnedPartition
     /// The claim's sequence number, assigned in order of arrival. It is also the ID of the stored item.
     let sequence: UInt64
-    var record: ClaimRecord
+    weak var index: ClaimIndex?
+    var record: ClaimRecord { didSet { index?.update(self) } }
     /// The current phase. Change it only through `StepCapacity.move`, which counts the claims in each phase.
     var phase = Phase.removed
     /// The step or wait that uses the claim; nil until the current execution of the run has reached it.
-    var ticket: RunCore.Ticket?
+    var ticket: RunCore.Ticket? { didSet { index?.update(self) } }
     /// When the claim was offered, in microseconds since 1970.
     var offeredAt: UInt64 = 0
     /// Whether the claim was loaded from an earlier epoch and the run has not yet replayed up to its step.
@@ -38,7 +39,7 @@ final class StepClaim {
     var jobState: Leases.JobState?
     /// Whether the claim belongs in the `ClaimBacklog`, and its place there once it is stored.
     var isPaged: Bool = false
-    var place: [UInt8]?
+    var place: [UInt8]? { didSet { index?.update(self) } }
 
     var pager: ClaimPager { partition.claims.pager }
     var kindName: String { record.address.kind.name }

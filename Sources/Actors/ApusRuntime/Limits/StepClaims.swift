@@ -26,7 +26,7 @@ final class StepClaims {
     let inheritedClaims: InheritedClaims = InheritedClaims()
     private(set) lazy var pager: ClaimPager = ClaimPager(partition)
     /// The claims in memory, in order of arrival. They include all claims of the actors that are in memory.
-    var claimsByActor: [ActorID: [StepClaim]] = [:]
+    private var claimsByActor: [ActorID: ActorClaims] = [:]
     /// The claims that need their step. May contain stale entries.
     private var offeredClaims: [StepClaim] = []
     private var changes = ClaimChanges()
@@ -39,7 +39,7 @@ final class StepClaims {
         capacity = partition.shard.liveActors.capacity
     }
 
-    subscript(actor: ActorID) -> [StepClaim] { claimsByActor.isEmpty ? [] : claimsByActor[actor] ?? [] }
+    subscript(actor: ActorID) -> ActorClaims { claimsByActor[actor] ?? ActorClaims() }
 
     var hasPendingChanges: Bool { !changes.isEmpty }
     private var isEmpty: Bool { claimsByActor.isEmpty && pager.backlog.limitCount == 0 }
@@ -78,7 +78,7 @@ final class StepClaims {
     func end() {
         inheritedClaims.removeAll()
         pager.end()
-        for claim in claimsByActor.values.joined() { capacity.move(claim, to: .removed) }
+        for claim in claimsByActor.values.lazy.flatMap({ $0.all() }) { capacity.move(claim, to: .removed) }
         claimsByActor = [:]
         offeredClaims = []
         changes = ClaimChanges()
@@ -144,7 +144,7 @@ final class StepClaims {
         let claim = StepClaim(record, sequence: sequence ?? capacity.nextSequence, in: partition)
         capacity.nextSequence = max(capacity.nextSequence, claim.sequence + 1)
         capacity.move(claim, to: .waitingForLimit)
-        claimsByActor[record.actor, default: []].append(claim)
+        claimsByActor[record.actor, default: ActorClaims()].insert(claim)
         return claim
     }
 
@@ -209,9 +209,14 @@ final class StepClaims {
         if claim.jobState != nil { partition.leases.remove(claim) }
         capacity.move(claim, to: .removed)
         resumeFollowers(of: claim)
-        claimsByActor[claim.record.actor]?.removeAll { $0 === claim }
-        if claimsByActor[claim.record.actor]?.isEmpty == true { claimsByActor[claim.record.actor] = nil }
+        unload(claim)
         addChange(change, of: claim)
+    }
+
+    /// Drops a claim from memory, without changing the stored one.
+    func unload(_ claim: StepClaim) {
+        claimsByActor[claim.record.actor]?.remove(claim)
+        if claimsByActor[claim.record.actor]?.isEmpty == true { claimsByActor[claim.record.actor] = nil }
     }
 
     /// Removes an actor's claims if its run has ended, is suspended or is parked. A rollback removes the
@@ -219,7 +224,7 @@ final class StepClaims {
     func removeIfStopped(_ actor: ActorID, run: RunRecord) {
         let isStopped: Bool = run.status.hasEnded || run.status.isSuspended || run.parking != nil
         guard isStopped || run.status == .rollingBack else { return }
-        for claim in self[actor] where isStopped || claim.isRemote {
+        for claim in self[actor].all(isStopped ? .any : .remote) {
             remove(claim)
         }
     }
@@ -272,7 +277,9 @@ final class StepClaims {
     /// Returns the claim whose current request a response answers.
     private func requester(of response: ActorMessage, number: UInt64) -> StepClaim? {
         let key = response.sender.limitKey.exact
-        return self[response.actorID].first { $0.record.number == number && $0.record.limitKey?.exact == key }
+        return self[response.actorID].first(.request(number)) {
+            $0.record.number == number && $0.record.limitKey?.exact == key
+        }
     }
 
     /// Makes a waiting step request its slot again, because the limiter has lost its request.
@@ -295,10 +302,10 @@ final class StepClaims {
         }
         // A limiter repeats the grants of long-held slots, to find the slots that have leaked.
         let key = grant.sender.limitKey.exact
-        let isHeld = self[grant.actorID].contains { claim in
+        let holder = self[grant.actorID].first(.request(number)) { claim in
             claim.record.heldSlots.contains { $0.number == number && $0.key.exact == key }
         }
-        if !isHeld { returnSlot(of: grant, number: number) }
+        if holder == nil { returnSlot(of: grant, number: number) }
     }
 
     /// Releases a slot that no step wants. Only a claim can send `release`, so this removes a temporary one.
@@ -450,7 +457,7 @@ final class StepClaims {
     /// the next batch while claims remain.
     func auditTimerFired() {
         isAuditScheduled = false
-        for claim in audit.takeBatch(of: claimsByActor.values.joined(), pager: pager) {
+        for claim in audit.takeBatch(of: claimsByActor.values.lazy.flatMap({ $0.all() }), pager: pager) {
             // If the outbox is full, leave the claim to a later audit.
             guard let limit = claim.record.limitKey.flatMap(ActorAddress.init(limit:)),
                 hasOutboxRoom(for: [limit])
@@ -468,7 +475,7 @@ final class StepClaims {
 
     /// Returns the sorted keys of the limits that an actor's steps are waiting for.
     func awaitedLimits(of actor: ActorID) throws -> [String] {
-        Set(try pager.load(actor).filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey))
+        Set(try pager.load(actor).all().filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey))
             .sorted()
     }
 }

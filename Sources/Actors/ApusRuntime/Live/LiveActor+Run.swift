@@ -8,7 +8,7 @@ extension LiveActor: RunHost {
     var executor: ShardExecutor { shard.executor }
     var queues: QueuePart { parts.queues }
     var claims: StepClaims? { partition.claims }
-    var jobs: [JobRecord] { partition.claims[id].compactMap(\.record.job) }
+    var jobs: [JobRecord] { partition.claims[id].all(.remote).compactMap(\.record.job) }
     var traces: TracePart { parts.traces }
     var blobs: BlobPart { parts.blobs }
     var isAwake: Bool { lifecycle.isActive }

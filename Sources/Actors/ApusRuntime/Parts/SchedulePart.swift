@@ -63,7 +63,7 @@ final class SchedulePart: ActorPart {
                     metadata: ["limit": String(ScheduleTable.schedulesMax)])
             }
             try checkTimeZone(of: schedule, host)
-            names.insert(Array(schedule.name.utf8))
+            if table[schedule.name] == nil { names.insert(Array(schedule.name.utf8)) }
         }
     }
 

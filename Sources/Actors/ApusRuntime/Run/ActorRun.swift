@@ -49,7 +49,7 @@ struct ActorRun {
     func loadHistory() throws { try run.execution.loadHistory() }
     /// Starts the workflow code, unless it has already started in this activation.
     func start() {
-        if run.execution.tasks.isEmpty {
+        if !run.execution.hasTasks {
             run.execution.start()
         }
     }
@@ -108,7 +108,7 @@ struct ActorRun {
         // A crash could lose the record of a condition that the latest turn has met.
         if run.state.conditions.needsCheck, isWaiting, !isStopped { return .atOnce }
         // Wake immediately if a message is ready, because a crash could lose the record that delivers it.
-        let isDue = run.state.core.isWaiting && run.messages.firstArrival != nil
+        let isDue = run.state.core.isWaiting && run.receivers.hasArrival
         return run.state.core.wakeTime(after: stored, isLeaving: isLeaving) {
             isDue ? RunCore.availableNow : run.messages.nextVisibility(for: $0)
         }

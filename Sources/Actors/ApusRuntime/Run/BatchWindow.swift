@@ -22,8 +22,8 @@ struct BatchWindow {
     /// Returns when the batch is due: the time at which it became full or its window ends, whichever is
     /// earlier. Returns nil if no message is available.
     func dueTime(in mailbox: MailboxCore) -> UInt64? {
-        let arrivals = mailbox.readyMessages(in: queue).prefix(size).map(\.availableAt)
-        guard let first = arrivals.min(), let last = arrivals.max() else { return nil }
-        return min(first + windowMicros, arrivals.count == size ? last : .max)
+        guard let arrivals = mailbox.arrivalTimes(ofFirst: size, in: queue) else { return nil }
+        let isFull = mailbox.readyMessages(in: queue).count >= size
+        return min(arrivals.lowerBound + windowMicros, isFull ? arrivals.upperBound : .max)
     }
 }

@@ -35,6 +35,11 @@ struct CatchUp {
             startedAt: run.now.rawValue, deadline: run.now.rawValue + Self.timeoutMicros)
     }
 
+    func restartTimeout() {
+        let deadline = run.now.rawValue + Self.timeoutMicros
+        run.state.catchUp?.deadline = deadline
+    }
+
     /// Begins a catch-up if the actor wakes later than its stored wake time.
     func beginIfLate() {
         switch run.host.durability.wake {
@@ -128,7 +133,7 @@ struct CatchUp {
     /// Returns a time just after the earliest overdue event, and restarts the catch-up's timeout. If no event
     /// is overdue, ends the catch-up and returns `time`.
     private func advanceToNextEvent(of catchUp: State, at time: Timestamp) -> Timestamp {
-        let due = min(run.waits.nextEventTime ?? .max, run.messages.firstArrival ?? .max)
+        let due = min(run.waits.nextEventTime ?? .max, run.receivers.firstArrival ?? .max)
         let hasOverdueEvent = due <= min(time.rawValue, catchUp.startedAt)
         guard hasOverdueEvent else {
             run.state.catchUp = nil

@@ -30,6 +30,8 @@ struct Compensations {
         /// Whether some closures are not registered, because a race ended before a losing branch had
         /// replayed.
         fileprivate var isIncomplete = false
+        /// The number of handlers above which `removePruned` examines them again.
+        fileprivate var pruneThreshold: Int = 0
     }
 
     let run: RunContext
@@ -125,10 +127,11 @@ struct Compensations {
 
     /// Releases the closures of compensations whose history entries were pruned.
     func removePruned() {
-        guard !run.state.compensations.handlers.isEmpty else { return }
+        guard run.state.compensations.handlers.count > run.state.compensations.pruneThreshold else { return }
         run.state.compensations.handlers = run.state.compensations.handlers.filter {
             run.state.core.history.isValid($0.key)
         }
+        run.state.compensations.pruneThreshold = 2 * run.state.compensations.handlers.count
     }
 
     /// Releases all compensation closures, which may retain the actor.

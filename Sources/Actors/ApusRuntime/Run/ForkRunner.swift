@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
+import DequeModule
 
 /// Runs the branches of joins and races (W41, W42).
 struct ForkRunner {
@@ -12,7 +13,11 @@ struct ForkRunner {
     struct State {
         fileprivate var activeForks: [Node: Execution] = [:]
         /// The branches whose code has not returned, including cancelled branches that are still running.
-        fileprivate var branches: [RunCore.Ticket: (scope: Node, task: Task<Void, Never>)] = [:]
+        fileprivate var branches: [RunCore.Ticket: Task<Void, Never>] = [:]
+        /// The key in `branches` of each branch's scope.
+        fileprivate var tickets: [Node: RunCore.Ticket] = [:]
+        /// The branches that have begun but have no task yet. A job is queued while this is not empty.
+        fileprivate var unlaunched: Deque<(fork: Execution, index: Int)> = []
     }
 
     /// A join or a race whose branches are running.
@@ -47,10 +52,12 @@ struct ForkRunner {
     private static let failureBytesMax = 2 << 20
     /// The size below which a branch's failure message is never truncated.
     private static let failureBytesPerBranchMin: Int = 64
+    /// The number of tasks that a wide run creates before the shard serves its other actors.
+    private static let launchBatchSize: Int = 64
 
     let run: RunContext
 
-    var tasks: [Task<Void, Never>] { run.state.forks.branches.values.map(\.task) }
+    var tasks: [Task<Void, Never>] { Array(run.state.forks.branches.values) }
     var taskCount: Int { run.state.forks.branches.count }
     var isEmpty: Bool { run.state.forks.activeForks.isEmpty }
 
@@ -64,7 +71,8 @@ struct ForkRunner {
     /// Returns the running fork whose first branch is `scope`. In `Workflow.run(_:until:)`, the first branch
     /// waits for the stop message.
     func fork(stoppedBy scope: Node) -> Node? {
-        run.state.forks.activeForks.values.first { $0.scopes[0] == scope }?.node
+        guard let fork = run.state.core.history.parent(of: scope) else { return nil }
+        return run.state.forks.activeForks[fork]?.scopes[0] == scope ? fork : nil
     }
 
     /// Returns the scopes of the branches that have ended, or of those that are still running.
@@ -153,6 +161,33 @@ struct ForkRunner {
         }
         fork.scopes[index] = scope
         run.publishPosition(at: scope)
+        if run.state.forks.unlaunched.isEmpty {
+            guard taskCount >= Self.launchBatchSize else {
+                launch(index, of: fork)
+                return
+            }
+            scheduleLaunches()
+        }
+        run.state.forks.unlaunched.append((fork, index))
+    }
+
+    /// Launches the waiting branches in batches, each behind the work that the shard has received meanwhile.
+    private func scheduleLaunches() {
+        run.host.executor.post {
+            for _ in 0..<min(Self.launchBatchSize, run.state.forks.unlaunched.count) {
+                let (fork, index) = run.state.forks.unlaunched.removeFirst()
+                launch(index, of: fork)
+            }
+            run.replayAdvanced()
+            if !run.state.forks.unlaunched.isEmpty { scheduleLaunches() }
+        }
+    }
+
+    /// Creates the task of a branch, unless its fork has already ended.
+    private func launch(_ index: Int, of fork: Execution) {
+        let branch = fork.request.branches[index]
+        let node = fork.node
+        guard run.state.forks.activeForks[node] === fork, let scope = fork.scopes[index] else { return }
         let ticket = run.state.core.newTicket()
         let task = Task(executorPreference: run.host) {
             let result: Result<RecordedValue, any Error>
@@ -168,10 +203,13 @@ struct ForkRunner {
             }
             run.host.onShard {
                 run.state.forks.branches[ticket] = nil
+                if run.state.forks.tickets[scope] == ticket { run.state.forks.tickets[scope] = nil }
+                run.execution.branchTaskEnded()
                 run.catchUp.delayEnd(of: scope) { branchReturned(index, of: node, at: scope, result: result) }
             }
         }
-        run.state.forks.branches[ticket] = (scope, task)
+        run.state.forks.branches[ticket] = task
+        run.state.forks.tickets[scope] = ticket
     }
 
     /// Passes a branch's outcome to its fork, which then starts another branch, waits or ends.
@@ -188,18 +226,29 @@ struct ForkRunner {
         }
         // A branch that only replayed has no new outcome.
         guard !run.state.core.history.isReplayOnly(scope) else {
-            perform(run.state.core.finishBranch(index, of: node, as: .cancelled), of: fork)
+            perform(run.state.core.finishBranch(index, at: scope, of: node, as: .cancelled), of: fork)
+            return
+        }
+        if case .success(let value) = result, fork.resultBytes + value.bytes.count > RecordedValue.bytesMax,
+            !fork.request.branches[index].failsIfOversized
+        {
+            // The results are not recorded yet, so code that returns less can continue from the same steps.
+            run.stall(
+                """
+                the combined result of the branches of "\(run.state.core.history.path(of: node))" exceeds \
+                the limit of \(RecordedValue.bytesMax) bytes; deploy code whose branches return less
+                """)
             return
         }
         let outcome = collect(result, ofBranch: index, at: scope, in: fork)
-        let effects = run.state.core.finishBranch(index, of: node, as: outcome)
+        let effects = run.state.core.finishBranch(index, at: scope, of: node, as: outcome)
         perform(effects, of: fork)
         run.host.report(.descriptionChanged)
         run.host.armTimer()
     }
 
-    /// Adds a branch's value to the fork's results. A branch that threw, or that makes the combined result
-    /// too large, fails and releases its messages.
+    /// Adds a branch's value to the fork's results. A branch that threw, or a tool's branch that makes the
+    /// combined result too large, fails and releases its messages.
     private func collect(
         _ result: Result<RecordedValue, any Error>, ofBranch index: Int, at scope: Node, in fork: Execution
     ) -> BranchOutcome {
@@ -287,13 +336,12 @@ struct ForkRunner {
 
     /// Cancels the tasks of a fork's branches, and makes their operations throw (W45).
     private func closeBranches(of node: Node) {
-        run.state.core.end(fork: node)
-        for (_, branch) in run.state.forks.branches.sorted(by: { $0.key < $1.key })
-        where !run.state.core.history.isOpen(branch.scope) {
-            run.host.cancel(branch.task)
+        let (branches, pending) = run.state.core.end(fork: node)
+        for ticket in branches.compactMap({ run.state.forks.tickets[$0] }).sorted() {
+            run.host.cancel(run.state.forks.branches[ticket])
         }
-        run.state.positions.keepBranches { run.state.core.history.isOpen($0) }
-        run.execution.abort(run.state.core.closeBranches())
+        run.state.positions.remove(branches)
+        run.execution.abort(pending)
         run.stopGate.remove(node)
     }
 

@@ -6,11 +6,16 @@ import ApusBase
 final class MessageSelector {
     private enum Verdict { case match, mismatch, undecodable }
 
+    /// The work that the filters of one job share.
+    struct Pass {
+        /// The bodies by message number, so that each is decoded only once.
+        fileprivate var bodies: [UInt64: MessageFilter.Candidate] = [:]
+        fileprivate(set) var evaluationCount: Int = 0
+    }
+
     private let filter: MessageFilter
     private let queue: String
     private var rejectedNumbers: Set<UInt64> = []
-    /// Whether a job that runs the filter is already queued on the shard.
-    var isScheduled = false
 
     init(_ filter: MessageFilter, in queue: String) {
         self.filter = filter
@@ -24,16 +29,19 @@ final class MessageSelector {
         mailbox.readyMessages(in: queue).first { !rejectedNumbers.contains($0.number) }?.enqueuedAt
     }
 
-    private func evaluate(_ message: QueuedMessage, on host: any RunHost) -> Verdict {
+    private func evaluate(_ message: QueuedMessage, on host: any RunHost, pass: inout Pass) -> Verdict {
         guard let matches = filter.matches else { return .match }
-        let isMatch: Bool? = host.runUserCode(.value) { matches(message.body) }
+        var body = pass.bodies[message.number] ?? MessageFilter.Candidate(message.body)
+        let isMatch: Bool? = host.runUserCode(.value) { matches(&body) }
+        pass.bodies[message.number] = body
+        pass.evaluationCount += 1
         guard let isMatch else { return .undecodable }
         return isMatch ? .match : .mismatch
     }
 
     /// Returns the first matching message without removing it, and discards outdated stop messages.
     /// Stalls the run at a message that cannot be decoded, because it may be the one that the run awaits.
-    func select(at time: Timestamp, in run: RunContext) -> QueuedMessage? {
+    func select(at time: Timestamp, in run: RunContext, pass: inout Pass) -> QueuedMessage? {
         let host: any RunHost = run.host
         host.queues.promoteDue(in: queue, at: time.rawValue)
         let ready = host.queues.mailbox.readyMessages(in: queue)
@@ -41,7 +49,7 @@ final class MessageSelector {
         if rejectedNumbers.count > 2 * ready.count { rejectedNumbers.formIntersection(ready.map(\.number)) }
         for message in ready where !rejectedNumbers.contains(message.number) {
             let isStale = filter.staleMessageNumberMax.map { message.number <= $0 } ?? false
-            switch evaluate(message, on: host) {
+            switch evaluate(message, on: host, pass: &pass) {
             case .undecodable where !isStale:
                 run.stall("message \(message.number) of queue \"\(queue)\" cannot be decoded for a condition")
                 return nil

@@ -153,10 +153,10 @@ struct RunCalls {
 
     /// Ends the wait of the call at `node`. Returns nil if this execution is not waiting there.
     private func endWaitForResponse(at node: Node) -> RunWaits.Wait? {
-        for (ticket, wait) in run.state.core.waits where wait.node == node {
-            if case .answer = wait.goal { return run.waits.end(ticket) }
-        }
-        return nil
+        guard let ticket = run.state.core.waitTicket(at: node),
+            case .answer? = run.state.core.waits[ticket]?.goal
+        else { return nil }
+        return run.waits.end(ticket)
     }
 }
 

@@ -28,6 +28,9 @@ final class RunState: @unchecked Sendable {
     var permits = StepPermits.State()
     var waits = RunWaits.State()
     var conditions: RunConditions.State = RunConditions.State()
+    var receivers: MessageReceivers.State = MessageReceivers.State()
+    /// The number of recorded operations that were replayed since the run last yielded the shard.
+    fileprivate var replayStreak: Int = 0
     var traces = RunTraces.State()
     var catchUp: CatchUp.State?
     var previousEntries: [HistoryEntry]?
@@ -45,6 +48,9 @@ final class RunState: @unchecked Sendable {
 /// therefore keeps the actor alive.
 struct RunContext: Sendable {
     typealias Node = WorkflowCore.Node
+
+    /// The number of operations that a run replays before the shard serves its other actors.
+    private static let replayStreakMax: Int = 256
 
     let host: any RunHost
     let state: RunState
@@ -66,6 +72,7 @@ struct RunContext: Sendable {
     var catchUp: CatchUp { CatchUp(run: self) }
     var leftovers: LeftoverMessages { LeftoverMessages(run: self) }
     var messages: RunMessages { RunMessages(run: self) }
+    var receivers: MessageReceivers { MessageReceivers(run: self) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
     var review: ReplayReview? { host.replayCheck.map { ReplayReview(run: self, check: $0) } }
 
@@ -81,7 +88,7 @@ struct RunContext: Sendable {
                 let isAbandoned = execution.abandonCallIfLooping()
                 if isAbandoned { return }
                 let call = OpenOperation(continuation, of: host)
-                host.whenOutsideTurn {
+                yieldIfDue {
                     do {
                         try start(call)
                     } catch {
@@ -92,6 +99,24 @@ struct RunContext: Sendable {
             }
         }
     }
+
+    /// Whether a replay has occupied the shard for long enough. A recorded operation returns without
+    /// suspending its task, so a whole history would otherwise be replayed in one job.
+    var isYieldDue: Bool { state.replayStreak >= Self.replayStreakMax }
+
+    /// Calls `body` outside a turn. If `isYieldDue`, the shard first performs the work that has arrived.
+    func yieldIfDue(_ body: @escaping @Sendable () -> Void) {
+        guard isYieldDue else {
+            host.whenOutsideTurn(body)
+            return
+        }
+        state.replayStreak = 0
+        replayAdvanced()
+        host.executor.postToNextRound { host.whenOutsideTurn(body) }
+    }
+
+    /// Restarts the time limits of a long replay that is making progress.
+    func replayAdvanced() { catchUp.restartTimeout() }
 
     /// Like `performOperation`, for operations with side effects. The operation does not start if a pending
     /// stop message is about to cancel its scope.
@@ -179,6 +204,7 @@ struct RunContext: Sendable {
             review?.stop(at: name, in: scope)
             throw RunClosed()
         }
+        if case .some = place.recorded { state.replayStreak += 1 }
         publishPosition(at: place.node)
         return place
     }
@@ -262,9 +288,13 @@ struct BranchPositions: ~Copyable, Sendable {
         rootDigest.store(position.inputDigest.rawValue, ordering: .relaxed)
     }
 
-    func keepBranches(where isKept: (WorkflowCore.Node) -> Bool) {
-        branches.withLock { $0 = $0.filter { isKept($0.key) } }
+    func remove(_ closed: [WorkflowCore.Node]) {
+        branches.withLock { positions in
+            for branch in closed { positions[branch] = nil }
+        }
     }
+
+    func removeBranches() { branches.withLock { $0 = [:] } }
 }
 
 extension TurnOperation {

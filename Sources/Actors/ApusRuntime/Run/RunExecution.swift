@@ -30,6 +30,8 @@ struct RunExecution {
 
     var tasks: [Task<Void, Never>] { (run.state.execution.task.map { [$0] } ?? []) + run.forks.tasks }
 
+    var hasTasks: Bool { run.state.execution.task != nil || run.forks.taskCount > 0 }
+
     /// Whether the run has ended, is paused or stalled, or belongs to a parked actor.
     var isStopped: Bool {
         run.state.core.record.status.hasEnded || run.state.core.record.status.isSuspended || host.isParked
@@ -170,7 +172,7 @@ struct RunExecution {
     private func startPendingReplay() {
         run.state.execution.isReplayPending = false
         run.compensations.removeAll()
-        run.state.positions.keepBranches { _ in false }
+        run.state.positions.removeBranches()
         run.state.core.reopen()
         run.catchUp.begin()
         start()
@@ -395,6 +397,12 @@ struct RunExecution {
         guard run.state.execution.callsAfterEnd < Self.callsAfterEndMax else { return false }
         run.state.execution.callsAfterEnd += 1
         return true
+    }
+
+    /// Discounts the call with which a finished branch may have learned that it was closed.
+    func branchTaskEnded() {
+        guard run.state.core.isClosed, run.state.execution.callsAfterEnd > 0 else { return }
+        run.state.execution.callsAfterEnd -= 1
     }
 
     /// Counts a call of a closed workflow, and abandons the workflow after too many. This stops code that

@@ -11,6 +11,9 @@ struct RunMessages {
     typealias TakenEntry = (message: TakenMessage, node: Node, index: Int)
     typealias NextCall = OpenOperation<(node: Node, taken: [TakenMessage])>
 
+    /// The number of conditions that a run evaluates before the shard serves its other actors.
+    private static let evaluationsPerJob: Int = 2_048
+
     let run: RunContext
     private var queues: QueuePart { run.host.queues }
 
@@ -75,8 +78,10 @@ struct RunMessages {
         let mayTakeNow = forkToStop != nil || !mustAwaitCatchUp(hasExpiredEntry: recorded != nil && isOverdue)
         if mayTakeNow { promoteDueMessages(of: batch, at: run.now) }
         if mayTakeNow, !isCollecting(batch, at: run.now) {
+            var pass = MessageSelector.Pass()
             let messages = take(
-                from: request.queues, upTo: request.limit, matching: selector, at: run.now, for: node)
+                from: request.queues, upTo: request.limit, matching: selector, at: run.now, for: node,
+                pass: &pass)
             // The filter may have stalled the run.
             try run.requireOpen(node)
             if !messages.isEmpty {
@@ -135,12 +140,12 @@ struct RunMessages {
     /// selector ignores messages that arrived after `horizon`.
     private func take(
         from names: [String], upTo limit: Int, matching selector: MessageSelector?, at time: Timestamp,
-        horizon: Timestamp? = nil, for node: Node
+        horizon: Timestamp? = nil, for node: Node, pass: inout MessageSelector.Pass
     ) -> [TakenMessage] {
         guard let selector else {
             return queues.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
         }
-        let message = selector.select(at: time, in: run)
+        let message = selector.select(at: time, in: run, pass: &pass)
         // Check that the scope is still open, because it can be closed while the user's filter runs.
         guard let message, run.isOpen(node) else { return [] }
         if let horizon, message.enqueuedAt > horizon.rawValue { return [] }
@@ -148,87 +153,79 @@ struct RunMessages {
         return [TakenMessage(message)]
     }
 
-    private struct Wait {
-        let ticket: RunCore.Ticket
-        let node: Node
-        let queues: [String]
-        let limit: Int
-        let selector: MessageSelector?
-
-        var awaitsStopMessage: Bool { selector?.awaitsStopMessage == true }
-    }
-
-    /// The operations that are waiting for a message, oldest first.
-    private var waits: [Wait] {
-        run.state.core.waits.compactMap { ticket, wait -> Wait? in
-            guard case .message(let queues, let limit) = wait.goal else { return nil }
-            return Wait(
-                ticket: ticket, node: wait.node, queues: queues, limit: limit,
-                selector: run.waits.selector(of: ticket))
-        }.sorted { $0.ticket < $1.ticket }
-    }
-
     /// Delivers queued messages to the waiting operations. During a catch-up, only messages available by
     /// `horizon` are delivered.
     func offer(availableAt horizon: Timestamp? = nil) {
-        // A catch-up delivers messages in the order of their times. Only stop messages bypass it.
-        let isDelayed = run.catchUp.isActive && horizon == nil
-        let waits = waits.filter { !isDelayed || $0.awaitsStopMessage }
-        if isDelayed { run.catchUp.continueIfReady() }
-        // Run filters in a separate job. They are user code, and a trap must not fail the current request.
-        if horizon == nil, let selector = waits.lazy.compactMap(\.selector).first {
-            scheduleOffer(selector)
-            return
+        if let horizon {
+            serveWaits(horizon: horizon)
+        } else if run.catchUp.isActive {
+            // A catch-up delivers messages in the order of their times. Only stop messages bypass it.
+            run.catchUp.continueIfReady()
+            if run.state.waits.stopCount > 0 { scheduleOffer(by: run.host.executor.performNext) }
+        } else if run.state.waits.filterCount > 0 {
+            // Run filters in a separate job. They are user code, and a trap must not fail the request.
+            scheduleOffer(by: run.host.executor.performNext)
+        } else {
+            serveWaits(horizon: nil)
         }
-        offer(to: waits, horizon: horizon)
     }
 
-    /// Offers the messages in a later job of the shard, unless one is already queued for this selector.
-    private func scheduleOffer(_ selector: MessageSelector) {
-        guard !selector.isScheduled else { return }
-        selector.isScheduled = true
-        // `unsafe` is acceptable because the selector is used only on the shard.
-        nonisolated(unsafe) let selector = selector
-        run.host.executor.performNext {
+    /// Offers the messages in a later job of the shard, unless one is already queued.
+    private func scheduleOffer(by post: (@escaping @Sendable () -> Void) -> Void) {
+        guard !run.state.receivers.isOfferScheduled else { return }
+        run.state.receivers.isOfferScheduled = true
+        post {
             run.host.whenOutsideTurn {
-                selector.isScheduled = false
-                // Only stop messages bypass a catch-up.
-                let eligible = waits.filter { !run.catchUp.isActive || $0.awaitsStopMessage }
-                offer(to: eligible, horizon: nil)
+                run.state.receivers.isOfferScheduled = false
+                serveWaits(horizon: nil)
                 if run.host.isAwake { run.host.armTimer() }
             }
         }
     }
 
-    /// Ends each of the waits that can take a message at `horizon`, or now if `horizon` is nil.
-    private func offer(to waits: [Wait], horizon: Timestamp?) {
-        // Serving one wait can end others.
-        for wait in waits where run.state.core.waits[wait.ticket] != nil {
-            queues.expire(in: wait.queues, run.host)
-            if let horizon {
-                let first = queues.mailbox.firstAvailability(in: wait.queues)
-                guard let first, first <= horizon.rawValue else { continue }
+    /// Ends each wait that can take a message at `horizon`, or now if `horizon` is nil, oldest first.
+    private func serveWaits(horizon: Timestamp?) {
+        let servesOnlyStops = horizon == nil && run.catchUp.isActive
+        if !servesOnlyStops { queues.expire(in: run.state.core.waits.queues, run.host) }
+        let time = horizon ?? run.now
+        var pass = MessageSelector.Pass()
+        var previous: RunCore.Ticket = 0
+        while let ticket = run.receivers.nextCandidate(after: previous, at: time, horizon: horizon) {
+            previous = ticket
+            if servesOnlyStops, run.waits.selector(of: ticket)?.awaitsStopMessage != true { continue }
+            if !run.catchUp.isActive, pass.evaluationCount >= Self.evaluationsPerJob {
+                scheduleOffer(by: run.host.executor.postToNextRound)
+                return
             }
-            let time = horizon ?? run.now
-            let batch = run.state.waits.batches[wait.ticket]
-            promoteDueMessages(of: batch, at: time)
-            if isCollecting(batch, at: time) { continue }
-            let messages = take(
-                from: wait.queues, upTo: wait.limit, matching: wait.selector, at: time, horizon: horizon,
-                for: wait.node
-            )
-            guard !messages.isEmpty else { continue }
-            let ended = run.waits.end(wait.ticket)
-            ended?.onMessages?(messages)
+            serve(ticket, at: time, horizon: horizon, pass: &pass)
         }
+    }
+
+    private func serve(
+        _ ticket: RunCore.Ticket, at time: Timestamp, horizon: Timestamp?, pass: inout MessageSelector.Pass
+    ) {
+        guard let wait = run.state.core.waits[ticket], case .message(let names, let limit) = wait.goal else {
+            return
+        }
+        queues.expire(in: names, run.host)
+        let batch = run.state.waits.batches[ticket]
+        promoteDueMessages(of: batch, at: time)
+        if isCollecting(batch, at: time) { return }
+        let messages = take(
+            from: names, upTo: limit, matching: run.waits.selector(of: ticket), at: time, horizon: horizon,
+            for: wait.node, pass: &pass)
+        guard !messages.isEmpty else { return }
+        let ended = run.waits.end(ticket)
+        ended?.onMessages?(messages)
     }
 
     /// Returns the oldest wait on a queue if it accepts any single message. Returns nil if there is no wait,
     /// or if the oldest has a filter or collects a batch.
     func firstWait(on queue: String) -> RunCore.Ticket? {
-        guard let wait = waits.first(where: { $0.queues.contains(queue) }) else { return nil }
-        let acceptsAnyMessage = wait.selector == nil && run.state.waits.batches[wait.ticket] == nil
-        return acceptsAnyMessage ? wait.ticket : nil
+        guard let ticket = run.state.core.waits.receiver(on: queue) else { return nil }
+        let acceptsAnyMessage =
+            run.waits.selector(of: ticket) == nil && run.state.waits.batches[ticket] == nil
+        return acceptsAnyMessage ? ticket : nil
     }
 
     /// Passes a new message to the oldest wait without queuing it, and calls `then` after the commit. The
@@ -251,21 +248,6 @@ struct RunMessages {
             if let due = batch.dueTime(in: queues.mailbox) { next = min(due, next ?? .max) }
         }
         return next
-    }
-
-    /// The arrival time of the oldest ready message that any wait can take. Batches are excluded, because
-    /// `nextVisibility` reports when they are due.
-    var firstArrival: UInt64? {
-        let mailbox = queues.mailbox
-        return run.state.core.waits.flatMap { ticket, wait -> [UInt64] in
-            guard case .message(let names, _) = wait.goal, run.state.waits.batches[ticket] == nil else {
-                return []
-            }
-            if let selector = run.waits.selector(of: ticket) {
-                return selector.firstArrival(in: mailbox).map { [$0] } ?? []
-            }
-            return names.compactMap { mailbox.readyMessages(in: $0).first?.enqueuedAt }
-        }.min()
     }
 
     // MARK: Completing

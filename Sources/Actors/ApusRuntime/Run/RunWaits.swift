@@ -20,6 +20,9 @@ struct RunWaits {
         fileprivate var activeWaits: [RunCore.Ticket: Wait] = [:]
         /// The open waits that collect a batch.
         fileprivate(set) var batches: [RunCore.Ticket: BatchWindow] = [:]
+        /// The number of open waits with a filter, and how many of those await a stop message.
+        fileprivate(set) var filterCount: Int = 0
+        fileprivate(set) var stopCount: Int = 0
         /// How many more operations may return before their records are committed (W4).
         fileprivate var runAheadBudget = 0
         private(set) var progressDeadline: UInt64 = 0
@@ -30,6 +33,8 @@ struct RunWaits {
 
     /// How long an operation waits before it checks a full outbox again.
     static let outboxRetryDelay: Duration = .milliseconds(250)
+    /// The number of overdue waits that end before the shard serves its other actors.
+    private static let dueBatchSize: Int = 128
 
     let run: RunContext
 
@@ -57,7 +62,13 @@ struct RunWaits {
         let ticket = run.state.core.wait(for: goal, at: node, until: deadline)
         run.state.waits.activeWaits[ticket] = wait
         if let batch = wait.batch { run.state.waits.batches[ticket] = batch }
+        if let selector = wait.selector { count(selector, change: 1) }
         return ticket
+    }
+
+    private func count(_ selector: MessageSelector, change: Int) {
+        run.state.waits.filterCount += change
+        if selector.awaitsStopMessage { run.state.waits.stopCount += change }
     }
 
     func selector(of ticket: RunCore.Ticket) -> MessageSelector? {
@@ -73,6 +84,7 @@ struct RunWaits {
     private func remove(_ ticket: RunCore.Ticket) -> Wait? {
         let wait = run.state.waits.activeWaits.removeValue(forKey: ticket)
         if wait?.batch != nil { run.state.waits.batches[ticket] = nil }
+        if let selector = wait?.selector { count(selector, change: -1) }
         run.conditions.remove(ticket)
         return wait
     }
@@ -135,15 +147,17 @@ struct RunWaits {
     }
 
     /// Delivers the available messages, and then ends the waits whose deadlines have passed.
-    /// - Returns: The time up to which it did so, or nil if a catch-up must first wait for the workflow.
+    /// - Returns: The time up to which it did so, or nil if earlier events remain.
     func endDue(at time: Timestamp) -> Timestamp? {
         // A condition that an earlier turn has met precedes every deadline.
         run.conditions.checkIfNeeded()
         let horizon = run.catchUp.advanceHorizon(at: time)
         guard let horizon else { return nil }
         run.messages.offer(availableAt: run.catchUp.isActive ? horizon : nil)
-        for ticket in run.state.core.dueWaits(at: horizon) { resume(ticket) }
-        return horizon
+        let due = run.state.core.dueWaits(at: horizon, upTo: Self.dueBatchSize)
+        for ticket in due { resume(ticket) }
+        // After a full batch, the timer fires again at once.
+        return due.count < Self.dueBatchSize ? horizon : nil
     }
 
     /// Continues a wait as if its deadline had passed, unless it has already ended.

@@ -139,8 +139,13 @@ struct ScopeRunner {
 
     /// Adds an entry to the in-memory history, and queues it to be written with the actor's next record.
     private func stage(_ operation: HistoryOperation, at node: Node) {
+        let isNew = run.state.core.history.sequence(of: node) == nil
         let entry = run.addEntry(operation, at: node)
-        run.host.commit.replace(entry)
+        if isNew {
+            run.host.commit.add(entry)
+        } else {
+            run.host.commit.replace(entry)
+        }
     }
 
     // MARK: Scopes that fail

@@ -26,9 +26,12 @@ struct StepPermits {
         case deferred(key: ExactString)
     }
 
+    private static let cheapItemsMax: Int = 128
+    private static let cheapBytesMax: Int = 1 << 20
+
     let run: RunContext
 
-    private var ownClaims: [StepClaim] { run.host.claims?[run.host.id] ?? [] }
+    private var ownClaims: ActorClaims { run.host.claims?[run.host.id] ?? ActorClaims() }
 
     /// Whether all branches are waiting, and at least one step waits for a permit.
     private var isQueued: Bool { !ownClaims.isEmpty && run.state.core.isWaiting }
@@ -42,8 +45,16 @@ struct StepPermits {
         let isIdleAfterStep = wasWoken && (run.state.core.isWaiting || run.state.core.isClosed)
         guard isQueued || isIdleAfterStep else { return nil }
         // Stay in memory while a worker may report progress. Worker slots bound the number of such runs.
-        guard !ownClaims.contains(where: \.isLeased) else { return nil }
+        guard isCheapToLoad, ownClaims.first(.leased) == nil else { return nil }
         return run.host.claims?.capacity.hasLongQueue == true ? .milliseconds(100) : .seconds(1)
+    }
+
+    /// Whether a wake costs little more than a step. A larger actor would be reloaded for every grant.
+    private var isCheapToLoad: Bool {
+        let itemCount =
+            run.state.core.history.entryCount + run.state.core.waits.count + run.host.queues.mailbox.count
+        return itemCount <= Self.cheapItemsMax
+            && run.state.core.history.restoredResultBytes <= Self.cheapBytesMax
     }
 
     /// Whether an attempt must obtain a permit through `request(for:)`.
@@ -170,9 +181,9 @@ struct StepPermits {
     /// Finds a step's claim by its ticket or, after a replay, by its path. A claim without a limit also
     /// matches, so that the caller can replace it.
     private func existingClaim(of step: String, keys: [String], ticket: RunCore.Ticket?) -> StepClaim? {
-        ownClaims.first { claim in
-            if let owner = claim.ticket { return owner == ticket }
-            guard !claim.isLeased, claim.record.step == step else { return false }
+        if let ticket, let attached = ownClaims.first(.ticket(ticket)) { return attached }
+        return ownClaims.first(.step(step)) { claim in
+            guard claim.ticket == nil, !claim.isLeased else { return false }
             return claim.record.keys == keys || claim.record.keys.isEmpty
         }
     }
@@ -194,7 +205,9 @@ struct StepPermits {
     /// blocked limit cannot delay unrelated branches.
     private func deferBehindOwnClaim(for key: ExactString) -> Bool {
         guard run.host.claims?.capacity.isBacklogFull == true else { return false }
-        let claim = ownClaims.first { $0.phase != .running && Self.deferralKey(for: $0.record.keys) == key }
+        let claim = ownClaims.first(.any) {
+            $0.phase != .running && Self.deferralKey(for: $0.record.keys) == key
+        }
         guard let claim else { return false }
         claim.hasFollowers = true
         return true
@@ -275,8 +288,8 @@ struct StepPermits {
         let claims = ownClaims
         guard !claims.isEmpty else { return }
         let tickets = Set(waiting.steps + waiting.waits)
-        for claim in claims {
-            guard let ticket = claim.ticket, tickets.contains(ticket) else { continue }
+        let aborted = tickets.flatMap { claims.all(.ticket($0)) }
+        for claim in aborted.sorted(by: { $0.sequence < $1.sequence }) {
             if run.host.isActive {
                 run.host.claims?.remove(claim)
             } else {
@@ -288,7 +301,7 @@ struct StepPermits {
     /// Removes the claims that a complete replay has not reached, because the code or history has changed.
     func removeUnreached() {
         guard isQueued, !run.stopGate.isBlocking else { return }
-        for claim in ownClaims where claim.ticket == nil {
+        for claim in ownClaims.all(.ticket(nil)) {
             run.host.claims?.remove(claim)
         }
     }

@@ -67,7 +67,11 @@ struct StepRunner {
         if let recorded {
             let outcome = replay(request, at: node, recorded: recorded)
             if let outcome {
-                continuation.resume(with: outcome)
+                if run.isYieldDue {
+                    run.yieldIfDue { continuation.resume(with: outcome) }
+                } else {
+                    continuation.resume(with: outcome)
+                }
                 return
             }
         }

@@ -20,8 +20,9 @@ struct StopGate {
     var isBlocking: Bool { !run.state.stopGate.blockedForks.isEmpty }
 
     func blocks(_ scope: Node) -> Bool {
-        !run.state.stopGate.blockedForks.isEmpty
-            && run.state.stopGate.blockedForks.contains { run.state.core.history.contains(scope, in: $0) }
+        guard isBlocking else { return false }
+        return sequence(first: scope) { run.state.core.history.parent(of: $0) }
+            .contains { run.state.stopGate.blockedForks.contains($0) }
     }
 
     func block(_ fork: Node) { run.state.stopGate.blockedForks.insert(fork) }
@@ -34,7 +35,10 @@ struct StopGate {
         // Resume all blocked operations. Each checks the gate again, because an enclosing fork may still be
         // blocked.
         run.steps.releaseHeld()
-        for claim in run.host.claims?[run.host.id] ?? [] where claim.needsStep {
+        for ticket in run.state.core.stepTickets(under: fork) {
+            guard let claim = run.host.claims?[run.host.id].first(.ticket(ticket)), claim.needsStep else {
+                continue
+            }
             run.host.claims?.deliverSoon(claim)
         }
         for ticket in exchange(&run.state.stopGate.waitingTickets, with: []) {

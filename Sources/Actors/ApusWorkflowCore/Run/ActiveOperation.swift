@@ -130,7 +130,7 @@ extension RunCore {
         // A run with this many forks stores no position, and relies on its history alone.
         guard forks.count <= ActiveOperation.countMax else { return [] }
         // Exclude finished forks, which a replay reenters only to register compensations.
-        let open = forks.filter { history.recordedOperation(at: $0.key) == nil }.sorted {
+        let open = forks.all.filter { history.recordedOperation(at: $0.key) == nil }.sorted {
             $0.key.index < $1.key.index
         }
         guard !open.isEmpty else { return [] }
@@ -170,7 +170,7 @@ extension RunCore {
 
     /// The waits that a replay or a deploy check needs to know, oldest first.
     private var listedWaits: [ActiveOperation] {
-        waits.sorted { $0.key < $1.key }.compactMap { ticket, wait in describe(wait, of: steps[ticket]) }
+        waits.all.sorted { $0.key < $1.key }.compactMap { ticket, wait in describe(wait, of: steps[ticket]) }
     }
 
     /// Describes a wait, or returns nil if it need not be stored. `step` is nil unless a step is waiting.

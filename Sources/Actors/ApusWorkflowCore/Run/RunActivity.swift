@@ -26,10 +26,7 @@ struct RunActivity {
             history.path(of: node).components.suffix(2) == [.name("stop"), .name("wait")]
         }
 
-        /// The step's most recent error, ignoring attempts that the node interrupted.
-        var failure: FailureRecord? {
-            step?.log.failures.last { $0.failure.type != FailureRecord.interrupted }?.failure
-        }
+        var failure: FailureRecord? { step?.lastError }
     }
 
     private(set) var status = StoredRunStatus.running
@@ -37,12 +34,19 @@ struct RunActivity {
     private(set) var startedAt: UInt64
     private(set) var diagnosis = RunDiagnosis()
 
+    /// Examines only the branches that a diagnosis can list, so the cost is bounded for any run.
     init(
-        steps: TicketTable<StepProgress>, waits: [RunCore.Ticket: RunCore.Wait],
-        forks: [WorkflowCore.Node: Fork], history: WorkflowCore
+        steps: TicketTable<StepProgress>, index: StepIndex, waits: WaitTable, forks: ForkTable,
+        history: WorkflowCore
     ) {
+        func activeBranch(_ ticket: RunCore.Ticket) -> ActiveBranch? {
+            if let wait = waits[ticket] { return .wait(wait, steps[ticket]) }
+            guard let step = steps[ticket], step.attemptState == .running else { return nil }
+            return .attempt(step)
+        }
         startedAt = history.replayTime()
-        let activeBranches = Self.activeBranches(steps: steps, waits: waits)
+        let listed = [index.running, waits.retries, waits.others].joined().prefix(RunDiagnosis.countMax)
+        let activeBranches = listed.compactMap(activeBranch)
         if let main = activeBranches.first {
             status = Self.status(of: main)
             startedAt = Self.startTime(of: main)
@@ -50,26 +54,21 @@ struct RunActivity {
             // The current step of `run(until:)` is in its work, not in the wait for the stop message.
             let work = activeBranches.count == 1 ? main : activeBranches.first { !$0.awaitsStop(history) }
             // A failing step explains the run best, so it takes precedence.
-            let focus = activeBranches.first { $0.failure != nil } ?? work ?? main
+            let failing =
+                activeBranches.first { $0.failure != nil }
+                ?? index.failing.first { activeBranch($0)?.failure != nil }.flatMap(activeBranch)
+            let focus = failing ?? work ?? main
             diagnosis.step = history.path(of: focus.node).name
             diagnosis.error = focus.failure?.abridged
         }
-        if activeBranches.count > 1 { listWaits(activeBranches, in: history) }
-        for case .wait(let wait, _) in activeBranches
-        where diagnosis.awaitedRuns.count < RunDiagnosis.countMax {
-            if case .answer(let target, needsRun: true) = wait.goal { diagnosis.awaitedRuns.append(target) }
+        if activeBranches.count > 1 {
+            listWaits(activeBranches, in: history)
+            diagnosis.omittedWaitCount = UInt64(index.runningCount + waits.count - activeBranches.count)
         }
-        if !forks.isEmpty { listFailedBranches(of: forks, in: history) }
-    }
-
-    /// Returns the running attempts, then the retry waits, then the other waits, each in start order.
-    private static func activeBranches(
-        steps: TicketTable<StepProgress>, waits: [RunCore.Ticket: RunCore.Wait]
-    ) -> [ActiveBranch] {
-        let attempts = steps.filter { $0.value.attemptState == .running }.sorted { $0.key < $1.key }
-        func rank(_ wait: RunCore.Wait) -> Int { wait.goal == .retry ? 0 : 1 }
-        let ordered = waits.sorted { (rank($0.value), $0.key) < (rank($1.value), $1.key) }
-        return attempts.map { .attempt($0.value) } + ordered.map { .wait($0.value, steps[$0.key]) }
+        for ticket in waits.awaitingRuns.prefix(RunDiagnosis.countMax) {
+            if case .answer(let target, _)? = waits[ticket]?.goal { diagnosis.awaitedRuns.append(target) }
+        }
+        if forks.failureCount > 0 { listFailedBranches(of: forks, in: history) }
     }
 
     private static func status(of activeBranch: ActiveBranch) -> StoredRunStatus {
@@ -126,35 +125,19 @@ struct RunActivity {
     }
 
     private mutating func listWaits(_ activeBranches: [ActiveBranch], in history: WorkflowCore) {
-        diagnosis.waits = activeBranches.prefix(RunDiagnosis.countMax).map { activeBranch in
+        diagnosis.waits = activeBranches.map { activeBranch in
             let place = activeBranch.step == nil ? " at \"\(history.path(of: activeBranch.node))\"" : ""
             return (Self.text(of: activeBranch, in: history) + place).prefix(bytes: RunDiagnosis.textBytesMax)
         }
-        diagnosis.omittedWaitCount = UInt64(activeBranches.count - diagnosis.waits.count)
     }
 
     /// Lists the failed branches of unfinished forks. The first one supplies the error if no step has one.
-    private mutating func listFailedBranches(of forks: [WorkflowCore.Node: Fork], in history: WorkflowCore) {
-        // Exclude finished forks, which a replay reenters only to register compensations.
-        let open = forks.filter { $0.value.hasFailedBranch && history.recordedOperation(at: $0.key) == nil }
-        for (node, fork) in open.sorted(by: { $0.key.index < $1.key.index }) {
-            for (branch, outcome) in zip(history.enteredBranches(of: node), fork.outcomes) {
-                guard case .failed(let failure)? = outcome else { continue }
-                guard diagnosis.failedBranches.count < RunDiagnosis.countMax else {
-                    diagnosis.omittedBranchCount += 1
-                    continue
-                }
-                let path = history.path(of: branch).description.prefix(bytes: RunDiagnosis.textBytesMax)
-                diagnosis.failedBranches.append(.init(path: path, failure: failure.abridged))
-            }
+    private mutating func listFailedBranches(of forks: ForkTable, in history: WorkflowCore) {
+        for (branch, failure) in forks.failedBranches(upTo: RunDiagnosis.countMax) {
+            let path = history.path(of: branch).description.prefix(bytes: RunDiagnosis.textBytesMax)
+            diagnosis.failedBranches.append(.init(path: path, failure: failure.abridged))
         }
+        diagnosis.omittedBranchCount = UInt64(forks.failureCount - diagnosis.failedBranches.count)
         if diagnosis.error == nil { diagnosis.error = diagnosis.failedBranches.first?.failure }
-    }
-}
-
-extension Fork {
-    fileprivate var hasFailedBranch: Bool {
-        for case .failed? in outcomes { return true }
-        return false
     }
 }

@@ -1,3 +1,5 @@
+import ApusBase
+
 extension RunCore {
     /// Checks that the steps, the waits and the history agree. It scans all open operations, so only the
     /// simulator and tests call it.
@@ -5,6 +7,7 @@ extension RunCore {
         assert((0...record.children.count).contains(record.linkedChildCount), "linked children are children")
         guard !isClosed else { return }
         assert(heldStepCount == steps.count { $0.value.attemptState == .held }, "every held step is counted")
+        assertIndexes()
         for (ticket, step) in steps {
             assert(step.log.failures.count <= HistoryEntry.failuresMax, "the failures of a step are bounded")
             assert(step.deadline == nil || step.attemptState == .running, "only a running attempt times out")
@@ -17,12 +20,25 @@ extension RunCore {
             case .leased: assert(history.lease(at: step.node) != nil, "every lease is in the history")
             }
         }
-        for (ticket, wait) in waits {
+        for (ticket, wait) in waits.all {
             switch wait.goal {
             case .retry, .worker: assert(steps[ticket]?.attemptState == .due, "a waiting step has no attempt")
             case .job: assert(steps[ticket]?.attemptState == .leased, "only a leased step waits for a job")
             case .sleep, .message, .answer, .room, .permit, .condition: break
             }
         }
+    }
+
+    /// Checks that each index gives the same result as a scan.
+    private func assertIndexes() {
+        let running = steps.filter { $0.value.attemptState == .running }.map(\.key).sorted()
+        assert(running == Array(stepIndex.running) && running.count == runningAttemptCount)
+        assert(steps.compactMap(\.value.deadline).sorted() == stepIndex.deadlines.map(\.time))
+        assert(waits.all.compactMap(\.value.deadline).sorted() == waits.deadlines.map(\.time))
+        assert(waits.stepCount == steps.count { waits[$0.key] != nil })
+        assert(forks.activeBranchCount == forks.all.values.reduce(1) { $0 + $1.runningCount - 1 })
+        assert(history.crashedBranches == Set(history.branches.filter { $0.value.crashCount > 0 }.keys))
+        let nodes: [Node] = steps.map(\.value.scope) + waits.all.map(\.value.node) + forks.all.keys
+        assert(nodes.allSatisfy(history.isOpen), "a closed branch has no operations")
     }
 }

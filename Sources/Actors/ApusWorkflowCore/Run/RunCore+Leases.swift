@@ -10,7 +10,7 @@ extension RunCore {
     package mutating func open(
         remote node: Node, in scope: Node, retry: RetryPolicy, recorded: HistoryOperation?
     ) -> Ticket {
-        let ticket: Ticket = newTicket()
+        let ticket: Ticket = newTicket(at: scope)
         steps[ticket] = StepProgress(
             at: node, in: scope, retry, isRollback: false, isRemote: true, recorded: recorded)
         return ticket

@@ -17,12 +17,12 @@ extension RunCore {
     package mutating func recordAttempts(
         olderThan age: Duration, at time: Timestamp
     ) -> (entries: [HistoryEntry], hasMore: Bool) {
-        let unrecorded = steps.filter {
-            $1.attemptState == .running && history.recordedOperation(at: $1.node) == nil
+        let unrecorded = stepIndex.running.compactMap { steps[$0] }.filter {
+            history.sequence(of: $0.node) == nil
         }
-        let due = unrecorded.filter { Timestamp(rawValue: $1.attemptStartedAt) + age <= time }
+        let due = unrecorded.filter { Timestamp(rawValue: $0.attemptStartedAt) + age <= time }
         var entries: [HistoryEntry] = []
-        for (_, step) in due.sorted(by: { $0.key < $1.key }) {
+        for step in due {
             entries.append(recordOperation(step.operation(.started), at: step.node, time: time))
         }
         return (entries, due.count < unrecorded.count)

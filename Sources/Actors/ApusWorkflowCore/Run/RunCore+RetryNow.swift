@@ -15,7 +15,7 @@ extension RunCore {
     package mutating func skipRetryDelays(at time: Timestamp) -> [HistoryEntry] {
         let entries = history.advanceRetries(to: time.rawValue, onlyRollbacks: record.failure != nil)
         let paths = Set(entries.map(\.path))
-        for (ticket, wait) in waits where wait.goal == .retry {
+        for ticket in waits.retries {
             guard let step = steps[ticket], paths.contains(history.path(of: step.node)) else { continue }
             waits[ticket]?.deadline = time.rawValue
         }

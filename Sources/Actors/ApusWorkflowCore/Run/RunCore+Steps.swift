@@ -40,7 +40,7 @@ extension RunCore {
         compensatesFailure: Bool = false, isRenamed: Bool = false, recorded: HistoryOperation?, isHeld: Bool,
         needsPermit: Bool = false, at time: Timestamp
     ) -> (ticket: Ticket, decision: StepDecision?) {
-        let ticket = newTicket()
+        let ticket = newTicket(at: scope)
         var step = StepProgress(
             at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
             recorded: recorded)
@@ -57,7 +57,7 @@ extension RunCore {
 
     /// Reopens a step whose body has succeeded, so that only its commit turn is retried.
     package mutating func reopenForCommit(_ node: Node, in scope: Node, retry: RetryPolicy) -> Ticket {
-        let ticket = newTicket()
+        let ticket = newTicket(at: scope)
         steps[ticket] = StepProgress(
             at: node, in: scope, retry, isRollback: false, recorded: history.recordedOperation(at: node))
         return ticket
@@ -197,6 +197,7 @@ extension RunCore {
 
     /// Makes the held steps due again, for example after a cancelled handover, and returns their actions.
     package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, decision: StepDecision)] {
+        guard heldStepCount > 0 else { return [] }
         heldStepCount = 0
         let held = steps.filter { $0.value.attemptState == .held }.map(\.key).sorted()
         var decisions: [(ticket: Ticket, decision: StepDecision)] = []
@@ -223,7 +224,11 @@ extension RunCore {
 
     /// Starts the step's next attempt and returns its number.
     package mutating func beginAttempt(_ ticket: Ticket, at time: Timestamp) -> UInt64 {
-        steps[ticket]?.beginAttempt(at: time) ?? 0
+        let number = steps[ticket]?.beginAttempt(at: time)
+        guard let number else { return 0 }
+        stepIndex.beginAttempt(ticket)
+        if number > 1, steps[ticket]?.lastError != nil { stepIndex.failing.insert(ticket) }
+        return number
     }
 
     /// Returns the values that determine the idempotency key of a step or a compensation.
@@ -246,21 +251,28 @@ extension RunCore {
     ) {
         guard let step = steps[ticket], step.attemptState == .running else { return }
         let start = heartbeat ?? Timestamp(rawValue: step.attemptStartedAt)
-        steps[ticket]?.deadline = max(step.deadline ?? 0, (start + limit).rawValue)
+        let deadline = max(step.deadline ?? 0, (start + limit).rawValue)
+        steps[ticket]?.deadline = deadline
+        stepIndex.moveDeadline(of: ticket, from: step.deadline, to: deadline)
     }
 
     /// Returns the steps whose attempts have timed out, in ticket order.
     package func overdueSteps(at time: Timestamp) -> [Ticket] {
-        steps.filter { ($0.value.deadline ?? .max) <= time.rawValue }.map(\.key).sorted()
+        stepIndex.deadlines.prefix { $0.time <= time.rawValue }.map(\.ticket).sorted()
     }
 
     /// The earliest deadline of any running attempt.
-    package var nextTimeout: UInt64? { steps.isEmpty ? nil : steps.lazy.compactMap(\.value.deadline).min() }
+    package var nextTimeout: UInt64? { stepIndex.deadlines.first?.time }
 
     // MARK: After an attempt
 
     /// Marks the running attempt as finished, before its outcome is handled.
-    package mutating func endAttempt(_ ticket: Ticket) { steps[ticket]?.endAttempt() }
+    package mutating func endAttempt(_ ticket: Ticket) {
+        if let step = steps[ticket], step.attemptState == .running {
+            stepIndex.endAttempt(ticket, deadline: step.deadline)
+        }
+        steps[ticket]?.endAttempt()
+    }
 
     /// Records a failed attempt, and decides whether and when to retry (W12, W15).
     ///
@@ -294,10 +306,14 @@ extension RunCore {
     @discardableResult
     mutating func remove(step ticket: Ticket) -> StepProgress? {
         guard let step = steps.removeValue(forKey: ticket) else { return nil }
-        if step.attemptState == .held {
+        switch step.attemptState {
+        case .held:
             assert(heldStepCount > 0, "every held step is counted")
             heldStepCount -= 1
+        case .running: stepIndex.endAttempt(ticket, deadline: step.deadline)
+        case .due, .committing, .leased: break
         }
+        stepIndex.failing.remove(ticket)
         if !waits.isEmpty { waits[ticket] = nil }
         return step
     }
@@ -322,13 +338,13 @@ extension RunCore {
         return entries
     }
 
-    /// Interrupts the steps in a scope, such as the losing branches of a race.
+    /// Interrupts the steps of the run or of a fork, such as the losing branches of a race.
     /// - Returns: the entries to store.
     package mutating func interruptSteps(
         under scope: Node, at time: Timestamp, isFinal: Bool
     ) -> [HistoryEntry] {
         var entries: [HistoryEntry] = []
-        for ticket in tickets(under: scope) {
+        for ticket in stepTickets(under: scope) {
             guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal: isFinal)
             else { continue }
             entries.append(recordOperation(operation, at: step.node, time: time))
@@ -339,7 +355,7 @@ extension RunCore {
     /// The history as it would be after a final interruption of all steps.
     package func entriesIfInterrupted(at time: Timestamp) -> [HistoryEntry] {
         var history = history
-        for step in tickets(under: .root).compactMap({ steps[$0] }) {
+        for step in stepTickets(under: .root).compactMap({ steps[$0] }) {
             guard let operation = interruption(of: step, at: time, isFinal: true) else { continue }
             _ = history.record(operation, at: step.node, time: time.rawValue)
         }
@@ -350,7 +366,7 @@ extension RunCore {
     /// - Returns: The sequence numbers of the entries to delete.
     package mutating func removeUnusedRollbacks(under scope: Node) -> [UInt64] {
         var removed: [UInt64] = []
-        for ticket in tickets(under: scope) {
+        for ticket in stepTickets(under: scope) {
             guard let node = steps[ticket]?.node,
                 case .step(.retrying, attempts: 0, _, _)? = history.recordedOperation(at: node),
                 let rollback = history.rollback(of: node)
@@ -358,10 +374,6 @@ extension RunCore {
             removed += history.removeRollback(rollback)
         }
         return removed
-    }
-
-    private func tickets(under scope: Node) -> [Ticket] {
-        steps.filter { history.isUnder($0.value.scope.index, scope.index) }.map(\.key).sorted()
     }
 
     /// Returns the operation to record for an interrupted step, or nil if its stored entry is still correct.
@@ -400,13 +412,12 @@ extension RunCore {
     package var hasUnreachedCrashSite: Bool {
         guard history.hasUncountedCrash else { return false }
         // A branch that awaits a join or race was running no step itself.
-        let waitingForForks = Set(forks.keys.map { history.branch(of: $0).index })
-        if history.rootProgress.crashCount > 0, !waitingForForks.contains(Node.root.index) { return true }
-        return history.branches.contains { $0.value.crashCount > 0 && !waitingForForks.contains($0.key) }
+        if history.rootProgress.crashCount > 0, forks.awaitedForks[Node.root.index] == nil { return true }
+        return history.crashedBranches.contains { forks.awaitedForks[$0] == nil }
     }
 
     /// The number of running attempts.
-    package var runningAttemptCount: Int { steps.count { $0.value.attemptState == .running } }
+    package var runningAttemptCount: Int { stepIndex.runningCount }
 
     /// The path of a step that cannot be retried and is running in this process, if there is one.
     package var runningUnretryableStep: HistoryPath? {

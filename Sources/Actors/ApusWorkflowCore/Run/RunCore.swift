@@ -42,6 +42,8 @@ package struct RunCore: ~Copyable, Sendable {
         package var startedAt: UInt64
         /// When the wait times out, in microseconds since 1970, or nil if it has no timeout.
         package var deadline: UInt64?
+        /// Whether the wait shares its ticket with a step.
+        let belongsToStep: Bool
     }
 
     package var history: WorkflowCore
@@ -55,9 +57,11 @@ package struct RunCore: ~Copyable, Sendable {
     package private(set) var rollbackCause: FailureRecord?
     /// Steps that have not ended, by their tickets.
     package internal(set) var steps: TicketTable<StepProgress> = TicketTable()
-    package internal(set) var waits: [Ticket: Wait] = [:]
-    /// The unfinished joins and races.
-    package private(set) var forks: [Node: Fork] = [:]
+    var stepIndex: StepIndex = StepIndex()
+    package internal(set) var waits: WaitTable = WaitTable()
+    package private(set) var forks: ForkTable = ForkTable()
+    /// The steps and waits of each open branch. A ticket that has ended stays until the branch gets another.
+    private var ticketsByBranch: [Node: [Ticket]] = [:]
     package private(set) var storedPosition: StoredPosition = StoredPosition()
     /// The number of steps whose attempts are held.
     var heldStepCount = 0
@@ -95,6 +99,18 @@ package struct RunCore: ~Copyable, Sendable {
     package mutating func newTicket() -> Ticket {
         lastTicket += 1
         return lastTicket
+    }
+
+    /// Returns a ticket for a step or a wait, which ends when the branch that contains `node` is closed.
+    mutating func newTicket(at node: Node) -> Ticket {
+        let ticket = newTicket()
+        guard !forks.isEmpty else { return ticket }
+        let branch = history.branch(of: node)
+        var tickets = ticketsByBranch.removeValue(forKey: branch) ?? []
+        tickets.removeAll { steps[$0] == nil && waits[$0] == nil }
+        tickets.append(ticket)
+        ticketsByBranch[branch] = tickets
+        return ticket
     }
 
     /// Records an operation in the history.
@@ -168,10 +184,12 @@ package struct RunCore: ~Copyable, Sendable {
     package mutating func close() -> PendingOperations {
         isClosed = true
         let pending = PendingOperations(
-            steps: steps.map(\.key), waits: Array(waits.keys), forks: Array(forks.keys))
+            steps: steps.map(\.key), waits: Array(waits.all.keys), forks: Array(forks.all.keys))
         steps = TicketTable()
-        waits = [:]
-        forks = [:]
+        stepIndex = StepIndex()
+        waits = WaitTable()
+        forks = ForkTable()
+        ticketsByBranch = [:]
         heldStepCount = 0
         return pending
     }
@@ -198,9 +216,12 @@ package struct RunCore: ~Copyable, Sendable {
     package mutating func wait(
         for goal: Wait.Goal, at node: Node, until deadline: UInt64?, as ticket: Ticket? = nil
     ) -> Ticket {
-        let ticket = ticket ?? newTicket()
+        let step = ticket.flatMap { steps[$0] }
+        let ticket = ticket ?? newTicket(at: node)
+        if step?.lastError != nil { stepIndex.failing.insert(ticket) }
         let since = history.replayTime(in: history.branch(of: node))
-        waits[ticket] = Wait(goal: goal, node: node, startedAt: since, deadline: deadline)
+        waits[ticket] = Wait(
+            goal: goal, node: node, startedAt: since, deadline: deadline, belongsToStep: step != nil)
         // A branch that replays up to a wait was running no step when the process crashed.
         history.resetCrashCount(at: node)
         if followsCrash, steps.isEmpty, isWaiting { followsCrash = false }
@@ -210,78 +231,78 @@ package struct RunCore: ~Copyable, Sendable {
     /// Ends a wait.
     /// - Returns: false if it has already ended.
     package mutating func endWait(_ ticket: Ticket) -> Bool {
-        guard let wait = waits.removeValue(forKey: ticket) else { return false }
+        guard let wait = waits.remove(ticket) else { return false }
         if wait.goal == .retry { steps[ticket]?.retryAt = 0 }
         return true
     }
 
     /// Returns the waits whose deadlines have passed, earliest first.
-    package func dueWaits(at time: Timestamp) -> [Ticket] {
-        waits.filter { ($0.value.deadline ?? .max) <= time.rawValue }
-            .sorted { ($0.value.deadline ?? 0, $0.key) < ($1.value.deadline ?? 0, $1.key) }.map(\.key)
+    package func dueWaits(at time: Timestamp, upTo limit: Int = .max) -> [Ticket] {
+        waits.deadlines.prefix(limit).prefix { $0.time <= time.rawValue }.map(\.ticket)
+    }
+
+    /// Returns the wait of the operation at `node`, if it has one.
+    package func waitTicket(at node: Node) -> Ticket? {
+        let candidates = forks.isEmpty ? Array(waits.others) : ticketsByBranch[history.branch(of: node)]
+        return candidates?.first { waits[$0]?.node == node }
     }
 
     /// Returns the next time at which a wait times out or can receive a delayed message.
     /// - Parameter visible: returns when the next message in the given queues becomes available.
     package func nextEventTime(visible: ([String]) -> UInt64?) -> UInt64? {
-        var next: UInt64?
-        for wait in waits.values {
-            if let deadline = wait.deadline { next = min(deadline, next ?? deadline) }
-            if case .message(let queues, _) = wait.goal, let arrival = visible(queues) {
-                next = min(arrival, next ?? arrival)
-            }
-        }
-        return next
+        let deadline = waits.deadlines.first?.time
+        guard !waits.queues.isEmpty, let arrival = visible(waits.queues) else { return deadline }
+        return min(arrival, deadline ?? arrival)
     }
 
     // MARK: Branches
 
     /// Starts a join or race.
     package mutating func begin(_ fork: Fork, at node: Node) -> [Fork.Effect] {
-        forks[node] = fork
-        return forks[node]?.begin() ?? []
+        forks.begin(fork, at: node, in: history.branch(of: node))
     }
 
     /// Records the outcome of a branch that returned or threw.
     package mutating func finishBranch(
-        _ branch: Int, of fork: Node, as outcome: BranchOutcome
-    ) -> [Fork.Effect] { forks[fork]?.finishBranch(branch, outcome) ?? [] }
+        _ branch: Int, at scope: Node, of fork: Node, as outcome: BranchOutcome
+    ) -> [Fork.Effect] { forks.finishBranch(branch, at: scope, of: fork, as: outcome) }
 
-    /// Ends a join or race, and closes the branches that are still running.
-    package mutating func end(fork: Node) {
-        forks[fork] = nil
+    /// Ends a join or race. Returns the branches that this closes, at any depth, and their operations.
+    package mutating func end(fork: Node) -> (branches: [Node], pending: PendingOperations) {
+        let branches = history.openBranches(under: fork)
+        forks.removeFork(of: history.branch(of: fork))
         history.end(fork)
+        var pending = PendingOperations(steps: [], waits: [], forks: [])
+        for branch in branches {
+            if let nested = forks.removeFork(of: branch) { pending.forks.append(nested) }
+            for ticket in ticketsByBranch.removeValue(forKey: branch) ?? [] {
+                if waits.remove(ticket) != nil { pending.waits.append(ticket) }
+                if remove(step: ticket) != nil { pending.steps.append(ticket) }
+            }
+        }
+        return (branches, pending)
     }
 
-    /// Removes and returns the pending operations of closed branches.
-    package mutating func closeBranches() -> PendingOperations {
-        let closed = PendingOperations(
-            steps: steps.filter { !history.isOpen($0.value.scope) }.map(\.key),
-            waits: waits.filter { !history.isOpen($0.value.node) }.map(\.key),
-            forks: forks.keys.filter { !history.isOpen($0) })
-        for ticket in closed.steps { remove(step: ticket) }
-        for ticket in closed.waits { waits[ticket] = nil }
-        for fork in closed.forks { forks[fork] = nil }
-        return closed
+    /// Returns the unfinished steps of a fork's branches, or of the whole run for the root, oldest first.
+    package func stepTickets(under fork: Node) -> [Ticket] {
+        guard fork != .root else { return steps.map(\.key).sorted() }
+        let tickets = history.openBranches(under: fork).flatMap { ticketsByBranch[$0] ?? [] }
+        return tickets.filter { steps[$0] != nil }.sorted()
     }
-
-    /// The number of concurrently executing branches. A branch that awaits a nested join or race is not
-    /// counted, but the running nested branches are.
-    private var activeBranchCount: Int { forks.values.reduce(1) { $0 + $1.runningCount - 1 } }
 
     /// Whether every active branch is suspended in a wait.
-    package var isWaiting: Bool { waits.count == activeBranchCount }
+    package var isWaiting: Bool { waits.count == forks.activeBranchCount }
 
     /// Whether every active branch is suspended in a wait or a running step.
-    package var isQuiescent: Bool { waits.count + runningAttemptCount == activeBranchCount }
+    package var isQuiescent: Bool { waits.count + runningAttemptCount == forks.activeBranchCount }
 
     /// Whether no step is open and all active branches but one are waiting.
-    package var hasOneBusyBranch: Bool { steps.isEmpty && waits.count + 1 == activeBranchCount }
+    package var hasOneBusyBranch: Bool { steps.isEmpty && waits.count + 1 == forks.activeBranchCount }
 
     /// Whether the replay has reached a step or a wait in every active branch.
     var hasReplayedAllBranches: Bool {
-        let atSteps = steps.count { waits[$0.key] == nil }
-        return waits.count + atSteps >= activeBranchCount
+        let atSteps = steps.count - waits.stepCount
+        return waits.count + atSteps >= forks.activeBranchCount
     }
 
     // MARK: Status
@@ -307,7 +328,7 @@ package struct RunCore: ~Copyable, Sendable {
             return next == Self.availableNow ? .atOnce : .at(next)
         }
         // Held steps have not started an attempt, so a crash would not interrupt them.
-        let isHeld = heldStepCount > 0 && waits.count + heldStepCount == activeBranchCount
+        let isHeld = heldStepCount > 0 && waits.count + heldStepCount == forks.activeBranchCount
         return isLeaving || isHeld ? .atOnce : .interrupted
     }
 
@@ -315,7 +336,8 @@ package struct RunCore: ~Copyable, Sendable {
     /// or suspended run keeps them.
     package mutating func updateStatus() {
         guard !record.status.hasEnded, !record.status.isSuspended else { return }
-        let activity = RunActivity(steps: steps, waits: waits, forks: forks, history: history)
+        let activity = RunActivity(
+            steps: steps, index: stepIndex, waits: waits, forks: forks, history: history)
         record.status = rollbackCause == nil ? activity.status : .rollingBack
         record.detail = activity.detail
         record.statusChangedAt = activity.startedAt
