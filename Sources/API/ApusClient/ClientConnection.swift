@@ -39,7 +39,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
 
     /// The latest known presence of each user.
     public var presence: [String: Definition.ConnectionPresence] {
-        Self.decodePresence(follower.inbox.presence)
+        Self.decodePresence(follower.inbox.presence, follower)
     }
 
     /// A sequence that yields the current presence and then every change. A slow reader receives only the
@@ -47,7 +47,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     public var presenceUpdates:
         some AsyncSequence<[String: Definition.ConnectionPresence], any Error> & Sendable
     {
-        follower.inbox.presenceUpdates().map { Self.decodePresence($0) }
+        follower.inbox.presenceUpdates().map { [follower] in Self.decodePresence($0, follower) }
     }
 
     /// Produces an element whenever events may have been missed. Read the actor's state again to catch up.
@@ -70,8 +70,9 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     public func signals<Value>(
         _ signal: KeyPath<Definition.Events, Signal<Value>>
     ) -> some AsyncSequence<ReceivedSignal<Value>, any Error> & Sendable {
-        values { .signal(try DeclarationTable<Definition.Events>.shared.name(signal)) }.compactMap { item in
-            (try? PayloadCoding.decode(Value.self, from: item.payload.bytes)).map {
+        let items = values { .signal(try DeclarationTable<Definition.Events>.shared.name(signal)) }
+        return items.compactMap { [follower] item in
+            follower.decodeOrSkip(Value.self, from: item.payload).map {
                 ReceivedSignal(value: $0, connection: item.sender?.id, user: item.sender?.user)
             }
         }
@@ -102,10 +103,10 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     }
 
     private static func decodePresence(
-        _ presence: [ExactString: Payload]
+        _ presence: [ExactString: Payload], _ follower: ConnectionFollower
     ) -> [String: Definition.ConnectionPresence] {
         Dictionary(presence.map { ($0.key.text, $0.value) }) { first, _ in first }.compactMapValues {
-            try? PayloadCoding.decode(Definition.ConnectionPresence.self, from: $0.bytes)
+            follower.decodeOrSkip(Definition.ConnectionPresence.self, from: $0)
         }
     }
 }

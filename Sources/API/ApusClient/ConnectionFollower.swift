@@ -1,7 +1,9 @@
+import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusTransport
+import Logging
 import Synchronization
 
 /// Maintains the streaming request that carries an actor connection's messages, and passes the messages to a
@@ -18,6 +20,7 @@ final class ConnectionFollower: Sendable {
     private let input: ConnectionInput
     /// The connection's `ConnectionKey.number`, or nil after the connection has closed.
     private let number: Mutex<UInt64?>
+    private let hasLoggedSkippedValue: Atomic<Bool> = Atomic(false)
 
     init(_ client: ApusConnection, _ address: ActorAddress, _ input: ConnectionInput) {
         self.client = client
@@ -29,6 +32,17 @@ final class ConnectionFollower: Sendable {
     }
 
     private static func takeNumber() -> UInt64 { lastNumber.add(1, ordering: .relaxed).newValue }
+
+    /// Decodes a signal or a presence, or returns nil. Other clients can cause the failure, so only the first
+    /// is logged.
+    func decodeOrSkip<Value: Decodable>(_ type: Value.Type, from payload: Payload) -> Value? {
+        if let value = try? PayloadCoding.decode(type, from: payload.bytes) { return value }
+        let wasLogged = hasLoggedSkippedValue.exchange(true, ordering: .relaxed)
+        if !wasLogged {
+            client.logger.warning("skipping values from \(address) that do not decode as \(type)")
+        }
+        return nil
+    }
 
     func run() async {
         var position = String?.none

@@ -33,6 +33,10 @@ extension LiveActor: TurnHost {
 
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { shard.counters[keyPath: counter] += 1 }
 
+    func didAcceptInput(of request: ShardRequest) {
+        if !isParked { partition.inputSampler.sample(request.request.operation, self) }
+    }
+
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) {
         try partition.outbox.checkRoom(for: messages.map { ($0.target, $0.byteCount) })
     }

@@ -73,6 +73,7 @@ final class OwnedPartition: @unchecked Sendable {
     var openRequests = OpenSet<ShardRequest>()
     /// One-shot callbacks to run the next time that the state store applies records.
     var applyCallbacks: [() -> Void] = []
+    var inputSampler: InputSampler = InputSampler()
     /// Whether the partition has been served in this epoch.
     private(set) var hasServed = false
     /// Whether the stored inbox or outbox is unreadable. If so, messaging stops to prevent duplicates.

@@ -53,6 +53,7 @@ final class ActionPart: ActorPart, ActionOwner {
         do {
             let (reply, turn) = try host.turns.perform(
                 place, in: request.request.trace, mayExceedOutboxLimit: request.isOneWay, body)
+            host.didAcceptInput(of: request)
             if turn.isQuery { return host.replyToRead(request, with: .success(reply)) }
             deduplication.respond(to: request, with: .success(reply), recording: turn, host)
         } catch {
@@ -123,6 +124,7 @@ final class ActionPart: ActorPart, ActionOwner {
         switch result {
         case .success(let output) where output.count <= RecordedValue.bytesMax:
             let reply = ActorReply.output(Payload(output))
+            host.didAcceptInput(of: action.requests[0])
             remove(action, cancelling: false, host)
             let memory = deduplication.storeOutcome(
                 action.requests[0].request, .result(.success(reply)), host)

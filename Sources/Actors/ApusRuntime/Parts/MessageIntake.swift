@@ -78,6 +78,7 @@ struct MessageIntake {
             guard case .session = identity else { return request.reply(.failure(full)) }
             return queues.deduplication.respond(to: request, with: .failure(full), host)
         }
+        host.didAcceptInput(of: request)
         let accepted = ActorReply.accepted(message.number)
         let memory = queues.deduplication.storeOutcome(
             request.request, waits ? .message(message.number) : .result(.success(accepted)), host)

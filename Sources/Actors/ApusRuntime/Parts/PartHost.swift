@@ -84,6 +84,8 @@ protocol TurnHost: PartHost {
 
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value
+    /// Reports that the input of an action or a message was decoded and accepted.
+    func didAcceptInput(of request: ShardRequest)
     /// Throws if the partition's outbox has no room for the messages.
     func checkRoom(for messages: [ActorMessage]) throws(ActorError)
     /// Writes a turn and `extra` as one record, and calls `then` when it is committed.

@@ -138,6 +138,7 @@ final class FakeHost: TurnHost {
     func addToCommit(_ operations: [TurnOperation]) { stagedOperations += operations }
     func whenCommitted(_ then: @escaping () -> Void) { commitCallbacks.append(then) }
     func touch() {}
+    func didAcceptInput(of request: ShardRequest) {}
     func deadlinesChanged() { parts.refreshTimes() }
     func scheduleNextRound(_ body: @escaping () -> Void) { nextRoundCallbacks.append(body) }
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { counters[keyPath: counter] += 1 }

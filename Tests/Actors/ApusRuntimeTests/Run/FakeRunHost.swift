@@ -207,6 +207,7 @@ extension FakeRunHost {
     func scheduleNextRound(_ body: @escaping () -> Void) { base.scheduleNextRound(body) }
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { base.increment(counter) }
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
+    func didAcceptInput(of request: ShardRequest) {}
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) { try base.checkRoom(for: messages) }
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
     func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
