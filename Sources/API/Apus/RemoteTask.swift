@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
@@ -51,14 +52,22 @@ package final class RemoteJob: Sendable {
     /// A progress stream, and a function that validates and normalizes the JSON of one of its values.
     package typealias Progress = (settings: StreamSettings, normalize: @Sendable ([UInt8]) throws -> [UInt8])
 
+    package let task: String
+    /// The task's queue, combined with the step's own limits.
     package let queue: StepLimit
     package let encodeInput: @Sendable () throws -> [UInt8]
+    /// Hashes the result of `encodeInput`. Equal inputs have equal hashes in every process.
+    package let hashInput: @Sendable ([UInt8]) -> UInt64
     package let decodeOutput: @Sendable ([UInt8]) throws -> RecordedValue
     package let progress: Progress?
+    fileprivate let limit: StepLimit?
 
-    fileprivate init<Input, Output>(_ task: RemoteTask<Input, Output>, _ input: Input, _ progress: Progress?)
-    {
-        queue = task.queue
+    fileprivate init<Input, Output>(
+        _ task: RemoteTask<Input, Output>, _ input: Input, _ progress: Progress?, _ limit: StepLimit?
+    ) {
+        self.task = task.name
+        self.limit = limit
+        queue = limit.map(task.queue.restricted) ?? task.queue
         self.progress = progress
         encodeInput = {
             let json: [UInt8] = try PayloadCoding.encode(input)
@@ -67,6 +76,12 @@ package final class RemoteJob: Sendable {
                 throw Unretryable(error.message + "; pass large data as a blob")
             }
             return json
+        }
+        hashInput = { json in
+            // Sets and some dictionaries encode as arrays in an arbitrary order, which `ValueTree` sorts.
+            guard json.contains(UInt8(ascii: "[")) else { return XXH64.hash(json) }
+            let tree = try? ValueTree(encoded: json, by: Input.self)
+            return XXH64.hash(tree?.content ?? json)
         }
         decodeOutput = { try RecordedValue(encoding: PayloadCoding.decodeInput(Output.self, from: $0)) }
     }
@@ -83,6 +98,7 @@ extension Workflow {
     ///   - formerly: The step's name before a rename.
     ///   - task: The task, with an optional priority and fairness key.
     ///   - input: At most 512 KiB of JSON. The worker can read the blobs that it contains.
+    ///   - limit: A concurrency or rate limit. The step takes its slot before it waits for a worker.
     ///   - retry: The retry policy. The default retries indefinitely.
     ///   - timeout: The longest time for which an attempt may report no progress, or `nil` for no limit.
     ///   - commit: A turn that commits together with the result, exactly once.
@@ -93,19 +109,21 @@ extension Workflow {
     @discardableResult
     public mutating func step<Input, Output>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        retry: RetryPolicy = .default, timeout: Duration? = nil,
+        limit: StepLimit? = nil, retry: RetryPolicy = .default, timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         rollback: (@Sendable (Output) async throws -> Void)? = nil,
         retryIf: (@Sendable (String) -> Bool)? = nil
     ) async throws -> Output {
-        try await step(name, formerly, RemoteJob(task, input, nil), retry, retryIf, timeout, commit, rollback)
+        let job = RemoteJob(task, input, nil, limit)
+        return try await step(name, formerly, job, retry, retryIf, timeout, commit, rollback)
     }
 
     /// Performs a step on a worker, and appends the values that the worker emits to the stream `progress`.
     @discardableResult
     public mutating func step<Input, Output, Value>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        progress: DurableStream<Value>, retry: RetryPolicy = .default, timeout: Duration? = nil,
+        progress: DurableStream<Value>, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         rollback: (@Sendable (Output) async throws -> Void)? = nil,
         retryIf: (@Sendable (String) -> Bool)? = nil
@@ -113,7 +131,7 @@ extension Workflow {
         let normalize: @Sendable ([UInt8]) throws -> [UInt8] = {
             try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))
         }
-        let job = RemoteJob(task, input, (progress.settings, normalize))
+        let job = RemoteJob(task, input, (progress.settings, normalize), limit)
         return try await step(name, formerly, job, retry, retryIf, timeout, commit, rollback)
     }
 
@@ -140,7 +158,7 @@ extension Workflow {
                 retryIf: allowsRetry,
                 timeout: timeout, ephemeral: false, effect: effect,
                 commit: commit.map { erasedCommit($0, of: name) },
-                rollback: compensation(rollback, of: name), formerName: formerly,
+                rollback: compensation(rollback, of: name), limit: job.limit, formerName: formerly,
                 job: replacement == nil ? job : nil))
         return try recordReader(for: name).value(of: result, as: Output.self)
     }

@@ -98,6 +98,17 @@ public struct StepLimit: Hashable, Sendable {
         return limit
     }
 
+    /// Returns a task's queue together with the limits of one of its steps.
+    func restricted(by limit: StepLimit) -> StepLimit {
+        var combined = and(limit)
+        // The task does not count toward the maximum number of keys, and `limit` reports its own errors.
+        combined.invalidValue = invalidValue
+        return combined
+    }
+
+    /// Whether this is a task's queue with further limits, which requires format version 6.
+    package var isLimitedTask: Bool { task != nil && !additionalLimits.isEmpty }
+
     private init(key: String) {
         self.key = key
         if key.hasPrefix(ActorAddress.taskKeyPrefix) { invalidValue = "its key is reserved for remote tasks" }

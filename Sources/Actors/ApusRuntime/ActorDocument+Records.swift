@@ -137,6 +137,10 @@ extension EntryDocument {
             outcome = entry.operation.isOutcomeUnknown ? "unknown" : nil
             (startedAt, attempts) = (start.instant, Int(clamping: count))
             failures = log.failures.nonEmpty?.map { $0.failure.document(of: $0) }
+            if let origin = log.origin, origin.worker != nil {
+                task = origin.task
+                worker = origin.worker
+            }
             add(state, runStatus: runStatus)
         case .turn(.completed(let result)): value = .encoded(result)
         case .turn(.failed(let error)), .attempt(let error?): setFailure(error)
@@ -247,6 +251,9 @@ extension FailureRecord {
         FailureDocument {
             ($0.path, $0.type, $0.message) = (path, type, message)
             ($0.startedAt, $0.endedAt) = (attempt?.startedAt.instant, attempt?.endedAt.instant)
+            $0.task = attempt?.job?.task
+            $0.worker = attempt?.job?.worker
+            $0.traceback = attempt?.job?.traceback
         }
     }
 }

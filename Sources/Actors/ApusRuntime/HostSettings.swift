@@ -141,4 +141,14 @@ struct HostCounters: Sendable {
     /// Step attempt durations, by actor kind.
     var stepDurations: [String: LatencyHistogram] = [:]
     var commitDurations = LatencyHistogram()
+    /// Failed jobs, by task.
+    private(set) var jobFailures: [String: UInt64] = [:]
+
+    /// Workflows can compute task names, so the failures of further tasks share one label.
+    private static let countedTasksMax: Int = 1_000
+
+    mutating func countFailure(ofTask task: String) {
+        let hasRoom = jobFailures[task] != nil || jobFailures.count < Self.countedTasksMax
+        jobFailures[hasRoom ? task : "(other)", default: 0] += 1
+    }
 }

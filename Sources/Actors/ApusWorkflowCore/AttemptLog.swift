@@ -3,30 +3,45 @@ package struct AttemptLog: Hashable, Sendable {
     /// Keeps the log as small as a pointer, because each history entry has one and most are empty.
     private enum Storage: Hashable {
         case empty
-        indirect case filled([AttemptRecord], checkpoint: [UInt8]?)
+        indirect case filled([AttemptRecord], checkpoint: [UInt8]?, origin: JobOrigin?)
     }
 
     private var storage: Storage = .empty
 
     package init() {}
 
-    package init(failures: [AttemptRecord], checkpoint: [UInt8]? = nil) {
-        if !failures.isEmpty || checkpoint != nil { storage = .filled(failures, checkpoint: checkpoint) }
+    package init(failures: [AttemptRecord], checkpoint: [UInt8]? = nil, origin: JobOrigin? = nil) {
+        guard !failures.isEmpty || checkpoint != nil || origin != nil else { return }
+        storage = .filled(failures, checkpoint: checkpoint, origin: origin)
     }
 
     /// The most recent failed attempts, oldest first.
     package var failures: [AttemptRecord] {
-        guard case .filled(let failures, _) = storage else { return [] }
+        guard case .filled(let failures, _, _) = storage else { return [] }
         return failures
     }
 
     /// The JSON with which a worker can resume a remote step.
     package var checkpoint: [UInt8]? {
         get {
-            guard case .filled(_, let checkpoint) = storage else { return nil }
+            guard case .filled(_, let checkpoint, _) = storage else { return nil }
             return checkpoint
         }
-        set { self = AttemptLog(failures: failures, checkpoint: newValue) }
+        set { self = AttemptLog(failures: failures, checkpoint: newValue, origin: origin) }
+    }
+
+    /// The step's latest job, or nil if it has had none since format version 6.
+    package var origin: JobOrigin? {
+        get {
+            guard case .filled(_, _, let origin) = storage else { return nil }
+            return origin
+        }
+        set { self = AttemptLog(failures: failures, checkpoint: checkpoint, origin: newValue) }
+    }
+
+    var hasJobData: Bool {
+        guard case .filled(_, let checkpoint, let origin) = storage else { return false }
+        return checkpoint != nil || origin != nil
     }
 
     package var lastFailure: FailureRecord? { failures.last?.failure }
@@ -38,11 +53,12 @@ package struct AttemptLog: Hashable, Sendable {
 
     /// Drops the oldest failure if the log is full.
     mutating func makeRoomForAttempt() {
-        self = AttemptLog(failures: failures.suffix(HistoryEntry.failuresMax - 1), checkpoint: checkpoint)
+        self = AttemptLog(
+            failures: failures.suffix(HistoryEntry.failuresMax - 1), checkpoint: checkpoint, origin: origin)
     }
 
     mutating func append(_ attempt: AttemptRecord) {
         makeRoomForAttempt()
-        self = AttemptLog(failures: failures + [attempt], checkpoint: checkpoint)
+        self = AttemptLog(failures: failures + [attempt], checkpoint: checkpoint, origin: origin)
     }
 }

@@ -60,6 +60,8 @@ package struct AttemptRecord: Hashable, Sendable {
     package var startedAt: UInt64
     package var endedAt: UInt64
     package var failure: FailureRecord
+    /// Set if a worker ran the attempt. It is stored only in a log that has an `origin`.
+    package var job: FailedJob?
 
     package init(startedAt: UInt64, endedAt: UInt64, failure: FailureRecord) {
         self.startedAt = startedAt

@@ -63,7 +63,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
         case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
         case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.deliveryCount != 1 } ? 2 : 1
-        case .step(_, _, let log, _) where log.checkpoint != nil: 13
+        case .step(_, _, let log, _) where log.hasJobData: log.origin == nil ? 13 : 14
         case .step(.leased, _, _, _): 4
         case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
         case .step(.uncommitted, _, _, _), .rollback(.uncommitted, _, _, _): 6
@@ -212,7 +212,9 @@ package enum HistoryOperation: Hashable, Sendable {
             record.write(to: &writer)
             remaining -= 1
             if version > 12 { writer.optional(remaining == 0 ? log.checkpoint : nil) { $0.blob($1) } }
+            if version > 13 { writer.optional(record.job) { $1.write(to: &$0) } }
         }
+        if version > 13 { writer.optional(log.origin) { $1.write(to: &$0) } }
     }
 
     private static func readStep(
@@ -224,10 +226,17 @@ package enum HistoryOperation: Hashable, Sendable {
         var records: [AttemptRecord] = []
         var checkpoint: [UInt8]?
         for _ in 0..<count {
-            records.append(try AttemptRecord(from: &reader))
+            var record = try AttemptRecord(from: &reader)
             if version > 12 {
                 checkpoint = try reader.optional { reader throws(WireError) in try reader.blob() }
             }
+            if version > 13 { record.job = try reader.optional(FailedJob.init(from:)) }
+            records.append(record)
+        }
+        let origin: JobOrigin? = version > 13 ? try reader.optional(JobOrigin.init(from:)) : nil
+        let mayHaveJobs = kind == .step && origin != nil
+        guard mayHaveJobs || records.allSatisfy({ $0.job == nil }) else {
+            throw .invalid("a failed job has no origin")
         }
         var state = try readStepState(&reader, version)
         let failures = records.filter { $0.failure.type != leaseMarker }
@@ -241,7 +250,7 @@ package enum HistoryOperation: Hashable, Sendable {
             let lease = AttemptLease(worker: last.failure.message, startedAt: last.startedAt, updatedAt: time)
             state = .leased(lease, interruptions: interruptions - min(1, interruptions))
         }
-        let log = AttemptLog(failures: failures, checkpoint: checkpoint)
+        let log = AttemptLog(failures: failures, checkpoint: checkpoint, origin: origin)
         return .step(state, attempts: attempts, log: log, startedAt: startedAt)
     }
 

@@ -38,6 +38,8 @@ export function details(operation, now, begin) {
       ["Next attempt", isLive && entry.retryAt && untilText(entry.retryAt, now)],
       ["Timeout", isLive && entry.deadline && untilText(entry.deadline, now)],
       ["Contains", size > 1 && `${several(size - 1, "operation")}, ${several(failures, "failure")}`],
+      ["Task", entry.task && h("code", entry.task)],
+      ["Worker", entry.worker && h("code", entry.worker)],
       ["Target", entry.to && actorLink(entry.to)],
       ["Idempotency key", entry.idempotencyKey && h("code", entry.idempotencyKey)],
       ["Path", kind !== "wait" && h("code", path)],
@@ -55,7 +57,7 @@ export function details(operation, now, begin) {
 
 /** A list of failed attempts, equal ones in a row as one. */
 function failedAttempts({ failures = [], attempts = 0, status }, now) {
-  if (failures.length === 0 || attempts === 1) return undefined
+  if (failures.length === 0 || (attempts === 1 && !failures[0].worker)) return undefined
   /** @type {{ failure: any, first: number, last: number }[]} */
   const rows = []
   // The history keeps the last ones.
@@ -64,12 +66,15 @@ function failedAttempts({ failures = [], attempts = 0, status }, now) {
   failures.forEach((failure, place) => {
     const last = rows[rows.length - 1]
     const number = before + place + 1
-    if (last?.failure.message === failure.message && last.failure.type === failure.type) last.last = number
+    const members = ["type", "message", "task", "worker", "traceback"]
+    if (last && members.every(name => last.failure[name] === failure[name])) last.last = number
     else rows.push({ failure, first: number, last: number })
   })
   return [h("h3", "Failed attempts"), h("ol.failures", rows.map(({ failure, first, last }) => h("li",
     h("span.number", first === last ? first : `${first} to ${last}`), " ", h("b", failure.type),
-    `: ${failure.message}`, failure.startedAt && h("small", ` ${clock(failure.startedAt, now)}`))))]
+    `: ${failure.message}`, failure.startedAt && h("small", ` ${clock(failure.startedAt, now)}`),
+    failure.worker && h("small", ` task ${failure.task}, worker ${failure.worker}`),
+    failure.traceback && h("pre", failure.traceback))))]
 }
 
 function untilText(time, now) {

@@ -51,7 +51,7 @@ struct ValueTree: Sendable {
     /// The value's key as JSON, if it is in a dictionary.
     private(set) var key: [UInt8]?
     /// The JSON with sorted sets and dictionaries, which are encoded in hash order.
-    private var content: [UInt8] = []
+    private(set) var content: [UInt8] = []
     /// Identifies the value among its siblings even after an edit, or nil if only `content` does.
     private var identity: Label?
 

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 
 /// A workflow step's request for permission to start an attempt, subject to limits and node capacity. It is
 /// stored in the partition of the step's actor.
@@ -50,6 +51,21 @@ package struct ClaimRecord: Hashable, Sendable {
             return job
         }
         set { jobBox = newValue.map(JobBox.job) }
+    }
+
+    /// The task of a remote step. Its queue is the last of the step's limits.
+    package var task: String? {
+        guard jobBox != nil, let key = remainingLimits.last?.key ?? limitKey else { return nil }
+        return String(key.dropFirst(ActorAddress.taskKeyPrefix.count))
+    }
+
+    /// Whether the step has all its other slots, and is in its task's queue or running.
+    package var hasReachedTask: Bool { jobBox != nil && remainingLimits.isEmpty }
+
+    /// Returns the message that queues the step at `limitKey`. Requires format version 4.
+    package func slotRequest(for demand: LimitDemand) -> LimitMessage {
+        guard hasReachedTask, let job else { return .demand(step: step, demand) }
+        return .queueJob(step: step, demand, secret: job.secret)
     }
 
     /// The keys of all limits in the order of acquisition; empty if the step waits only for node capacity.

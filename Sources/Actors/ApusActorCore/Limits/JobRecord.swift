@@ -20,6 +20,12 @@ package struct JobRecord: Hashable, Sendable {
 
     package init(secret: String) { self.secret = secret }
 
+    /// Whether a restore has ended the lease. It is stored as a period of zero, so that earlier releases let
+    /// the lease expire at once.
+    package var isRevoked: Bool { !worker.isEmpty && leaseMillis == 0 }
+
+    package mutating func revoke() { leaseMillis = 0 }
+
     package var hasTimeout: Bool { timeoutMillis != 0 }
 
     /// Sets `timeoutMillis`. The minimum is one millisecond, because 0 encodes the absence of a timeout.

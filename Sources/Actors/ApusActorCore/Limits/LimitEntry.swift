@@ -43,6 +43,8 @@ package struct LimitEntry: Hashable, Sendable {
     var worker: String?
 
     var group: LimitDemand.Group { demand?.group ?? LimitDemand.Group() }
+    /// The reply that grants or confirms a holder's slot.
+    package var grantReply: [UInt8] { worker == nil ? LimitMessage.grantReply : LimitMessage.startedJobReply }
     var isReserving: Bool { demand?.isReserving == true }
 
     package init(_ id: ID, actor: ActorID, address: ActorAddress, step: String, cost: UInt64, since: UInt64) {

@@ -40,6 +40,9 @@ package enum LimitMessage: Hashable, Sendable {
     package static let grantReply: [UInt8] = []
     /// The reply to `check` if the limit has no entry for the step.
     package static let unknownStepReply: [UInt8] = [1]
+    /// The reply that repeats the grant of a job that a worker has started. Earlier releases read it as
+    /// `grantReply`.
+    package static let startedJobReply: [UInt8] = [2]
     package static let action = "apus:limit"
     /// The action name used instead of `action` for messages sent through `MessageFlow.limit`.
     package static let flowAction: String = "apus:limit-flow"
@@ -118,7 +121,24 @@ package enum LimitMessage: Hashable, Sendable {
 }
 
 /// The reason that a job has ended. Workers receive the case's name in a `cancel` event.
-package enum JobEnd: UInt8, Sendable { case finished, workerLost, timedOut, cancelled }
+package enum JobEnd: UInt8, Sendable {
+    /// The job has succeeded. Before format version 6, it stands for every outcome that a worker reports.
+    case finished
+    case workerLost, timedOut, cancelled
+    /// The job has failed, possibly because of its worker. Requires format version 6.
+    case failed
+    /// The worker has released the job, or reported an error that another worker would not avoid. Requires
+    /// format version 6.
+    case declined
+
+    /// Whether the worker itself has ended the job, and therefore needs no `cancel` event.
+    package var isReportedByWorker: Bool {
+        switch self {
+        case .finished, .failed, .declined: true
+        case .workerLost, .timedOut, .cancelled: false
+        }
+    }
+}
 
 extension ByteReader {
     /// Reads and returns a version byte. Throws unless it is between 1 and `version`.

@@ -52,6 +52,9 @@ extension LimitQueue {
                 $0.name = name
                 $0.slots = slots
                 $0.running = worker.running.count
+                if pool.health.failingWorkers.contains(name) {
+                    $0.consecutiveFailures = pool.health.consecutiveFailures(of: name)
+                }
             }
         }
         return TaskDocument {

@@ -100,7 +100,7 @@ package struct LimitQueue: Sendable {
         guard let entry = try holders[id] ?? waiting.step(id), entry.actor == actor else {
             return LimitMessage.unknownStepReply
         }
-        return entry.isHolder ? LimitMessage.grantReply : nil
+        return entry.isHolder ? entry.grantReply : nil
     }
 
     // MARK: Events
@@ -205,7 +205,7 @@ package struct LimitQueue: Sendable {
         } else {
             try waiting.remove(entry, because: .withdrawn, dirtyIDs: &dirtyIDs)
         }
-        delivery.updateWorkers { $0.remove(entry, as: end) }
+        delivery.updateWorkers { $0.remove(entry, as: end, at: now) }
         declarationCounts.remove(entry)
         dirtyIDs.append(id)
         if pauseMicros > 0 {
@@ -258,7 +258,8 @@ package struct LimitQueue: Sendable {
         } catch {
             progress.readError = error
         }
-        let auditedHolders = advanceAudit(at: now)
+        var auditedHolders = advanceAudit(at: now)
+        delivery.updateWorkers { [holders] in auditedHolders += $0.takeUnconfirmed(among: holders, at: now) }
         progress.grants += auditedHolders.filter { canNotify($0.id.source) }
         addMaintenanceDeadlines(to: &progress, at: now)
         delivery.report(to: &progress)
@@ -433,7 +434,7 @@ package struct LimitQueue: Sendable {
         declarationCounts.add(entry)
         if entry.isHolder {
             holders[entry.id] = entry
-            delivery.updateWorkers { $0.add(entry) }
+            delivery.updateWorkers { $0.restore(entry) }
         } else {
             arrivals.append(try waiting.restore(entry, encoded: bytes))
         }

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 
 /// A step's demand on one limit key.
 package struct LimitRequest: Hashable, Sendable {
@@ -16,10 +17,12 @@ package struct LimitRequest: Hashable, Sendable {
     /// Sorts a step's requests into the order in which it must acquire them.
     ///
     /// All steps use the same key order to prevent deadlocks, so this order must never change. More specific
-    /// keys come first, so that a step does not hold a slot of `mail` while it waits for `mail/acme`.
+    /// keys come first, so that a step does not hold a slot of `mail` while it waits for `mail/acme`. A
+    /// task comes last, because its slot starts the job.
     package static func inAcquisitionOrder(_ requests: [LimitRequest]) -> [LimitRequest] {
         func rank(_ key: String) -> (depth: Int, length: Int, key: ExactString) {
-            let depth = key.utf8.count { $0 == UInt8(ascii: "/") }
+            let isTask = key.hasPrefix(ActorAddress.taskKeyPrefix)
+            let depth = isTask ? -1 : key.utf8.count { $0 == UInt8(ascii: "/") }
             // Negate the numbers, so that deeper and longer keys sort first.
             return (depth: -depth, length: -key.utf8.count, key: key.exact)
         }

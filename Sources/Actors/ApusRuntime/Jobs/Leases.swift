@@ -25,7 +25,7 @@ final class Leases {
     }
 
     /// The reason why an attempt ends without a report from its worker.
-    enum Expiry { case workerLost, timedOut }
+    enum Expiry { case workerLost, timedOut, revoked }
 
     /// The time at which an attempt ends unless its worker reports again.
     private struct Deadline {
@@ -145,6 +145,7 @@ final class Leases {
     private func deadline(of claim: StepClaim) -> Deadline? {
         guard let job = claim.record.job, let state = claim.jobState else { return nil }
         let leaseEnd = Self.time(millis: job.leaseMillis, after: state.renewedAt)
+        if job.isRevoked { return Deadline(time: leaseEnd, expiry: .revoked) }
         guard job.hasTimeout else { return Deadline(time: leaseEnd, expiry: .workerLost) }
         let timeoutEnd = Self.time(millis: job.timeoutMillis, after: state.progressedAt)
         // A timeout after a missed beat indicates a lost worker instead of a slow job.
@@ -219,7 +220,7 @@ extension StepClaim {
             record.limitKey == ActorAddress.taskKeyPrefix + lease.task
         else { return false }
         if case .start = request, phase == .waitingForLimit { return true }
-        return phase == .running && job.worker == lease.worker
+        return phase == .running && job.worker == lease.worker && !job.isRevoked
     }
 }
 

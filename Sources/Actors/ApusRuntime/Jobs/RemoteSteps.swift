@@ -35,8 +35,46 @@ struct RemoteSteps {
         guard let progress = run.state.core.steps[step.ticket] else { return }
         switch progress.attemptState {
         case .leased: reconnect(step)
-        case .due, .held, .committing, .running: run.steps.proceed(step.ticket)
+        case .due, .held, .committing, .running:
+            // Before format version 6, only the step's old claim shows the task of its checkpoint.
+            let hasUnknownOrigin = progress.log.checkpoint != nil && progress.log.origin == nil
+            if hasUnknownOrigin, wasQueuedForOtherTask(step) { discardCheckpoint(of: step) }
+            run.steps.proceed(step.ticket)
         }
+    }
+
+    private func wasQueuedForOtherTask(_ step: StepExecution) -> Bool {
+        let path = StepPermits.truncatedPath(run.state.core.history.path(of: step.node))
+        let claim = host.claims?[host.id].first(.step(path)) { $0.ticket == nil }
+        guard let task = claim?.record.task else { return false }
+        return task != step.request.job?.task
+    }
+
+    private func inputHash(of step: StepExecution) -> UInt64? {
+        guard let job = step.request.job, let input = step.jobInput else { return nil }
+        return host.runUserCode(.value) { job.hashInput(input.json.bytes) }
+    }
+
+    /// Whether a running job has another task or input than the code now requests (W120).
+    ///
+    /// An input can also change without a deploy, if the workflow reads the actor's state. A local attempt
+    /// would then continue until the end of the epoch, so only the first replay of an epoch compares inputs.
+    private func isOutdated(_ claim: StepClaim, of step: StepExecution) -> Bool {
+        if claim.record.task != step.request.job?.task { return true }
+        guard claim.isInherited, let origin = run.state.core.steps[step.ticket]?.log.origin else {
+            return false
+        }
+        return origin.inputHash != inputHash(of: step)
+    }
+
+    /// Deletes a step's checkpoint and its blobs with the next record.
+    private func discardCheckpoint(of step: StepExecution) {
+        guard run.state.core.steps[step.ticket]?.log.checkpoint != nil else { return }
+        let entry = run.state.core.discardCheckpoint(step.ticket, at: run.now)
+        if let entry { host.addToCommit([run.put(entry, at: step.node)]) }
+        step.checkpoint = nil
+        let holder = JobRecord.blobHolder(run.steps.attempt(step.attempt, at: step.node).idempotencyKey)
+        host.addToCommit(host.blobs.release(heldBy: holder, publishing: false, host))
     }
 
     /// Waits for the job of a leased attempt. If the lease was revoked while the run was not executing, as in
@@ -54,6 +92,15 @@ struct RemoteSteps {
                 reason: "attempt \(attempt.number) was cancelled on its worker")
             return
         }
+        guard !isOutdated(claim, of: step) else {
+            release(claim, of: step, reason: .cancelled)
+            discardCheckpoint(of: step)
+            abandonAttempt(
+                of: step, failureType: FailureRecord.interrupted,
+                reason: "the step's task or input changed during attempt \(attempt.number)")
+            return
+        }
+        claim.isInherited = false
         // The wait reuses the step's ticket, so the returned ticket is not needed.
         _ = run.state.core.wait(for: .job, at: step.request.scope, until: nil, as: step.ticket)
         run.permits.didBeginWait(step.ticket, for: .queued(claim))
@@ -118,7 +165,7 @@ struct RemoteSteps {
                 try store(beat, for: step, claim: claim)
                 reply(.success(.done))
             case .finish(_, let outcome):
-                finish(step, claim: claim, with: outcome)
+                try finish(step, claim: claim, with: outcome)
                 reply(.success(.done))
             case .blob(_, let blobRequest): try perform(blobRequest, for: step, replyingTo: request)
             }
@@ -129,8 +176,15 @@ struct RemoteSteps {
 
     /// Leases the step's next attempt to a worker. One record stores the history entry and the claim.
     private func beginAttempt(of step: StepExecution, claim: StepClaim, on worker: String) throws {
+        let origin = origin(of: step, on: worker)
+        // The epoch can end while the user's code runs.
+        guard claim.phase != .removed else { throw ActorError.moved }
         guard var job = claim.record.job else { throw ActorError.leaseLost }
-        let entry = run.state.core.lease(step.ticket, to: worker, at: run.now)
+        if let previous = run.state.core.steps[step.ticket]?.log.origin {
+            let isSameWork = previous.task == origin?.task && previous.inputHash == origin?.inputHash
+            if !isSameWork { discardCheckpoint(of: step) }
+        }
+        let entry = run.state.core.lease(step.ticket, to: worker, origin: origin, at: run.now)
         guard let entry else { throw ActorError.leaseLost }
         (job.idempotencyKey, job.attempt) = adoptLatestAttempt(of: step)
         job.worker = worker
@@ -140,6 +194,14 @@ struct RemoteSteps {
         host.claims?.lease(claim, storing: job)
         host.report(.attemptStarted)
         recordStatus(with: [run.put(entry, at: step.node)])
+    }
+
+    /// Describes a step's next job, or returns nil if the format version cannot store that.
+    private func origin(of step: StepExecution, on worker: String) -> JobOrigin? {
+        guard host.formatVersion >= .v6, let task = step.request.job?.task, let hash = inputHash(of: step)
+        else { return nil }
+        let isSingleAttempt = step.request.retry.retries == 0
+        return JobOrigin(task: task, inputHash: hash, isSingleAttempt: isSingleAttempt, worker: worker)
     }
 
     /// Returns the data that a worker needs to run a leased attempt.
@@ -211,42 +273,56 @@ struct RemoteSteps {
     }
 
     /// Removes a job's claim, and passes the attempt's span to the step, which ends it with the outcome.
-    private func release(_ claim: StepClaim, of step: StepExecution, reason: JobEnd) {
+    /// `delay` pauses the step's own limit, as it does for a local step.
+    private func release(
+        _ claim: StepClaim, of step: StepExecution, reason: JobEnd, pausingFor delay: Duration? = nil
+    ) {
         step.span = claim.jobState?.span.take()
-        host.claims?.remove(claim, as: .endJob(reason))
+        var pause: ClaimChanges.Pause?
+        if let delay, let key = step.request.limit?.key { pause = (key: key, duration: delay) }
+        let needsOldFormat = reason.isReportedByWorker && host.formatVersion < .v6
+        host.claims?.remove(claim, as: .endJob(needsOldFormat ? .finished : reason, pause: pause))
     }
 
     /// Removes the claim and then records the outcome, so that no other request of the lease is accepted.
-    private func finish(_ step: StepExecution, claim: StepClaim, with outcome: JobRequest.Outcome) {
-        release(claim, of: step, reason: .finished)
+    private func finish(_ step: StepExecution, claim: StepClaim, with outcome: JobRequest.Outcome) throws {
         switch outcome {
-        case .output(let output): complete(step, with: output)
-        case .error(let type, let message, let isRetryable, let retryAfterMillis):
+        case .output(let output): try finish(step, claim: claim, output: output)
+        case .error(let type, let message, let isRetryable, let retryAfterMillis, let traceback):
             let failure = FailureRecord(type: type, message: message.isEmpty ? type : message)
             let delay: Duration? = retryAfterMillis.map { .milliseconds($0) }
+            let mayBeWorkersFault = isRetryable && delay == nil
+            release(claim, of: step, reason: mayBeWorkersFault ? .failed : .declined, pausingFor: delay)
             failAttempt(
-                of: step, with: failure, kind: isRetryable ? .retryable : .permanent, retryAfter: delay)
+                of: step, with: failure, kind: isRetryable ? .retryable : .permanent, retryAfter: delay,
+                traceback: traceback)
         case .released:
+            release(claim, of: step, reason: .declined)
             abandonAttempt(
                 of: step, failureType: FailureRecord.interrupted,
                 reason: "the worker stopped during attempt \(step.attempt)")
         }
     }
 
-    /// Records a worker's output as the step's result, or fails the attempt if it has the wrong type.
-    /// A run that has closed meanwhile records no result.
-    private func complete(_ step: StepExecution, with output: Payload) {
-        guard let remoteJob = step.request.job else { return }
-        let result: RecordedValue
-        do {
-            result = try host.runUserCode(.value) { try remoteJob.decodeOutput(output.bytes) }
-        } catch {
-            let reason = (error as? ActorError)?.message ?? "\(error)"
+    /// Completes a step with its worker's output, or fails the attempt if the output is invalid.
+    private func finish(_ step: StepExecution, claim: StepClaim, output: Payload) throws {
+        let verdict = try JobOutput(output, of: step, in: host)
+        // The epoch can end while the user's decoder runs.
+        guard claim.phase != .removed else { throw ActorError.moved }
+        switch verdict {
+        case .valid(let result):
+            release(claim, of: step, reason: .finished)
+            complete(step, with: result)
+        case .invalid(let reason):
+            release(claim, of: step, reason: .failed)
             let message = "the worker's output is invalid: \(reason)"
-            let failure = FailureRecord(type: "InvalidOutput", message: message)
-            failAttempt(of: step, with: failure, kind: .retryable)
-            return
+            failAttempt(
+                of: step, with: FailureRecord(type: "InvalidOutput", message: message), kind: .retryable)
         }
+    }
+
+    /// Records a step's result, unless the run has closed meanwhile.
+    private func complete(_ step: StepExecution, with result: RecordedValue) {
         step.endAttempt()
         run.state.core.endLease(step.ticket, isSuccess: true)
         if !run.state.core.isClosed {
@@ -259,8 +335,13 @@ struct RemoteSteps {
         let expiry = claim.partition.leases.takeExpiry(of: claim)
         guard let expiry, let job = claim.record.job else { return }
         switch expiry {
+        case .revoked:
+            release(claim, of: step, reason: .cancelled)
+            let reason = "the data was restored to a time during attempt \(step.attempt)"
+            abandonAttempt(of: step, failureType: FailureRecord.interrupted, reason: reason)
         case .workerLost:
             release(claim, of: step, reason: .workerLost)
+            if let job = step.request.job { host.report(.jobFailed(task: job.task)) }
             let reason = "worker \"\(job.worker)\" stopped responding during attempt \(step.attempt)"
             abandonAttempt(of: step, failureType: FailureRecord.workerLost, reason: reason)
         case .timedOut:
@@ -275,8 +356,9 @@ struct RemoteSteps {
     /// Ends an attempt with a failure that counts against the retry limit.
     private func failAttempt(
         of step: StepExecution, with failure: FailureRecord, kind: FailureKind,
-        retryAfter delay: Duration? = nil
+        retryAfter delay: Duration? = nil, traceback: String? = nil
     ) {
+        if let job = step.request.job { host.report(.jobFailed(task: job.task)) }
         let isTimeout = kind == .timeout
         step.endAttempt(error: isTimeout ? "timeout" : failure.type)
         run.state.core.endLease(step.ticket, isSuccess: false)
@@ -287,7 +369,8 @@ struct RemoteSteps {
             // As for a local step, `retryIf` does not receive timeouts.
             case .timeout: false
             }
-        run.failures.attemptFailed(step, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay)
+        run.failures.attemptFailed(
+            step, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay, traceback: traceback)
     }
 
     /// Ends an attempt that has no outcome. The core decides whether the step is queued again or fails.
@@ -351,17 +434,4 @@ extension JobRequest.Beat {
         }
         return values.dropFirst(Int(storedCount - offset))
     }
-}
-
-extension Payload {
-    /// The references to blobs at any depth of the JSON.
-    var blobs: [Blob] {
-        let children: [Payload] = members.map { Array($0.values) } ?? elements ?? []
-        return (Blob(self).map { [$0] } ?? []) + children.flatMap(\.blobs)
-    }
-}
-
-extension Blob {
-    /// The actor that stores the blob, or nil if the reference has an invalid address.
-    fileprivate var owner: ActorAddress? { try? ActorAddress(kind: ActorKind(kind), key: ActorKey(key)) }
 }

@@ -50,7 +50,10 @@ extension ActorHost {
         var limitWaiters = 0
         var isShortOfMemory = false
         var tasks: [TaskDocument] = []
+        var jobFailures: [String: UInt64] = [:]
         for shard in shards {
+            let failures = await shard.executor.run { shard.counters.jobFailures }
+            jobFailures.merge(failures, uniquingKeysWith: +)
             tasks += await shard.executor.run { shard.partitions.values.flatMap(\.limiter.tasks) }
             let load = await shard.executor.run { shard.liveActors.capacity.load }
             running += load.runningCount
@@ -64,7 +67,13 @@ extension ActorHost {
                 Double(count), labels: ["for": cause])
         }
         let taskMetrics = tasks.sorted { $0.name < $1.name }.flatMap(\.metrics)
-        return waiting + taskMetrics + [
+        jobFailures.merge(tasks.map { ($0.name, 0) }, uniquingKeysWith: +)
+        let failureMetrics: [NodeMetric] = jobFailures.sorted { $0.key < $1.key }.map { task, count in
+            NodeMetric(
+                "apus_task_failures_total", .counter, "Jobs that failed, timed out or lost their worker.",
+                Double(count), labels: ["task": task])
+        }
+        return waiting + taskMetrics + failureMetrics + [
             NodeMetric("apus_steps_running", .gauge, "Step attempts in progress.", Double(running)),
             NodeMetric(
                 "apus_memory_pressure", .gauge, "1 while the node is close to its memory limit.",

@@ -24,7 +24,8 @@ struct ClaimChanges {
         /// Asks the limit whether it still has the claim's request.
         case check
         case startJob(worker: String)
-        case endJob(JobEnd)
+        /// Deletes a leased claim, and releases its job and all its slots.
+        case endJob(JobEnd, pause: Pause?)
         /// Deletes the claim, and releases its request and all its slots.
         case remove(pause: Pause?)
     }
@@ -71,6 +72,16 @@ struct ClaimChanges {
         let key = claim.record.limitKey
         let number = claim.record.number
         let held = claim.record.heldSlots
+        func startHeldSlots() {
+            for slot in held {
+                send(.start(number: slot.number), to: slot.key)
+            }
+        }
+        func releaseHeldSlots(pause: Pause?) {
+            for slot in held {
+                send(release(slot.number, of: slot.key, pause: pause), to: slot.key)
+            }
+        }
         switch change {
         case .acquire(let message):
             claim.record.number = send(message, to: key)
@@ -80,7 +91,7 @@ struct ClaimChanges {
             if isDuplicateGrant { return }
             let demand = claim.record.advanceToNextLimit()
             guard let demand else { return }
-            claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limitKey)
+            claim.record.number = send(claim.record.slotRequest(for: demand), to: claim.record.limitKey)
             store(claim, in: &body)
         case .redeclare(let requests):
             let awaitedIndex = held.count
@@ -91,22 +102,20 @@ struct ClaimChanges {
             store(claim, in: &body)
         case .store: store(claim, in: &body)
         case .start:
-            for slot in held {
-                send(.start(number: slot.number), to: slot.key)
-            }
+            startHeldSlots()
             store(claim, in: &body)
         case .startJob(let worker):
             send(.startJob(number: number, worker: worker), to: key)
+            startHeldSlots()
             store(claim, in: &body)
-        case .endJob(let end):
+        case .endJob(let end, let pause):
             send(.endJob(number: number, end), to: key)
+            releaseHeldSlots(pause: pause)
             delete(claim, in: &body)
         case .check: send(.check(number: number), to: key)
         case .remove(let pause):
             send(release(number, of: key, pause: pause), to: key)
-            for slot in held {
-                send(release(slot.number, of: slot.key, pause: pause), to: slot.key)
-            }
+            releaseHeldSlots(pause: pause)
             delete(claim, in: &body)
         }
     }

@@ -1,8 +1,8 @@
 import ApusBase
 import DequeModule
 
-/// Wakes the runs that were already waiting for a limit when the epoch began, so that they use any limits
-/// that a deployment has changed.
+/// Wakes the runs that were already waiting for a limit or a job when the epoch began, so that they use any
+/// limits, tasks and inputs that a deployment has changed.
 ///
 /// Most epochs do not follow a deployment, so only a few runs are woken per second. The batch size grows when
 /// replayed runs drop their claims, which indicates changed code.
@@ -54,7 +54,7 @@ final class InheritedClaims {
         for _ in 0..<Self.examinedMax where batch.count < size {
             let claim = takeNext(pager: partition.claims.pager)
             guard let claim else { break }
-            guard claim.isInherited, claim.phase == .waitingForLimit else { continue }
+            guard claim.isInherited, [.waitingForLimit, .running].contains(claim.phase) else { continue }
             batch.append(claim)
             // Wake each actor in a separate work item, because its code may trap.
             partition.shard.post {

@@ -303,7 +303,7 @@ final class Limiter {
     private func postGrant(to holder: LimitEntry, from limit: ActorAddress) -> TurnOperation {
         let grant = ActorMessage(
             sender: limit, target: holder.address, actorID: holder.actor,
-            content: .answer(to: holder.id.number, reply: LimitMessage.grantReply))
+            content: .answer(to: holder.id.number, reply: holder.grantReply))
         return partition.outbox.post(grant).operation
     }
 

@@ -61,6 +61,7 @@ final class StepClaims {
             case .leased:
                 capacity.move(claim, to: .running)
                 partition.leases.add(claim)
+                inheritedClaims.add(claim)
             }
         }
     }
@@ -133,10 +134,8 @@ final class StepClaims {
 
     /// Returns the message that queues a claim at its first limit, in a format that every node can read.
     private func slotRequest(for claim: StepClaim, demand: LimitDemand) -> LimitMessage {
-        let step = claim.record.step
-        if let job = claim.record.job { return .queueJob(step: step, demand, secret: job.secret) }
-        if shard.store.formatVersion >= .v4 { return .demand(step: step, demand) }
-        return .acquire(step: step, rule: demand.rule, cost: demand.firstCost)
+        if shard.store.formatVersion >= .v4 { return claim.record.slotRequest(for: demand) }
+        return .acquire(step: claim.record.step, rule: demand.rule, cost: demand.firstCost)
     }
 
     /// Adds a claim to memory without storing it. Pass `sequence` for a claim that was loaded.
@@ -268,7 +267,7 @@ final class StepClaims {
             if reply == LimitMessage.unknownStepReply {
                 recoverLostRequest(number, reportedBy: response)
             } else {
-                applyGrant(response, toRequest: number)
+                applyGrant(response, toRequest: number, isStartedJob: reply == LimitMessage.startedJobReply)
             }
         }
         partition.record([partition.inbox.markApplied(place)])
@@ -295,9 +294,18 @@ final class StepClaims {
     }
 
     /// Passes a grant to the claim that requested it, or returns the slot if no claim wants or holds it.
-    private func applyGrant(_ grant: ActorMessage, toRequest number: UInt64) {
+    private func applyGrant(_ grant: ActorMessage, toRequest number: UInt64, isStartedJob: Bool) {
         if let claim = requester(of: grant, number: number) {
-            advanceAfterGrant(claim)
+            if isStartedJob, claim.phase == .waitingForLimit {
+                // This partition has lost the job's start, and the task would never offer it again (W121).
+                recoverLostRequest(number, reportedBy: grant)
+                returnSlot(of: grant, number: number)
+            } else if !isStartedJob, claim.isLeased, let job = claim.record.job {
+                // The task may have lost the job's start, and would keep offering it.
+                addChange(.startJob(worker: job.worker), of: claim)
+            } else {
+                advanceAfterGrant(claim)
+            }
             return
         }
         // A limiter repeats the grants of long-held slots, to find the slots that have leaked.
@@ -317,10 +325,10 @@ final class StepClaims {
         remove(claim)
     }
 
-    /// Moves a waiting local step on to its next limit, or to the queue for node capacity. For any other
+    /// Moves a waiting step on to its next limit, or to the queue for node capacity. For any other
     /// claim, the grant only checks that its slot has not leaked: a remote step starts when a worker asks.
     private func advanceAfterGrant(_ claim: StepClaim) {
-        guard claim.phase == .waitingForLimit, !claim.isRemote else { return }
+        guard claim.phase == .waitingForLimit, !claim.record.hasReachedTask else { return }
         if claim.record.remainingLimits.isEmpty {
             makeReady(claim)
         } else {

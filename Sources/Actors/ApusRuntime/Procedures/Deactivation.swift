@@ -139,6 +139,7 @@ struct Deactivation: ActorProcedure {
     func park(_ parking: Parking, recording change: RunChange = RunChange()) {
         if !run.tasks.isEmpty { run.updateStatus() }
         run.interruptSteps()
+        run.leases.revokeAll(as: .interrupted)
         let rejection = ActorError.parked(address, parking)
         let isByHand = parking.cause == .byHand
         if actor.admission.allows(.runs) {

@@ -183,6 +183,7 @@ struct ManagementCommand {
         let confirmation = recordCommand(parking.reason)
         if actor.lifecycle.isCommandOnly {
             actor.lifecycle.endCommandOnlyMode()
+            actor.run.leases.revokeAll(as: .interrupted)
             actor.run.park(parking)
             actor.record(confirmation)
             actor.deactivation.rejectSenders(.parked(actor.address, parking))

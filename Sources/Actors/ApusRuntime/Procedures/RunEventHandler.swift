@@ -27,6 +27,7 @@ struct RunEventHandler {
             shard.counters.stepDurations[kind, default: LatencyHistogram()].observe(micros: micros)
             shard.settings.latencyObserver?(.steps, kind, micros)
         case .attemptFailed: shard.counters.stepFailures += 1
+        case .jobFailed(let task): shard.counters.countFailure(ofTask: task)
         case .descriptionChanged: partition.observersIfUsed?.markChanged(of: actor.address)
         case .retrying(let message, let metadata):
             shard.retryLogThrottle.logIfDue(shard.reading.monotonic) { others in

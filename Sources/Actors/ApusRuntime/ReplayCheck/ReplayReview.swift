@@ -79,7 +79,7 @@ struct ReplayReview {
         let name = run.steps.name(of: request)
         let scope = request.scope
         guard run.state.core.rollbackCause == nil,
-            case .step(let state, let attempts, _, _) = entry(name, in: scope)
+            case .step(let state, let attempts, let log, _) = entry(name, in: scope)
         else { return }
         let uncounted: UInt64
         switch state {
@@ -96,6 +96,24 @@ struct ReplayReview {
             doubt(name, "is between attempts, and gives up earlier or later under its changed retry limit")
         }
         if case .leased = state, request.job == nil { doubt(name, "is running on a worker") }
+        if let job = request.job { compare(job, ofStep: name, with: log, in: state) }
+    }
+
+    /// Reports a running job or a checkpoint that a changed task or input would discard.
+    private func compare(_ job: RemoteJob, ofStep name: String, with log: AttemptLog, in state: StepState) {
+        guard let origin = log.origin else { return }
+        let changesTask = origin.task != job.task
+        let inputHash: UInt64? = try? run.host.runUserCode(.value) { job.hashInput(try job.encodeInput()) }
+        guard changesTask || origin.inputHash != inputHash else { return }
+        let change = "changes its \(changesTask ? "task" : "input")"
+        let isLeased: Bool = if case .leased = state { true } else { false }
+        if isLeased, origin.isSingleAttempt {
+            doubt(name, "\(change) while a worker is running its only attempt, and fails")
+        } else if isLeased, changesTask {
+            doubt(name, "\(change) while a worker is running it, and starts again")
+        } else if isLeased || log.checkpoint != nil {
+            check.report(DeployFinding("\"\(name)\" \(change), and starts again", .warning))
+        }
     }
 
     func fork(_ request: ForkRequest, isRace: Bool) {

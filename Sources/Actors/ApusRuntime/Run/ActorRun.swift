@@ -155,6 +155,7 @@ struct ActorRun {
     var conditions: RunConditions { run.conditions }
     var calls: RunCalls { RunCalls(run: run) }
     var permits: StepPermits { run.permits }
+    var leases: RunLeases { run.leases }
     var jobs: RemoteSteps { run.jobs }
 
     // MARK: Commands

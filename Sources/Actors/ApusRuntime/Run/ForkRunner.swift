@@ -317,6 +317,7 @@ struct ForkRunner {
     private func interruptUnfinishedBranches(of fork: Execution) -> [TurnOperation] {
         let unfinished = scopes(of: fork, ended: false).flatMap { run.state.core.history.openScopes(in: $0) }
         let requeued = run.messages.requeue(from: unfinished)
+        if !unfinished.isEmpty { run.leases.revokeUnopened(under: fork.node, as: .cancelled) }
         let interrupted = run.state.core.interruptSteps(under: fork.node, at: run.now, isFinal: true)
         let unused = run.state.core.removeUnusedRollbacks(under: fork.node)
         return requeued + interrupted.map(TurnOperation.init) + unused.map(TurnOperation.deleteEntry)

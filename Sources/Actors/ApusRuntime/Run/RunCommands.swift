@@ -51,7 +51,7 @@ struct RunCommands {
     /// Returns why a command would have no effect, or nil if it can proceed. Throws if the run's state
     /// forbids the command.
     private func reasonToSkip(_ command: RunCore.Command) throws(ActorError) -> String? {
-        switch run.state.core.decision(for: command) {
+        switch run.state.core.decision(for: command, unretryableJob: run.leases.unretryableStep) {
         case .perform, .compensateFirst: return nil
         case .noChange(let reason): return reason
         case .stepInProgress(let step):
@@ -78,6 +78,7 @@ struct RunCommands {
         if let reason = try reasonToSkip(.pause) { return .unchanged(detail: reason) }
         try claimActor(needsCode: false)
         run.steps.interrupt()
+        run.leases.revokeAll(as: .interrupted)
         run.state.core.pause(request.steering.describe("paused"), at: run.now)
         run.host.record(request.recordCommand("the run was paused"))
         run.execution.close()
@@ -214,7 +215,8 @@ struct RunCommands {
     /// Discards the history from `step` onward, and replays the run. A preview only describes the effect.
     func rewind(to step: String, isPreview: Bool) throws -> RunCommandResult {
         // A preview interrupts nothing, so it is allowed even while a non-retryable step is running.
-        let skipsAdmission = isPreview && run.state.core.runningUnretryableStep != nil
+        let unretryableStep = run.state.core.runningUnretryableStep ?? run.leases.unretryableStep
+        let skipsAdmission = isPreview && unretryableStep != nil
         if !skipsAdmission, let reason = try reasonToSkip(.rewind) { return .unchanged(detail: reason) }
         try run.execution.loadHistory()
         let entries = run.state.core.entriesIfInterrupted(at: run.now)

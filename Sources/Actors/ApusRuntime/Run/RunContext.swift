@@ -65,6 +65,7 @@ struct RunContext: Sendable {
     var stopGate: StopGate { StopGate(run: self) }
     var outbox: OutboxGate { OutboxGate(run: self) }
     var permits: StepPermits { StepPermits(run: self) }
+    var leases: RunLeases { RunLeases(run: self) }
     var jobs: RemoteSteps { RemoteSteps(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
     var conditions: RunConditions { RunConditions(run: self) }

@@ -125,6 +125,7 @@ struct RunExecution {
 
     private func pauseAtStart() {
         let reason = "the node was started with --pause"
+        run.leases.revokeAll(as: .interrupted)
         run.state.core.pause(reason, at: run.now)
         run.state.core.addCommand(
             CommandRecord(time: run.now.rawValue, by: "", command: Self.pauseCommand, outcome: reason))
@@ -356,6 +357,7 @@ struct RunExecution {
             host.settings.replayAudit?("the run of \(host.address) stalled: \(reason)")
         }
         run.steps.interrupt()
+        run.leases.revokeAll(as: .interrupted)
         run.state.core.stall(reason, isQuarantined: isQuarantined, at: run.now)
         host.logger.error("the run of \(host.address) is stalled: \(reason)")
         host.report(.stalled(cause: cause))

@@ -60,6 +60,8 @@ enum RunEvent {
     /// A step attempt returned or was abandoned after running for `micros`.
     case attemptEnded(micros: UInt64)
     case attemptFailed
+    /// A remote step's attempt has failed, timed out or lost its worker.
+    case jobFailed(task: String)
     /// The run's description changed in memory only. The host must notify observers, because no commit
     /// follows.
     case descriptionChanged

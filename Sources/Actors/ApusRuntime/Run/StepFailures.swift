@@ -30,14 +30,14 @@ struct StepFailures {
     /// the policy's delay, and also pauses the step's limit.
     func attemptFailed(
         _ step: StepExecution, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
-        after delay: Duration? = nil
+        after delay: Duration? = nil, traceback: String? = nil
     ) {
         run.host.report(.attemptFailed)
         run.permits.release(step, pause: delay)
         run.steps.emitter.end(step, .failed)
         let decision = run.state.core.fail(
             step.ticket, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
-            chance: run.host.random, at: run.now)
+            traceback: traceback, chance: run.host.random, at: run.now)
         if let decision { run.steps.perform(decision, of: step) }
     }
 

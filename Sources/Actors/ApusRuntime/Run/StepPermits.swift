@@ -97,7 +97,7 @@ struct StepPermits {
     }
 
     private static func waitGoal(ofStep path: String, limit: StepLimit?) -> RunCore.Wait.Goal {
-        if let task = limit?.task { return .worker(step: path, task: task) }
+        if let limit, let task = limit.task, !limit.isLimitedTask { return .worker(step: path, task: task) }
         return .permit(step: path, limits: limit?.keys ?? [])
     }
 
@@ -137,7 +137,7 @@ struct StepPermits {
 
     /// Returns the last 200 Unicode scalars of a step's path, which identify its claim. A collision is
     /// harmless: it only swaps the queue positions of two steps of one run.
-    private static func truncatedPath(_ path: HistoryPath) -> String {
+    static func truncatedPath(_ path: HistoryPath) -> String {
         String(String.UnicodeScalarView(path.description.unicodeScalars.suffix(200)))
     }
 
@@ -196,6 +196,7 @@ struct StepPermits {
         if limit.task != nil, run.host.formatVersion < .v5 {
             throw run.stall(ActorError.tasksNeedUpgrade.stallReason, cause: ActorError.tasksNeedUpgrade)
         }
+        if limit.isLimitedTask { try run.requireFormat(.v6, for: "a remote step with a limit") }
         try run.requireFormat(.v3, for: "a step with a limit")
         if let feature = limit.version4Feature { try run.requireFormat(.v4, for: feature) }
     }
@@ -301,8 +302,6 @@ struct StepPermits {
     /// Removes the claims that a complete replay has not reached, because the code or history has changed.
     func removeUnreached() {
         guard isQueued, !run.stopGate.isBlocking else { return }
-        for claim in ownClaims.all(.ticket(nil)) {
-            run.host.claims?.remove(claim)
-        }
+        run.leases.revoke(ownClaims.all(.ticket(nil)), as: .cancelled)
     }
 }

@@ -89,6 +89,10 @@ struct StepRunner {
             run.jobs.open(step, as: job)
             return
         }
+        // A deploy has made the step local while a worker was running it.
+        if case .step(.leased, _, _, _) = recorded {
+            run.leases.revokeUnopened(under: node, as: .interrupted)
+        }
         openLocal(request, at: node, recorded: recorded, resuming: continuation)
     }
 
@@ -448,6 +452,7 @@ struct StepRunner {
     /// Marks the running steps as interrupted in the next record. `isFinal` is true if they will not be
     /// resumed.
     func interrupt(isFinal: Bool = false) {
+        if isFinal { run.leases.revokeAll(as: .cancelled) }
         for step in runningSteps.sorted(by: { $0.ticket < $1.ticket }) {
             emitter.end(step, isFinal ? .cancelled : .interrupted)
         }

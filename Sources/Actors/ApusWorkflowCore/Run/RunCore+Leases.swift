@@ -18,13 +18,16 @@ extension RunCore {
 
     /// Begins an attempt on a worker, and makes the step wait for it.
     /// - Returns: The entry to store, or nil if the step has ended or is already leased.
-    package mutating func lease(_ ticket: Ticket, to worker: String, at time: Timestamp) -> HistoryEntry? {
+    package mutating func lease(
+        _ ticket: Ticket, to worker: String, origin: JobOrigin? = nil, at time: Timestamp
+    ) -> HistoryEntry? {
         guard var step = steps[ticket], step.attemptState != .leased else { return nil }
         assert(step.isRemote, "only a remote step is leased")
         _ = step.beginAttempt(at: time)
         step.attemptState = .leased
         // The lease counts toward the number of attempts that an entry can store.
         step.log.makeRoomForAttempt()
+        step.log.origin = origin
         steps[ticket] = step
         let entry = recordLease(of: step, to: worker, at: time)
         _ = wait(for: .job, at: step.scope, until: nil, as: ticket)
@@ -38,6 +41,15 @@ extension RunCore {
         step.log.checkpoint = json
         steps[ticket] = step
         return recordLease(of: step, to: lease.worker, at: time)
+    }
+
+    /// Deletes a checkpoint that belongs to another task or input, and returns the entry to store.
+    package mutating func discardCheckpoint(_ ticket: Ticket, at time: Timestamp) -> HistoryEntry? {
+        steps[ticket]?.log.checkpoint = nil
+        guard let step = steps[ticket],
+            case .step(let state, _, _, _)? = history.recordedOperation(at: step.node)
+        else { return nil }
+        return recordOperation(step.operation(state), at: step.node, time: time)
     }
 
     private mutating func recordLease(
@@ -81,6 +93,18 @@ extension RunCore {
 }
 
 extension WorkflowCore {
+    /// Returns the steps at or below `scope` whose entries have a lease, which may have been revoked.
+    package func leasedSteps(under scope: Node) -> [HistoryPath: AttemptLog] {
+        var logs: [HistoryPath: AttemptLog] = [:]
+        var unvisited: [Int32] = [scope.index]
+        while let index = unvisited.popLast() {
+            unvisited += items[Int(index)].children.values
+            guard let entry = items[Int(index)].entry else { continue }
+            if case .step(.leased, _, let log, _) = entry.operation { logs[entry.path] = log }
+        }
+        return logs
+    }
+
     /// Returns the lease of the step at `node`, or nil if its entry has none.
     func lease(at node: Node) -> AttemptLease? {
         guard case .step(.leased(let lease, _), _, _, _)? = recordedOperation(at: node) else { return nil }

@@ -21,7 +21,9 @@ extension RunCore {
     }
 
     /// Decides how a command applies to the run in its current state.
-    package func decision(for command: Command) -> CommandDecision {
+    /// - Parameter unretryableJob: A step that a worker is running and that cannot be retried. The replay
+    ///   need not have reached it.
+    package func decision(for command: Command, unretryableJob: HistoryPath? = nil) -> CommandDecision {
         let status = record.status
         switch command {
         case .pause where status.hasEnded || status.isSuspended:
@@ -32,7 +34,8 @@ extension RunCore {
             return .impossible(
                 "the run has reached the limit of \(RunLineage.rewindsMax) rewinds; restart it instead")
         case .pause, .rewind, .restart:
-            return runningUnretryableStep.map { .stepInProgress(step: $0) } ?? .perform
+            let step = runningUnretryableStep ?? unretryableJob
+            return step.map { .stepInProgress(step: $0) } ?? .perform
         case .cancel(let rollback): return cancelDecision(rollback: rollback)
         case .cancelByRun(let rollback):
             let verdict = cancelDecision(rollback: rollback)

@@ -280,10 +280,10 @@ extension RunCore {
     /// number in `0..<1` for the jitter. Returns nil if the step has already ended.
     package mutating func fail(
         _ ticket: Ticket, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
-        after delay: Duration? = nil, chance: () -> Double, at time: Timestamp
+        after delay: Duration? = nil, traceback: String? = nil, chance: () -> Double, at time: Timestamp
     ) -> StepDecision? {
         endAttempt(ticket)
-        steps[ticket]?.recordFailure(failure, at: time)
+        steps[ticket]?.recordFailure(failure, traceback: traceback, at: time)
         guard let step = steps[ticket] else { return nil }
         let isRetryable = !isFinal && (!isTimeout || step.retry.retryOnTimeout)
         guard isRetryable, !step.isExhausted else {
@@ -419,12 +419,11 @@ extension RunCore {
     /// The number of running attempts.
     package var runningAttemptCount: Int { stepIndex.runningCount }
 
-    /// The path of a step that cannot be retried and is running in this process, if there is one.
+    /// The path of an open step that cannot be retried and is running, in this process or on a worker.
     package var runningUnretryableStep: HistoryPath? {
         for (_, step) in steps where step.isSingleAttempt {
             switch step.attemptState {
-            case .running: return history.path(of: step.node)
-            case .leased: continue  // Commands revoke a lease instead of waiting for the worker.
+            case .running, .leased: return history.path(of: step.node)
             case .due, .held, .committing: continue
             }
         }

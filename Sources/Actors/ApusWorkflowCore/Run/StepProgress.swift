@@ -67,14 +67,21 @@ package struct StepProgress: Hashable, Sendable {
             if !isSingleAttempt { attempts -= min(1, attempts) }
         case .retrying(let time, let interruptions):
             retryAt = time
+            if !isRemote { log.origin?.worker = nil }
             self.interruptions = interruptions
         case .leased(let lease, let interruptions) where isRemote:
             attemptState = .leased
             attemptStartedAt = lease.startedAt
             self.interruptions = interruptions
-        case .leased(_, let interruptions):
-            // A deploy has made the step local, which interrupts the worker's attempt.
-            self.interruptions = interruptions + 1
+        case .leased(let lease, let interruptions):
+            // A deploy has made the step local, which interrupts the worker's attempt. A single attempt
+            // still counts, so that it is not repeated.
+            self.interruptions = interruptions + (isSingleAttempt ? 0 : 1)
+            attemptStartedAt = lease.startedAt
+            let message = "attempt \(attempts) was cancelled on its worker; its outcome is unknown"
+            let failure = FailureRecord(type: FailureRecord.interrupted, message: message)
+            recordFailure(failure, at: Timestamp(rawValue: lease.updatedAt))
+            log.origin?.worker = nil
         case .completed, .failed, .uncommitted: break
         }
     }
@@ -118,8 +125,12 @@ package struct StepProgress: Hashable, Sendable {
     }
 
     /// Adds the latest attempt to the log, as a failure that occurred at `time`.
-    mutating func recordFailure(_ failure: FailureRecord, at time: Timestamp) {
-        log.append(
-            AttemptRecord(startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue))
+    mutating func recordFailure(_ failure: FailureRecord, traceback: String? = nil, at time: Timestamp) {
+        var attempt = AttemptRecord(
+            startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue)
+        if let origin = log.origin, let worker = origin.worker {
+            attempt.job = FailedJob(task: origin.task, worker: worker, traceback: traceback)
+        }
+        log.append(attempt)
     }
 }

@@ -177,7 +177,9 @@ private struct JobAssignment: Codable {
     var checkpoint: JSONValue?, timeoutMs: Int?, traceparent: String?
 }
 
-private struct JobError: Codable { var type: String?, message: String?, retryable: Bool?, retryAfterMs: Int? }
+private struct JobError: Codable {
+    var type: String?, message: String?, retryable: Bool?, retryAfterMs: Int?, traceback: String?
+}
 
 extension TypeShape {
     /// Infers the shape of a document of the protocol.

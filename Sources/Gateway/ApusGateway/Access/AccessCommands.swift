@@ -142,8 +142,10 @@ extension AccessGate {
                 "use the work scope together with task names, or * for all tasks", field: "tasks")
         }
         let restrictsActors = !grant.kinds.isEmpty || !keys.isEmpty
-        if scopes == .work, restrictsActors {
-            throw .validation("kinds and keys do not restrict the work scope; use tasks", field: "tasks")
+        if scopes.contains(.work), restrictsActors {
+            throw .validation(
+                "kinds and keys do not restrict the work scope; use tasks, in a separate token for workers",
+                field: "tasks")
         }
         guard grant.isValid else {
             throw .validation(

@@ -118,6 +118,11 @@ final class AccessGate: Sendable {
         let caller: Caller = try admit(credentials, for: policy.requiresTokens ? [] : .call)
         guard policy.requiresTokens, !caller.mayWork(on: task) else { return }
         guard caller.scopes.allow(.work) else { throw .outOfScope(.work, caller) }
+        guard caller.may(.work, at: nil) else {
+            throw ActorError(
+                .forbidden,
+                "a token that is restricted to kinds or keys cannot run jobs; create a separate worker token")
+        }
         throw ActorError(.forbidden, "the token does not allow work on task \"\(task.prefix(100))\"")
     }
 

@@ -10,7 +10,7 @@ extension GatewayContext {
         let keys = caller.grant?.keys.map(\.description) ?? []
         return .object([
             "authentication": access.policy.requiresTokens, "name": caller.name, "subject": caller.subject,
-            "may": caller.scopes.names, "kinds": kinds, "keys": keys,
+            "may": caller.scopes.names, "kinds": kinds, "keys": keys, "tasks": caller.grant?.tasks.nonEmpty,
             "operations": caller.operations?.sorted(),
             "expiresAt": caller.grant?.expiresAt?.rawValue.instant,
         ])

@@ -44,7 +44,7 @@ extension Caller {
         }
         let fields: [[String]] = [
             [grant.name, String(grant.scopes.rawValue), "\(claims != nil)"], grant.kinds.sorted(),
-            grant.keys.map(\.description).sorted(),
+            grant.keys.map(\.description).sorted(), grant.tasks.sorted(),
             lasting.map { "\($0.key)\0" + $0.value.payload(in: json.span).text }.sorted(),
         ]
         return fields.map { $0.map(\.exact) }

@@ -78,9 +78,12 @@ public struct Caller: Hashable, Sendable {
         return operations.contains(name) || operations.contains(name.prefix { $0 != ":" } + ":*")
     }
 
-    /// Returns whether the caller may run the jobs of a remote task.
+    /// Returns whether the caller may run the jobs of a remote task. A task serves all actors, so a token
+    /// that is restricted to kinds or keys may run none.
     package func mayWork(on task: String) -> Bool {
-        may(.operate, at: nil) || grant?.tasks.contains { $0 == task || $0 == "*" } == true
+        guard may(.work, at: nil) else { return false }
+        guard let tasks = grant?.tasks, !tasks.isEmpty else { return scopes.allow(.operate) }
+        return tasks.contains { $0 == task || $0 == "*" }
     }
 
     /// Returns whether the token allows the actor kind. Key restrictions are ignored.

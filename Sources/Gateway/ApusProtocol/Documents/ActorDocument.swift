@@ -79,6 +79,10 @@ package struct FailureDocument: WireDocument {
     package var message: String = ""
     package var startedAt: Instant?
     package var endedAt: Instant?
+    /// The task, worker and traceback of an attempt that failed on a worker.
+    package var task: String?
+    package var worker: String?
+    package var traceback: String?
     package init() {}
 }
 

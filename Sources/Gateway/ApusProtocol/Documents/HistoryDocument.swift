@@ -21,6 +21,9 @@ package struct EntryDocument: WireDocument {
     package var outcome: String?
     package var startedAt: Instant?
     package var attempts: Int?
+    /// The task and the worker of a remote step's latest attempt.
+    package var task: String?
+    package var worker: String?
     /// The target actor of a send or call.
     package var to: String?
     package var status: String = ""

@@ -14,6 +14,8 @@ package struct TaskDocument: WireDocument {
         package var name: String = ""
         package var slots: Int = 0
         package var running: Int = 0
+        /// Present if the worker has failed several different steps since its last success.
+        package var consecutiveFailures: Int?
         package init() {}
     }
 

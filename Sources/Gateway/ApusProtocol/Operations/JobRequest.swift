@@ -30,7 +30,9 @@ package enum JobRequest: Hashable, Sendable {
 
     package enum Outcome: Hashable, Sendable {
         case output(Payload)
-        case error(type: String, message: String, isRetryable: Bool, retryAfterMillis: UInt64?)
+        case error(
+            type: String, message: String, isRetryable: Bool, retryAfterMillis: UInt64?,
+            traceback: String? = nil)
         /// The worker is stopping, and returns the job unfinished.
         case released
     }
@@ -38,6 +40,7 @@ package enum JobRequest: Hashable, Sendable {
     package static let slotsMax: Int = 10_000
     package static let valuesMax: Int = 1_000
     package static let checkpointBytesMax: Int = 16 << 10
+    package static let tracebackBytesMax: Int = 4 << 10
     package static let inputBytesMax: Int = 512 << 10
     package static let delayMillisMax: UInt64 = 30 * 86_400_000
 
@@ -120,10 +123,11 @@ package enum JobRequest: Hashable, Sendable {
                     "leaseMs": beat.leaseMillis,
                 ]
             case .finish(_, .output(let output)): ["output": output.verbatim]
-            case .finish(_, .error(let type, let message, let isRetryable, let delay)):
+            case .finish(_, .error(let type, let message, let isRetryable, let delay, let traceback)):
                 [
                     "error": [
                         "type": type, "message": message, "retryable": isRetryable, "retryAfterMs": delay,
+                        "traceback": traceback,
                     ]
                         as JSONMembers
                 ]
@@ -158,6 +162,12 @@ extension JobRequest.Beat {
 }
 
 extension JobRequest.Outcome {
+    /// Keeps the end of a long traceback, where Python lists the failing call.
+    private static func truncated(traceback: String) -> String {
+        let tail = traceback.utf8.suffix(JobRequest.tracebackBytesMax).drop(while: UTF8.isContinuation)
+        return String(decoding: tail, as: UTF8.self)
+    }
+
     fileprivate init(_ input: OperationArguments) throws(ActorError) {
         let error: Payload? = try input.value("error", "an object") { $0.members == nil ? nil : $0 }
         let output = try input.members()["output"]
@@ -174,7 +184,8 @@ extension JobRequest.Outcome {
                 type: type.prefix(bytes: 200),
                 message: (try members.string("message") ?? "").prefix(bytes: 4_096),
                 isRetryable: try members.flag("retryable") ?? true,
-                retryAfterMillis: try members.integer("retryAfterMs", in: 0...JobRequest.delayMillisMax))
+                retryAfterMillis: try members.integer("retryAfterMs", in: 0...JobRequest.delayMillisMax),
+                traceback: try members.members()["traceback"]?.string.map(Self.truncated))
         default: throw .validation("send exactly one of output, error and released", field: "body")
         }
     }

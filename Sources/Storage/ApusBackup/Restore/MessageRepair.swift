@@ -6,10 +6,11 @@ import ApusWorkflowCore
 import Foundation
 
 /// Repairs the message streams between partitions that were restored to different times (D70). It changes
-/// nothing in a consistent set of partitions. See `OutboxCore` and `InboxCore` for the stored formats.
+/// no stream in a consistent set of partitions. See `OutboxCore` and `InboxCore` for the stored formats.
 ///
 /// A sender that is behind its receiver skips the numbers that the receiver has seen. A call whose request or
 /// response was lost receives an error as its response, so that its run does not wait forever.
+/// The repair also revokes all leases, because their workers may have progressed beyond the restored data.
 package struct MessageRepair {
     private static let actorsPerRead: Int = 1_024
 
@@ -29,6 +30,7 @@ package struct MessageRepair {
         for (caller, peers) in disagreements.sorted(by: { $0.key < $1.key }) {
             try repair.failLostCalls(from: caller, to: peers, files: files)
         }
+        try repair.revokeLeases(in: files)
         try repair.applyOperations(to: &files, scratch: scratch)
         return repair.findings
     }
@@ -39,6 +41,19 @@ package struct MessageRepair {
         for (partition, path) in files {
             for count in try MessageCount.all(in: StateStoreCopy(path: path), of: Int(partition.rawValue)) {
                 counts[count.key] = max(counts[count.key, default: 0], count.value)
+            }
+        }
+    }
+
+    /// Ends the running jobs, so that their steps resume from the restored checkpoints (W120).
+    private mutating func revokeLeases(in files: [PartitionID: String]) throws {
+        for (partition, path) in files {
+            for item in try StateStoreCopy(path: path).items(of: .partition, space: .claim) {
+                // An undecodable claim must not prevent the restore. The node reports it.
+                guard var claim = try? ClaimRecord.decode(item.body), claim.stage == .leased else { continue }
+                claim.job?.revoke()
+                let operation = TurnOperation.put(.claim, id: item.id, claim.encoded())
+                operations[Int(partition.rawValue), default: []].append(operation)
             }
         }
     }

@@ -36,7 +36,13 @@ extension TaskDocument {
             "TASK", "WAITING", "OLDEST WAIT", "RUNNING", "SLOTS", "WORKERS",
             right: ["WAITING", "OLDEST WAIT", "RUNNING", "SLOTS", "WORKERS"])
         var workers: TextTable = TextTable("WORKER", "RUNNING", "SLOTS", right: ["RUNNING", "SLOTS"])
+        var warnings: [String] = []
         for task in tasks {
+            for worker in task.workers {
+                guard let count = worker.consecutiveFailures else { continue }
+                warnings.append(
+                    "worker \(worker.name) has failed its last \(count) jobs of task \(task.name)")
+            }
             table.add([
                 task.name, "\(task.waiting)",
                 task.waiting > 0 ? Phrases.duration(task.oldestWaitSeconds) : "-",
@@ -46,6 +52,9 @@ extension TaskDocument {
                 workers.add([worker.name, "\(worker.running)", "\(worker.slots)"])
             }
         }
-        return table.lines(.automatic) + (workers.isEmpty ? [] : [""] + workers.lines(.automatic))
+        var lines: [String] = table.lines(.automatic)
+        if !workers.isEmpty { lines += [""] + workers.lines(.automatic) }
+        if !warnings.isEmpty { lines += [""] + warnings }
+        return lines
     }
 }

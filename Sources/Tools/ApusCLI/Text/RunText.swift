@@ -97,7 +97,12 @@ package struct RunText: Sendable {
                 .init(entry.attempts.map(String.init) ?? "", (entry.attempts ?? 1) > 1 ? .yellow : nil),
                 .init(Phrases.timeOfDay(entry.at), .faint), .init(Self.result(entry, now)),
             ])
-            for line in Self.failures(entry) { table.addNote(indent + "  " + line, .red) }
+            if let task = entry.task, let worker = entry.worker {
+                table.addNote(indent + "  task \(task), worker \(worker)", .faint)
+            }
+            for line in Self.failures(entry, withTracebacks: true) {
+                table.addNote(indent + "  " + line, .red)
+            }
         }
         return table
     }
@@ -144,25 +149,33 @@ package struct RunText: Sendable {
     }
 
     /// Formats an operation's failures, and combines consecutive identical ones.
-    static func failures(_ entry: EntryDocument) -> [String] {
-        var groups: [(failure: String, count: Int)] = []
-        for failure in (entry.failures ?? []).map(failureSummary) {
-            if groups.last?.failure == failure {
+    static func failures(_ entry: EntryDocument, withTracebacks: Bool = false) -> [String] {
+        var groups: [(summary: String, traceback: String?, count: Int)] = []
+        for failure in entry.failures ?? [] {
+            var summary = failureSummary(failure)
+            if let task = failure.task, let worker = failure.worker {
+                summary = "task \(task), worker \(worker): \(summary)"
+            }
+            if groups.last?.summary == summary, groups.last?.traceback == failure.traceback {
                 groups[groups.count - 1].count += 1
             } else {
-                groups.append((failure, 1))
+                groups.append((summary, failure.traceback, 1))
             }
         }
-        if let failure = entry.failure.map(failureSummary), groups.last?.failure != failure {
-            groups.append((failure, 1))
+        if let summary = entry.failure.map(failureSummary),
+            entry.failures?.last.map(failureSummary) != summary
+        {
+            groups.append((summary, nil, 1))
         }
-        let branches = (entry.branches ?? []).compactMap { branch in
+        var lines: [String] = (entry.branches ?? []).compactMap { branch in
             branch.failure.map { "\(branch.name): \(failureSummary($0))" }
         }
-        return branches
-            + groups.map { group in
-                (group.count > 1 ? "\(group.count) times " : "") + group.failure
-            }
+        for group in groups {
+            lines.append((group.count > 1 ? "\(group.count) times " : "") + group.summary)
+            guard withTracebacks, let traceback = group.traceback else { continue }
+            lines += traceback.split(whereSeparator: \.isNewline).map { "  " + Phrases.oneLine(String($0)) }
+        }
+        return lines
     }
 }
 

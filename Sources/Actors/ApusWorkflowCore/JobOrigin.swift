@@ -1,0 +1,58 @@
+import ApusBase
+
+/// The work that a remote step last gave to a worker. The job's outcome and checkpoint are valid only for
+/// this task and input (W120). Requires format version 6.
+package struct JobOrigin: Hashable, Sendable {
+    package let task: String
+    package let inputHash: UInt64
+    /// Whether the step could not be retried. A command needs to know that without a replay.
+    package let isSingleAttempt: Bool
+    /// The worker of the step's latest attempt, or nil if a deploy has since made the step local.
+    package internal(set) var worker: String?
+
+    package init(task: String, inputHash: UInt64, isSingleAttempt: Bool, worker: String?) {
+        self.task = task
+        self.inputHash = inputHash
+        self.isSingleAttempt = isSingleAttempt
+        self.worker = worker
+    }
+
+    func write(to writer: inout ByteWriter) {
+        writer.string(task)
+        writer.fixed(inputHash)
+        writer.bool(isSingleAttempt)
+        writer.optional(worker) { $0.string($1) }
+    }
+
+    init(from reader: inout ByteReader) throws(WireError) {
+        task = try reader.string()
+        inputHash = try reader.fixed()
+        isSingleAttempt = try reader.bool()
+        worker = try reader.optional { reader throws(WireError) in try reader.string() }
+    }
+}
+
+/// The details of an attempt that failed on a worker. Requires format version 6.
+package struct FailedJob: Hashable, Sendable {
+    package let task: String
+    package let worker: String
+    package let traceback: String?
+
+    package init(task: String, worker: String, traceback: String?) {
+        self.task = task
+        self.worker = worker
+        self.traceback = traceback
+    }
+
+    func write(to writer: inout ByteWriter) {
+        writer.string(task)
+        writer.string(worker)
+        writer.optional(traceback) { $0.string($1) }
+    }
+
+    init(from reader: inout ByteReader) throws(WireError) {
+        task = try reader.string()
+        worker = try reader.string()
+        traceback = try reader.optional { reader throws(WireError) in try reader.string() }
+    }
+}
