@@ -66,6 +66,17 @@ extension HistoryOperation {
         }
     }
 
+    /// The size of the recorded result or messages, which a replay must load and decode.
+    package var resultBytes: Int {
+        switch self {
+        case .step(.completed(let value), _, _, _), .turn(.completed(let value)),
+            .call(_, _, .answered(let value)):
+            value.count
+        case .next(_, let taken?): taken.reduce(0) { $0 + $1.body.count }
+        default: 0
+        }
+    }
+
     /// The names of the cancelled branches of a join or race.
     package var cancelledBranches: [String] {
         switch self {

@@ -65,7 +65,7 @@ package struct WorkflowCore: Sendable {
 
     /// The number of retained entries.
     package private(set) var entryCount = 0
-    /// The size of the step results that were loaded from storage.
+    /// The size of the results that were loaded from storage.
     package private(set) var restoredResultBytes: Int = 0
     /// The number of recorded operations that the current execution has not reached yet.
     package private(set) var unvisitedEntryCount = 0
@@ -108,7 +108,7 @@ package struct WorkflowCore: Sendable {
         items[Int(index)].entry = entry
         indexCall(entry.operation, index)
         indexRollback(entry, index)
-        if case .step(.completed(let value), _, _, _) = entry.operation { restoredResultBytes += value.count }
+        restoredResultBytes += entry.operation.resultBytes
         if case .version = entry.operation {
             unreachedVersions[items[Int(index)].parent, default: []].append(index)
         }

@@ -70,6 +70,10 @@ package final class ClusterService: ActorService {
             // The request is already complete, so return a token that `abandon` ignores.
             return RequestToken(rawValue: .max)
         }
+        var reply = reply
+        if let subject = ReadHistoryPage.Subject(unpaged: request.operation), maps.formatVersion >= .v6 {
+            reply = PagedHistoryRead(request: request, subject: subject, service: self, reply: reply).receive
+        }
         let partition = ring.partition(of: request.target)
         let (stripe, owner) = (Int(partition.rawValue) % Self.stripeCount, maps.owner(of: partition))
         var id: UInt64 = 0

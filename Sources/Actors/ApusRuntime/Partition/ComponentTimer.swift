@@ -5,6 +5,7 @@ import ApusBase
 /// The raw value serves as an actor ID in `PartitionTimers`. It cannot collide with a real actor ID, because
 /// those are log positions, which never get this large.
 enum ComponentTimer: UInt64 {
+    case historyReads = 0xFFFF_FFFF_FFFF_FFF0
     case claimPager = 0xFFFF_FFFF_FFFF_FFF8
     case leases, inheritedClaims, storedCalls, claimAudit, claimOffers, limiter, connections
 
@@ -17,6 +18,7 @@ enum ComponentTimer: UInt64 {
         case .claimAudit: partition.claims.auditTimerFired()
         case .claimOffers: partition.claims.timerFired()
         case .claimPager: partition.claims.pager.timerFired()
+        case .historyReads: partition.historyReads.removeExpired()
         case .leases: partition.leases.timerFired()
         case .limiter: partition.limiter.timerFired()
         case .connections: partition.connections.timerFired()

@@ -10,8 +10,8 @@ import Synchronization
 /// decoding, migrations and replay. The replay ends at the first unrecorded operation, and no step, action or
 /// message is executed.
 package final class ReplayChecker {
-    /// The time limit for checking one actor whose kind has no SQL migrations.
-    private static let timeout: Duration = .seconds(10)
+    /// The time limit without progress for an actor whose kind has no SQL migrations.
+    fileprivate static let timeout: Duration = .seconds(10)
     private static let migrationTimeout: Duration = .seconds(600)
 
     private let kinds: [any ActorKindDefinition]
@@ -115,6 +115,12 @@ package final class ReplayFindings: Sendable {
         func report(_ finding: DeployFinding) {
             findings.check.withLock {
                 if $0.epoch == epoch, !$0.problems.contains(finding) { $0.problems.append(finding) }
+            }
+        }
+
+        func restartTimeout() {
+            findings.check.withLock {
+                if $0.epoch == epoch { $0.deadline = max($0.deadline, .now + ReplayChecker.timeout) }
             }
         }
 

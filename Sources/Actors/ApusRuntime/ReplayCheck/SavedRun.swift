@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 import Foundation
@@ -21,7 +22,7 @@ package struct SavedRun: Codable, Sendable {
     var messages: [Data]?
     var schedules: [Data]?
 
-    init(_ actor: StoredActor, _ history: [HistoryEntry], _ cluster: ClusterID) {
+    init(_ actor: StoredActor, _ cluster: ClusterID) {
         kind = actor.address.kind.name
         key = actor.address.key.parts
         id = actor.id.rawValue
@@ -30,15 +31,29 @@ package struct SavedRun: Codable, Sendable {
         state = actor.state.map { Data($0) }
         input = actor.input.map { Data($0) }
         run = actor.run.map { Data($0) }
-        self.history = history.map { Data($0.encoded()) }
+        history = []
     }
 
-    /// Returns a copy that includes the actor's queued messages and schedules.
-    func adding(_ messages: [[UInt8]], _ table: ScheduleTable) -> SavedRun {
-        var run = self
-        run.messages = messages.map { Data($0) }
-        run.schedules = table.schedules.values.sorted { $0.name < $1.name }.map { Data($0.encoded()) }
-        return run
+    /// Returns the JSON of this run with the given lists, which can be encoded in pages.
+    func snapshot(
+        history: [HistoryEntry], messages: some RandomAccessCollection<[UInt8]>,
+        schedules table: ScheduleTable
+    ) throws -> HistorySnapshot {
+        func list(_ items: some RandomAccessCollection<[UInt8]>) -> HistorySnapshot.Member {
+            .list(count: items.count) { offset in
+                let item = items[items.index(items.startIndex, offsetBy: offset)]
+                return Payload("\"\(Data(item).base64EncodedString())\"")
+            }
+        }
+        var values = Payload(try jsonLine()).members ?? [:]
+        values["history"] = nil
+        let schedules = table.schedules.values.sorted { $0.name < $1.name }
+        var members: [(name: String, member: HistorySnapshot.Member)] = []
+        for name in values.keys.sorted() { members.append((name, .value(values[name]))) }
+        members.append(("history", list(history.lazy.map { $0.encoded() })))
+        members.append(("messages", list(messages)))
+        members.append(("schedules", list(schedules.lazy.map { $0.encoded() })))
+        return HistorySnapshot(members: members)
     }
 
     package var clusterID: ClusterID {
@@ -56,7 +71,7 @@ package struct SavedRun: Codable, Sendable {
         _ = (try actor, try items)
     }
 
-    func jsonLine() throws -> [UInt8] {
+    private func jsonLine() throws -> [UInt8] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return [UInt8](try encoder.encode(self))

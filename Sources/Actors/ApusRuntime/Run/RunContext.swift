@@ -29,7 +29,7 @@ final class RunState: @unchecked Sendable {
     var waits = RunWaits.State()
     var conditions: RunConditions.State = RunConditions.State()
     var receivers: MessageReceivers.State = MessageReceivers.State()
-    /// The number of recorded operations that were replayed since the run last yielded the shard.
+    /// The number of operations and KiB of results replayed since the run last yielded the shard.
     fileprivate var replayStreak: Int = 0
     var traces = RunTraces.State()
     var catchUp: CatchUp.State?
@@ -49,7 +49,7 @@ final class RunState: @unchecked Sendable {
 struct RunContext: Sendable {
     typealias Node = WorkflowCore.Node
 
-    /// The number of operations that a run replays before the shard serves its other actors.
+    /// The `replayStreak` after which the shard serves its other actors.
     private static let replayStreakMax: Int = 256
 
     let host: any RunHost
@@ -117,7 +117,10 @@ struct RunContext: Sendable {
     }
 
     /// Restarts the time limits of a long replay that is making progress.
-    func replayAdvanced() { catchUp.restartTimeout() }
+    func replayAdvanced() {
+        catchUp.restartTimeout()
+        host.replayCheck?.restartTimeout()
+    }
 
     /// Like `performOperation`, for operations with side effects. The operation does not start if a pending
     /// stop message is about to cancel its scope.
@@ -205,7 +208,7 @@ struct RunContext: Sendable {
             review?.stop(at: name, in: scope)
             throw RunClosed()
         }
-        if case .some = place.recorded { state.replayStreak += 1 }
+        if let recorded = place.recorded { state.replayStreak += 1 + recorded.resultBytes / 1_024 }
         publishPosition(at: place.node)
         return place
     }

@@ -9,13 +9,9 @@ protocol ActorReader: ReadOperation {
     func read(_ actor: DescribedActor) throws -> Output
 }
 
-extension ReadPreviousHistory: ActorReader {
-    func read(_ actor: DescribedActor) throws -> Output { try actor.history(isPrevious: true) }
-}
-
-extension ReadSavedRun: ActorReader {
+extension ReadHistoryPage: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
-        .encoded(try actor.savedRun(in: actor.partition.shard).jsonLine())
+        .encoded(try actor.partition.historyReads.page(self, of: actor).bytes)
     }
 }
 

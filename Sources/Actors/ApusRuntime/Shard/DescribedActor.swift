@@ -69,7 +69,11 @@ enum DescribedActor {
         return document
     }
 
-    func savedRun(in shard: Shard) throws -> SavedRun {
+    func snapshot(of subject: ReadHistoryPage.Subject) throws -> HistorySnapshot {
+        try subject == .savedRun ? savedRun() : history(isPrevious: subject == .previous)
+    }
+
+    private func savedRun() throws -> HistorySnapshot {
         switch self {
         case .live(let actor):
             if actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
@@ -79,19 +83,20 @@ enum DescribedActor {
                 wakeAt: nil)
             let mailbox = actor.parts.queues.mailbox
             let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
-            return SavedRun(stored, actor.run.entriesIfInterrupted, shard.store.identity.cluster)
-                .adding(messages.map { $0.encoded() }, actor.parts.schedules.table)
+            return try SavedRun(stored, store.identity.cluster).snapshot(
+                history: actor.run.entriesIfInterrupted, messages: messages.lazy.map { $0.encoded() },
+                schedules: actor.parts.schedules.table)
         case .stored(let actor, let partition):
             let lineage = try actor.runRecord()?.lineage ?? RunLineage()
-            let entries = try shard.store.history(of: actor.id, in: partition.id, lineage)
-            let messages = try shard.store.items(of: actor.id, in: partition.id, space: .message)
-            return SavedRun(actor, entries, shard.store.identity.cluster)
-                .adding(messages.map(\.body), try shard.store.schedules(of: actor.id, in: partition.id))
+            return try SavedRun(actor, store.identity.cluster).snapshot(
+                history: store.history(of: id, in: partition.id, lineage),
+                messages: storedItems(.message).map(\.body),
+                schedules: store.schedules(of: id, in: partition.id))
         }
     }
 
-    /// Returns the history of the current run, or of the previous run if `isPrevious` is true.
-    func history(isPrevious: Bool = false) throws -> HistoryDocument {
+    /// Returns the `HistoryDocument` of the current run, or of the previous run if `isPrevious` is true.
+    private func history(isPrevious: Bool) throws -> HistorySnapshot {
         liveActor?.recordProgress()
         let run = try runRecord()
         let current = run?.lineage ?? RunLineage()
@@ -104,15 +109,16 @@ enum DescribedActor {
         let cancelled = BranchCancellation.cancelledBranches(entries)
         var status: StoredRunStatus = run?.statusOfEntries ?? .pending
         if isPrevious, let last = current.previous?.status { status = last.hasEnded ? last : .cancelled }
-        return HistoryDocument {
-            $0.kind = address.kind.name
-            $0.key = address.key.parts
-            $0.steering = run?.commandDocuments
-            $0.entries = entries.filter { !$0.operation.kind.isHidden }.map {
-                EntryDocument(
-                    $0, run: lineage.stepKeySeed(runName: name, sequence: $0.sequence), cancelled: cancelled,
-                    runStatus: status)
-            }
+        let shown = entries.filter { !$0.operation.kind.isHidden }
+        let list = HistorySnapshot.Member.list(count: shown.count) { index in
+            let seed = lineage.stepKeySeed(runName: name, sequence: shown[index].sequence)
+            let entry = EntryDocument(shown[index], run: seed, cancelled: cancelled, runStatus: status)
+            return Payload(encoding: entry, depth: 2)
         }
+        return HistorySnapshot(members: [
+            ("kind", .value(Payload(encoding: address.kind.name))),
+            ("key", .value(Payload(encoding: address.key.parts))), ("entries", list),
+            ("steering", .value(run?.commandDocuments.map { Payload(encoding: $0) })),
+        ])
     }
 }

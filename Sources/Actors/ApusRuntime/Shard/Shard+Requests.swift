@@ -76,10 +76,7 @@ extension Shard {
                     .nonEmpty
                 return description
             }
-        case .history: try describe(request, partition) { try $0.history() }
-        case .read(let operation):
-            guard let reader = operation as? any ActorReader else { throw ActorError.internalError }
-            try describe(request, partition) { try reader.read($0) }
+        case .history, .read: try read(request, partition)
         case .awaitRun: try awaitRun(request, partition)
         case .subscribe: throw ActorError.internalError
         case .readStream(let input):
@@ -199,6 +196,17 @@ extension Shard {
             throw ActorError.notFound(address)
         }
         return .stored(stored, partition)
+    }
+
+    private func read(_ request: ShardRequest, _ partition: OwnedPartition) throws {
+        if let subject = ReadHistoryPage.Subject(unpaged: request.request.operation) {
+            let actor = try lookUp(request.request.target, in: partition)
+            try partition.historyReads.reply(to: request, with: subject, of: actor)
+        } else if case .read(let reader as any ActorReader) = request.request.operation {
+            try describe(request, partition) { try reader.read($0) }
+        } else {
+            throw ActorError.internalError
+        }
     }
 
     private func describe(

@@ -6,7 +6,8 @@ extension OperationDefinition {
     package static let reserved: [OperationDefinition] =
         [
             awaitRun, readStream, delete, ReadPreviousHistory.definition, ReadSavedRun.definition,
-            ListFirings.definition, ListQueues.definition, ListMessages.definition, ListStreams.definition,
+            ReadHistoryPage.definition, ListFirings.definition, ListQueues.definition,
+            ListMessages.definition, ListStreams.definition,
         ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
         + BlobRequest.definitions + JobRequest.definitions
 

@@ -90,7 +90,7 @@ struct OpenRuns: ParsableArguments {
         defer { try? file.close() }
         var count = 0
         try await node.forEachActor(selection.filter, defaultStatuses: statuses) { address, _ in
-            let run = try await node.perform(.read(ReadSavedRun()), on: address)
+            let run = try await node.fetchHistory(address, .savedRun, onceWithin: nil)
             try file.write(contentsOf: run + [UInt8(ascii: "\n")])
             count += 1
         }

@@ -189,7 +189,31 @@ package struct NodeConnection: NodeClient {
         try await perform(.describe, on: address, onceWithin: Self.responseTimeout)
     }
 
-    package func fetchHistory(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
-        try await perform(.history, on: address, onceWithin: Self.responseTimeout)
+    /// Reads a history or a saved run page by page. `time` applies to each page, as in `perform`.
+    package func fetchHistory(
+        _ address: ActorAddress, _ subject: ReadHistoryPage.Subject = .current,
+        onceWithin time: Duration? = responseTimeout
+    ) async throws(OperatorFailure) -> [UInt8] {
+        var node = self
+        node.waitsForUpgrade = false
+        var pages = HistoryPages()
+        var cursor: String?
+        var remainingRestarts = 3
+        while true {
+            do throws(OperatorFailure) {
+                let read = ReadHistoryPage(subject, after: cursor)
+                cursor = pages.append(
+                    Payload(try await node.perform(.read(read), on: address, onceWithin: time)))
+                if cursor == nil { return pages.document.bytes }
+            } catch .refused(let cause) where cause.is(.upgradePending) {
+                return try await perform(subject.unpagedOperation, on: address, onceWithin: time)
+            } catch .refused(let cause) where cause.is(.streamExpired) && remainingRestarts > 0 {
+                remainingRestarts -= 1
+                pages = HistoryPages()
+                cursor = nil
+            } catch {
+                throw error
+            }
+        }
     }
 }
