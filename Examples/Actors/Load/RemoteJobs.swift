@@ -31,7 +31,7 @@ struct RemoteJobs: DurableActor {
     private static let progress: DurableStream<JSONValue> = DurableStream("progress")
 
     func run(_ workflow: inout Workflow<Self>) async throws -> JSONValue {
-        guard let input = try workflow.input else { throw Unretryable("the actor needs an input") }
+        let input = try workflow.requiredInput
         let numbers: [Int] = Array(0..<max(1, input.steps ?? 1))
         guard input.parallel != true else {
             let outputs: [JSONValue] = try await workflow.forEach("jobs", over: numbers) { branch, number in

@@ -131,5 +131,7 @@ extension DurableActor {
     /// The default implementation does nothing.
     public func onDisconnect(
         _ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason
-    ) throws {}
+    ) throws {
+        turn.instance.kind.skippedHooks.defaultWasCalled("onDisconnect")
+    }
 }

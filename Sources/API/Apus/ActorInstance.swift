@@ -94,6 +94,9 @@ package protocol ActorKindDefinition: Sendable {
     func webhookRoutes() throws -> [WebhookRoute]
     /// Warnings about declarations and hooks that would be silently ignored.
     var diagnostics: [String] { get }
+    var skippedHooks: SkippedHooks { get }
+    /// Whether the kind declares an `Input`.
+    var takesInput: Bool { get }
     /// Describes the kind's JSON types.
     /// - Parameter inferShape: Infers a type's JSON shape by running the type's decoding code.
     func declaration(_ inferShape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind
@@ -152,6 +155,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let events: Set<String>
     let retainedEventCounts: [String: Int]
     let connectionRules: ConnectionRules?
+    let skippedHooks: SkippedHooks
 
     init(name: String, definition: Definition) {
         self.name = definition.storedKindName(for: name)
@@ -206,8 +210,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         }
         retainedEventCounts = retained
         connectionRules = ConnectionRules(definition)
+        skippedHooks = SkippedHooks(of: definition, named: name)
     }
 
+    var takesInput: Bool { Definition.Input.self != NoInput.self }
     var handlesCancellation: Bool {
         Definition.CancelOutput.self != NoCancelHandler.self || !cleanupHooks.isEmpty
     }

@@ -191,19 +191,33 @@ extension DurableActor {
     /// By default, a kind has no webhooks.
     public var webhooks: [Webhook<Self>] { [] }
     /// The default implementation does nothing.
-    public func onCreate(_ turn: inout Turn<Self>, input: Input?) throws {}
+    public func onCreate(_ turn: inout Turn<Self>, input: Input?) throws {
+        turn.instance.kind.skippedHooks.defaultWasCalled("onCreate")
+    }
     /// The default implementation does nothing.
-    public func onWake(_ turn: inout Turn<Self>) throws {}
+    public func onWake(_ turn: inout Turn<Self>) throws {
+        turn.instance.kind.skippedHooks.defaultWasCalled("onWake")
+    }
     /// The default implementation does nothing.
-    public func onSleep(_ turn: inout Turn<Self>) throws {}
+    public func onSleep(_ turn: inout Turn<Self>) throws {
+        turn.instance.kind.skippedHooks.defaultWasCalled("onSleep")
+    }
     /// The default implementation does nothing.
-    public func onDestroy(_ turn: inout Turn<Self>) throws {}
+    public func onDestroy(_ turn: inout Turn<Self>) throws {
+        turn.instance.kind.skippedHooks.defaultWasCalled("onDestroy")
+    }
     /// The default implementation does nothing.
-    public func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws {}
+    public func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws {
+        turn.instance.kind.skippedHooks.defaultWasCalled("onFailure")
+    }
     /// The default implementation leaves the messages in their queues.
-    public func onUnreadMessages(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws {}
+    public func onUnreadMessages(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws {
+        turn.instance.kind.skippedHooks.defaultWasCalled("onUnreadMessages")
+    }
     /// The default implementation, for kinds without a workflow.
-    public func run(_ workflow: inout Workflow<Self>) async throws {}
+    public func run(_ workflow: inout Workflow<Self>) async throws {
+        workflow.instance.kind.skippedHooks.defaultWasCalled("run")
+    }
 
     /// A named entry point that changes the actor in one turn, which commits before the caller gets a
     /// response.
@@ -308,6 +322,9 @@ public protocol Declarations: Sendable { init() }
 ///     let counter = Counter()
 /// }
 /// ```
+///
+/// A node uses only the instance that you pass to it. A client calls `init()` once to read the names of the
+/// kinds, unless its process has already started a node.
 public protocol Registry: Sendable { init() }
 
 /// The return type of the default authorization hooks. It indicates that the kind does not implement the

@@ -3,6 +3,7 @@ import ApusBase
 /// Finds and validates a registry's kinds by reflection. Each kind is named after its property.
 package enum RegistryReader {
     package static func kinds(of registry: some Registry) throws -> [any ActorKindDefinition] {
+        RegistryTable.register(registry)
         var kinds: [any ActorKindDefinition] = []
         for child in Mirror(reflecting: registry).children {
             guard let definition = child.value as? any DurableActor, let label = child.label else { continue }

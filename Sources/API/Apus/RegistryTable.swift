@@ -6,8 +6,8 @@ import Synchronization
 package struct RegistryTable<R: Registry>: Sendable {
     private let names: [(label: String, name: String, type: any Any.Type)]
 
-    init() {
-        names = Mirror(reflecting: R()).children.compactMap { child in
+    fileprivate init(_ registry: R) {
+        names = Mirror(reflecting: registry).children.compactMap { child in
             child.label.map {
                 ($0, (child.value as? any DurableActor)?.storedKindName(for: $0) ?? $0, type(of: child.value))
             }
@@ -42,7 +42,14 @@ package struct RegistryTable<R: Registry>: Sendable {
         return name.name
     }
 
+    /// The names of the registry that a node has received. Only a process without one calls `R()`.
     package static var shared: RegistryTable { RegistryTables.table(of: R.self) }
+
+    /// Takes the names from the user's instance, because constructing another could open its resources again.
+    static func register(_ registry: R) {
+        let table = RegistryTable(registry)
+        RegistryTables.cache.withLock { $0[ObjectIdentifier(R.self)] = table }
+    }
 }
 
 private enum RegistryTables {
@@ -51,7 +58,7 @@ private enum RegistryTables {
     static func table<R: Registry>(of type: R.Type) -> RegistryTable<R> {
         if let table = cache.withLock({ $0[ObjectIdentifier(type)] }) as? RegistryTable<R> { return table }
         // Create the table outside the lock, because the registry's initializer is user code.
-        let made = RegistryTable<R>()
+        let made = RegistryTable(R())
         cache.withLock { $0[ObjectIdentifier(type)] = made }
         return made
     }

@@ -7,3 +7,10 @@ public func + (time: Timestamp, duration: Duration) -> Timestamp {
     // operators.
     time + duration
 }
+
+/// Subtracts a duration from a time. A negative duration counts as zero, and the result is never before 1970.
+@_disfavoredOverload
+public func - (time: Timestamp, duration: Duration) -> Timestamp {
+    let micros = UInt64(clamping: duration.wholeMicroseconds)
+    return Timestamp(rawValue: time.rawValue - min(time.rawValue, micros))
+}

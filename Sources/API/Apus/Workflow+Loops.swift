@@ -9,13 +9,18 @@ extension LoopStep where Result == NoOutput {
     public static var done: LoopStep { .done(NoOutput()) }
 }
 
+// A replay skips finished iterations, and so loses their changes to captured variables. `@Sendable` makes the
+// compiler report such a capture. For released programs, `@preconcurrency` reduces that error to a warning,
+// and `@_inheritActorContext` keeps the body's isolation.
 extension Workflow {
     /// Repeats the body until it throws.
     ///
     /// Each iteration is a separate scope. Old iterations are pruned from the history, and replay resumes in
     /// the current iteration.
+    @preconcurrency
     public mutating func loop(
-        _ name: String, _ body: (inout Workflow<Definition>) async throws -> Void
+        _ name: String,
+        @_inheritActorContext _ body: @Sendable (inout Workflow<Definition>) async throws -> Void
     ) async throws -> Never {
         var place = try await driver.enterLoop(name, in: scope, state: [])
         while true {
@@ -32,10 +37,26 @@ extension Workflow {
 
     /// Repeats the body until it returns `.done`, and records `state` after each iteration.
     @discardableResult
+    @preconcurrency
     public mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
         _ name: String, state: LoopState,
-        _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
+        @_inheritActorContext _ body:
+            @Sendable (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
     ) async throws -> Result {
+        try await loop(name, state: state, keepsIterations: true, body)
+    }
+
+    /// Repeats a body that has no result, and records `state` after each iteration.
+    // Without this overload, the compiler cannot infer a result type from a body that contains a mistake, and
+    // asks for a bug report instead of naming the mistake.
+    @_disfavoredOverload
+    @discardableResult
+    @preconcurrency
+    public mutating func loop<LoopState: Codable & Sendable>(
+        _ name: String, state: LoopState,
+        @_inheritActorContext _ body:
+            @Sendable (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<NoOutput>
+    ) async throws -> NoOutput {
         try await loop(name, state: state, keepsIterations: true, body)
     }
 
@@ -87,9 +108,11 @@ extension Workflow {
     /// }
     /// ```
     @discardableResult
+    @preconcurrency
     public mutating func loop<Result: Codable & Sendable>(
-        _ name: String, _ body: (inout Workflow<Definition>) async throws -> LoopStep<Result>
+        _ name: String,
+        @_inheritActorContext _ body: @Sendable (inout Workflow<Definition>) async throws -> LoopStep<Result>
     ) async throws -> Result {
-        try await loop(name, state: NoInput()) { loop, _ in try await body(&loop) }
+        try await loop(name, state: NoInput(), keepsIterations: true) { loop, _ in try await body(&loop) }
     }
 }

@@ -41,11 +41,30 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         }
     }
 
-    /// The actor's latest state.
+    /// The input that was passed when the actor was created.
     ///
-    /// During replay, this is still the latest state. To branch on the state, return the value from a `turn`,
-    /// which records it.
-    public var state: Definition.State { instance.state }
+    /// Give the kind `ActorOptions(creation: .explicit)`, so that every actor has an input.
+    /// - Throws: `Unretryable` if the actor was created without an input, or the error of ``input``.
+    public var requiredInput: Definition.Input {
+        get throws {
+            if let input = try input { return input }
+            throw Unretryable(
+                """
+                \(driver.address) was created without an input; restart its run with one, and give the kind \
+                `ActorOptions(creation: .explicit)`
+                """)
+        }
+    }
+
+    /// The actor's latest state, which can differ in a replay. Deprecated: use ``read(_:_:)``.
+    @available(
+        *, deprecated,
+        message: "the value can change in a replay; use `try await workflow.read(\"name\") { $0.property }`"
+    )
+    public var state: Definition.State { latestState }
+
+    /// The actor's latest state, which is not recorded.
+    package var latestState: Definition.State { instance.state }
 
     /// The time of the last recorded operation in this branch, which is the same on every replay.
     public var now: Timestamp { driver.historyTime(in: branch) }

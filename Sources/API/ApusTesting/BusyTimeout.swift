@@ -17,9 +17,12 @@ package struct BusyTimeout {
         self.timeout = timeout
     }
 
+    /// Whether the node has made no progress for the whole timeout.
+    var hasStoppedProgressing: Bool { sinceProgress >= timeout }
+
     /// The limit that the node has reached, or nil if the test should continue to wait.
     package var reachedLimit: Duration? {
-        if sinceProgress >= timeout { return timeout }
+        if hasStoppedProgressing { return timeout }
         if sinceStart / Self.timeoutsPerWaitMax >= timeout { return timeout * Self.timeoutsPerWaitMax }
         return nil
     }

@@ -41,6 +41,37 @@ struct IdleWaiter {
         }
     }
 
+    /// The reason why the hosts have not responded to a call.
+    enum Blockage {
+        /// The hosts have no work, so only the test can advance them.
+        case idle
+        /// The hosts have work that takes real time, and that may still finish.
+        case busy(NodeIsBusy)
+    }
+
+    /// Polls the hosts until they reach a limit of `BusyTimeout`. Returns nil once `isWaiting` is false.
+    func findBlockage(while isWaiting: () -> Bool) async throws -> Blockage? {
+        var busyTimeout = BusyTimeout(timeout)
+        var last = HostActivity()
+        while isWaiting() {
+            let pollStart = ContinuousClock.now
+            let virtualStart = clock.reading().wall
+            try await Task.sleep(for: busyTimeout.nextPause)
+            guard let activity = await currentActivity() else { continue }
+            let hasAdvanced = clock.reading().wall != virtualStart
+            let sawProgress = hasAdvanced || activity.progressCount != last.progressCount
+            last = activity
+            busyTimeout.recordPoll(lasting: pollStart.duration(to: .now), sawProgress: sawProgress)
+            guard let limit = busyTimeout.reachedLimit else { continue }
+            guard activity.isQuiescent(exceptAttempts: delayedAttemptCount()) else {
+                return .busy(NodeIsBusy(with: pendingWork(in: activity), after: limit))
+            }
+            if activity.hasLeasedJobs { return .busy(NodeIsBusy(with: "a worker's job", after: limit)) }
+            if busyTimeout.hasStoppedProgressing { return .idle }
+        }
+        return nil
+    }
+
     /// Names the actor or the step that keeps the hosts busy.
     private func pendingWork(in activity: HostActivity) -> String {
         if let actor = activity.busyActor { return actor }

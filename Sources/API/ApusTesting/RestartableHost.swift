@@ -7,7 +7,7 @@ import Synchronization
 
 /// The restartable actor host behind `TestNode`. After a simulated crash, a new host starts from the durable
 /// data, and pending requests are resent with their original IDs, as a client would do. It is thread-safe.
-final class RestartableHost: ActorService {
+final class RestartableHost: MonitoredHosts {
     struct HostInstance {
         var number: Int
         var store: MemoryStore
@@ -197,11 +197,22 @@ final class RestartableHost: ActorService {
         }
     }
 
-    func abandon(_ token: RequestToken) {
+    var pendingCalls: [RequestToken: ActorRequest] {
+        let calls = state.withLock { $0.calls }
+        return Dictionary(uniqueKeysWithValues: calls.map { (RequestToken(rawValue: $0), $1.request) })
+    }
+
+    func fail(_ token: RequestToken, with error: ActorError) { removeCall(token)?.reply(.failure(error)) }
+
+    func abandon(_ token: RequestToken) { _ = removeCall(token) }
+
+    private func removeCall(_ token: RequestToken) -> Call? {
         let found = state.withLock { state in
-            state.calls.removeValue(forKey: token.rawValue)?.token.map { ($0, state.instance.host) }
+            state.calls.removeValue(forKey: token.rawValue).map { ($0, state.instance.host) }
         }
-        if let (token, host) = found { host.abandon(token) }
+        guard let (call, host) = found else { return nil }
+        if let hostToken = call.token { host.abandon(hostToken) }
+        return call
     }
 
     func events(of kind: ActorKind) throws(ActorError) -> [String] { try instance.host.events(of: kind) }

@@ -10,7 +10,7 @@ import Synchronization
 /// The actor hosts behind `TestCluster`. They share one in-memory store, and each partition has one owner.
 /// When a host is killed, its pending requests go to the new owner with their original IDs, as a client would
 /// resend them. It is thread-safe.
-final class SharedHosts: ActorService {
+final class SharedHosts: MonitoredHosts {
     private struct Node {
         var store: NodeStore
         var host: ActorHost
@@ -32,6 +32,8 @@ final class SharedHosts: ActorService {
         var epoch: UInt64 = 1
         var random: SplitMix64
         var calls: [UInt64: Call] = [:]
+        /// The pending `activity()` calls, to which a killed host would never respond.
+        var activityWaiters: [UInt64: CheckedContinuation<HostActivity?, Never>] = [:]
         var lastNumber: UInt64 = 0
 
         var runningNodes: [Int] { nodes.indices.filter { nodes[$0] != nil } }
@@ -100,6 +102,7 @@ final class SharedHosts: ActorService {
         }
         guard let killed else { return }
         killed.node.host.abandon()
+        endActivityWaits()
         let lost = state.withLock { $0.calls.filter { $0.value.node == number }.mapValues(\.attempt) }
         for (call, attempt) in lost.sorted(by: { $0.key < $1.key }) { send(call, replacing: attempt) }
         retryMessages(to: killed.moved)
@@ -143,10 +146,31 @@ final class SharedHosts: ActorService {
             return state.nodes
         }
         for node in nodes { node?.host.abandon() }
+        endActivityWaits()
+    }
+
+    private func endActivityWaits() {
+        let waiters = state.withLock { exchange(&$0.activityWaiters, with: [:]) }
+        for waiter in waiters.values { waiter.resume(returning: nil) }
     }
 
     /// Returns the combined activity of all hosts, or nil if the set of hosts changed during the call.
     func activity() async -> HostActivity? {
+        await withCheckedContinuation { continuation in
+            let number = state.withLock { state in
+                state.lastNumber += 1
+                state.activityWaiters[state.lastNumber] = continuation
+                return state.lastNumber
+            }
+            Task {
+                let activity = await self.pollHosts()
+                let waiter = self.state.withLock { $0.activityWaiters.removeValue(forKey: number) }
+                waiter?.resume(returning: activity)
+            }
+        }
+    }
+
+    private func pollHosts() async -> HostActivity? {
         var all = HostActivity()
         let hosts = hosts
         for host in hosts { all.add(await host.activity()) }
@@ -207,14 +231,22 @@ final class SharedHosts: ActorService {
         call?.reply(result)
     }
 
-    func abandon(_ token: RequestToken) {
-        let found = state.withLock { state -> (RequestToken, ActorHost)? in
-            guard let call = state.calls.removeValue(forKey: token.rawValue), let token = call.token,
-                let node = state.nodes[call.node]
-            else { return nil }
-            return (token, node.host)
+    var pendingCalls: [RequestToken: ActorRequest] {
+        let calls = state.withLock { $0.calls }
+        return Dictionary(uniqueKeysWithValues: calls.map { (RequestToken(rawValue: $0), $1.request) })
+    }
+
+    func fail(_ token: RequestToken, with error: ActorError) { removeCall(token)?.reply(.failure(error)) }
+
+    func abandon(_ token: RequestToken) { _ = removeCall(token) }
+
+    private func removeCall(_ token: RequestToken) -> Call? {
+        let found = state.withLock { state in
+            state.calls.removeValue(forKey: token.rawValue).map { ($0, state.nodes[$0.node]?.host) }
         }
-        if let (token, host) = found { host.abandon(token) }
+        guard let (call, host) = found else { return nil }
+        if let hostToken = call.token { host?.abandon(hostToken) }
+        return call
     }
 
     func events(of kind: ActorKind) throws(ActorError) -> [String] {

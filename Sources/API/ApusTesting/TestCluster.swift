@@ -23,6 +23,7 @@ public final class TestCluster<R: Registry>: Sendable {
     let hosts: SharedHosts
     private let gateway: ClientGateway
     private let idleWaiter: IdleWaiter
+    private let monitor: Task<Void, any Error>
 
     /// Starts a cluster.
     /// - Parameters:
@@ -30,8 +31,8 @@ public final class TestCluster<R: Registry>: Sendable {
     ///   - nodes: The number of nodes, from 2 to 16.
     ///   - seed: Determines the placement of actors and the outcome of failovers.
     ///   - start: The initial virtual time.
-    ///   - timeout: The real time that `settle` and `advance` wait for work that makes no progress.
-    ///   - logger: The logger. The default logs only critical messages.
+    ///   - timeout: The real time that `settle`, `advance` and `awaitRun` wait without any progress.
+    ///   - logger: The logger. The default logs only errors.
     public init(
         _ registry: R, nodes: Int = 3, seed: UInt64 = 0,
         startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
@@ -48,6 +49,7 @@ public final class TestCluster<R: Registry>: Sendable {
             currentActivity: { await hosts.activity() })
         gateway = try await ClientGateway.start(service: hosts, host: "127.0.0.1", port: 0, logger: logger)
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
+        monitor = BlockedCallMonitor(hosts: hosts, idleWaiter: idleWaiter, logger: logger).start()
     }
 
     /// Starts a cluster. Deprecated: use `timeout:` instead of `patience:`.
@@ -63,6 +65,7 @@ public final class TestCluster<R: Registry>: Sendable {
     }
 
     deinit {
+        monitor.cancel()
         Task { [client, gateway, hosts] in await Self.shutDown(client, gateway, hosts) }
     }
 
@@ -74,7 +77,10 @@ public final class TestCluster<R: Registry>: Sendable {
 
     /// Stops the nodes immediately. If you do not call this method, they stop when the cluster is
     /// deallocated.
-    public func stop() async { await Self.shutDown(client, gateway, hosts) }
+    public func stop() async {
+        monitor.cancel()
+        await Self.shutDown(client, gateway, hosts)
+    }
 
     /// The current virtual time.
     public var now: Date { Date(hosts.clock.reading().wall) }

@@ -5,11 +5,11 @@ import Foundation
 import Logging
 
 extension Logger {
-    /// Returns the test's logger, or a default that logs only critical messages.
+    /// Returns the test's logger, or a default that logs only errors.
     static func forTests(_ given: Logger?) -> Logger {
         if let given { return given }
         var quiet = Logger(label: "apus.test")
-        quiet.logLevel = .critical
+        quiet.logLevel = .error
         return quiet
     }
 }

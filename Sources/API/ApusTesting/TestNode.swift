@@ -35,8 +35,8 @@ public final class TestNode<R: Registry>: Sendable {
     /// - Parameters:
     ///   - registry: The actors, with any fake dependencies.
     ///   - start: The initial virtual time.
-    ///   - timeout: The real time that `settle` and `advance` wait for work that makes no progress.
-    ///   - logger: The logger. The default logs only critical messages.
+    ///   - timeout: The real time that `settle`, `advance` and `awaitRun` wait without any progress.
+    ///   - logger: The logger. The default logs only errors.
     public convenience init(
         _ registry: R, startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
         timeout: Duration = .seconds(10), logger: Logger? = nil
@@ -48,6 +48,8 @@ public final class TestNode<R: Registry>: Sendable {
             kinds, clock: ManualClock(startingAt: start), settings: .forTests, logger: logger,
             faults: StepFaults())
         try await self.init(host, webhooks, timeout: timeout, logger: logger, lifetime: NodeLifetime(host))
+        let monitor = BlockedCallMonitor(hosts: host, idleWaiter: idleWaiter, logger: logger).start()
+        lifetime.add { monitor.cancel() }
     }
 
     private init(

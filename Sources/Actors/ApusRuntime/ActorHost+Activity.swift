@@ -11,6 +11,8 @@ package struct HostActivity: Sendable {
     package var runningStep: String?
     /// The number of running step attempts.
     package var runningAttemptCount = 0
+    /// Whether a worker is running a remote step.
+    package var hasLeasedJobs: Bool = false
     /// Whether any message between actors is in transit.
     package var hasMessagesInFlight = false
     /// The total number of records, requests and step attempts. A change indicates progress.
@@ -27,6 +29,7 @@ package struct HostActivity: Sendable {
         runningStep = runningStep ?? other.runningStep
         runningAttemptCount += other.runningAttemptCount
         hasMessagesInFlight = hasMessagesInFlight || other.hasMessagesInFlight
+        hasLeasedJobs = hasLeasedJobs || other.hasLeasedJobs
         progressCount += other.progressCount
         nextDeadline = [nextDeadline, other.nextDeadline].compactMap { $0 }.min()
     }
@@ -64,6 +67,7 @@ extension Shard {
             .describe(isTurn: false)
         activity.runningAttemptCount = actors.reduce(0) { $0 + $1.run.runningAttemptCount }
         activity.hasMessagesInFlight = !courier.busyPartitions.isEmpty
+        activity.hasLeasedJobs = partitions.values.contains { $0.leases.hasLeases }
         activity.progressCount = counters.records + counters.requests + counters.steps
         return activity
     }

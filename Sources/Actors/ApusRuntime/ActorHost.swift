@@ -53,6 +53,7 @@ package final class ActorHost: ActorService {
         self.store = store
         self.logger = logger
         self.definitions = definitions
+        for kind in kinds { kind.skippedHooks.setHandler { logger.error("\($0)") } }
         startedAt = clock.reading().wall
         stepStopTimeout = settings.stepStopTimeout
         let shards = (0..<settings.shards).map {

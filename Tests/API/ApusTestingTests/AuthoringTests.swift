@@ -42,7 +42,7 @@ private struct Appointment: DurableActor {
         turn.state.guests = input?.guests ?? 0
     }
     func run(_ workflow: inout Workflow<Self>) async throws {
-        guard let at = workflow.state.at else { return }
+        guard let at = workflow.latestState.at else { return }
         try await workflow.sleep("until", until: at)
         try await workflow.turn("end") { $0.state.hasEnded = true }
     }

@@ -195,7 +195,9 @@ struct ChangedWorkflowTests {
     func fanOutSurvivesAppendedItems() async throws {
         let node = try await Node.running { workflow in
             try await workflow.turn("fill") { $0.state.notes = ["a", "b"] }
-            let results: [String] = try await workflow.forEach("all", over: workflow.state.notes, limit: 1) {
+            let results: [String] = try await workflow.forEach(
+                "all", over: workflow.latestState.notes, limit: 1
+            ) {
                 branch, item in
                 try await branch.turn("add") { if item == "a" { $0.state.notes.append("c") } }
                 try await branch.sleep("pause", for: .hours(1))

@@ -66,7 +66,7 @@ public struct Poison: DurableActor {
     public func onCreate(_ turn: inout Turn<Self>, input: Deed?) { turn.state.deed = input }
 
     public func run(_ workflow: inout Workflow<Self>) async throws {
-        guard let deed = workflow.state.deed else { return }
+        guard let deed = workflow.latestState.deed else { return }
         try await workflow.step("work", timeout: nil) {
             if deed == .suspend { try await Task.sleep(for: .seconds(3_600)) }
             guard deed == .dispatchTrap else { return deed.happen() }

@@ -98,7 +98,7 @@ public struct Rogue: DurableActor {
     public static let running = Mutex<Rogue?>(nil)
 
     public func run(_ workflow: inout Workflow<Self>) async throws {
-        let bug = workflow.state.bug
+        let bug = workflow.latestState.bug
         _ = try await workflow.next("go", from: \.goes)
         pass(.body, bug)
         try await workflow.join(

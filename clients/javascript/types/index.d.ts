@@ -597,6 +597,8 @@ export interface Description<State = any> {
   expiresAt?: string
   state: State
   input?: unknown
+  /** Present if a creation passed an input to an actor that already existed without one. */
+  inputDiscarded?: true
   /** The values of the kind's search attributes. */
   attributes?: Record<string, unknown>
   run?: Run

@@ -41,6 +41,12 @@ package enum NearMisses {
     {
         let members = TypeMember.all(of: definition)
         var found: [String] = hooks.filter { $0.isMisdeclared(in: members) }.map(\.warning)
+        // The default `onCancel` is never called, so `SkippedHooks` cannot report it.
+        if Definition.CancelOutput.self == NoCancelHandler.self,
+            declaredHooks(of: definition).contains("onCancel")
+        {
+            found.append(SkippedHooks.warning(about: "onCancel"))
+        }
         found += definition._ignoredGuards + settingWarnings(of: definition, members)
         found +=
             groupWarnings(Definition.Actions.self, "Actions")
@@ -75,11 +81,18 @@ package enum NearMisses {
                 let takesNoArguments = member.isMethod && member.shape.hasPrefix("()")
                 return member.mentions(["Turn", "Workflow"]) || takesNoArguments
             }
-            let isDeclared = similar.contains {
-                $0.name == name && $0.isMethod && !$0.isStatic && $0.shape.hasPrefix(shape)
-            }
-            return isIntended && !isDeclared
+            return isIntended && !isDeclared(in: similar)
         }
+
+        func isDeclared(in members: [TypeMember]) -> Bool {
+            members.contains { $0.name == name && $0.isMethod && !$0.isStatic && $0.shape.hasPrefix(shape) }
+        }
+    }
+
+    /// Returns the names of the hooks whose symbols look correct.
+    static func declaredHooks(of definition: some DurableActor) -> [String] {
+        let members = TypeMember.all(of: definition)
+        return hooks.filter { $0.isDeclared(in: members) }.map(\.name)
     }
 
     private static let hooks: [Hook] = [

@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import Logging
 
 /// Enforces a kind's rules for creating actors and for calling internal actions.
 struct KindAdmission {
@@ -26,6 +27,24 @@ struct KindAdmission {
         var error = ActorError.notFound(address)
         error.message += "; actors of this kind must be created explicitly"
         throw error
+    }
+
+    /// Describes an existing actor in the response to a creation. If the actor has no input and the creation
+    /// has one, the description and the log report that it is discarded.
+    func describe(_ actor: LiveActor, forCreation operation: ActorRequest.Operation) -> ActorDocument {
+        var document = ActorDocument(actor)
+        guard case .getOrCreate(let input?) = operation, input != .null else { return document }
+        guard actor.input == nil, actor.kind.takesInput else { return document }
+        document.inputDiscarded = true
+        shard.partitions.discardedInputThrottle.logIfDue(shard.reading.monotonic) { others in
+            let suffix = others > 0 ? " (\(others) similar messages suppressed)" : ""
+            shard.logger.error(
+                """
+                the input for \(actor.address) was discarded, because an earlier request created the actor \
+                without one; give the kind `ActorOptions(creation: .explicit)`\(suffix)
+                """)
+        }
+        return document
     }
 
     /// Throws unless the caller of an internal action is another actor. Scheduled actions skip this check.

@@ -47,6 +47,8 @@ final class Leases {
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
+    var hasLeases: Bool { !leased.isEmpty }
+
     /// The time without the pauses of this process, during which no worker could renew a lease.
     private var now: UInt64 {
         let shard: Shard = partition.shard

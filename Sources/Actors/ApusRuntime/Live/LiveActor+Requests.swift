@@ -70,7 +70,8 @@ extension LiveActor {
             return replyToRead(
                 request, with: .failure(ActorError(.duplicateKey, "actor \(address) already exists")))
         }
-        replyToRead(request, with: .success(.created(isCreator, Payload(encoding: ActorDocument(self)))))
+        let document = KindAdmission(shard: shard).describe(self, forCreation: request.request.operation)
+        replyToRead(request, with: .success(.created(isCreator, Payload(encoding: document))))
     }
 
     /// Handles a duplicate request. Returns false if the request is new.

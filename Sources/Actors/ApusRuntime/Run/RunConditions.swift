@@ -60,7 +60,7 @@ struct RunConditions {
         run.host.report(.waitBegan)
     }
 
-    /// Checks the conditions in the shard's next job, so that a trap in one does not fail the current request.
+    /// Checks the conditions in the shard's next job, so that a trap does not fail the current request.
     /// Call this before recording the changed state, because it affects that record's wake time.
     func scheduleCheck() {
         guard !run.state.conditions.needsCheck else { return }

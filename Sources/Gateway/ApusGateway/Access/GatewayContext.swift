@@ -137,8 +137,9 @@ final class GatewayContext: Sendable {
         _ reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> @Sendable (Result<ActorReply, ActorError>) -> Void {
         { result in
-            guard case .success(.created(let isNew, _)) = result else { return reply(result) }
-            reply(.success(.created(isNew, Payload("{}"))))
+            guard case .success(.created(let isNew, let description)) = result else { return reply(result) }
+            let isDiscarded = !isNew && description["inputDiscarded"] != nil
+            reply(.success(.created(isNew, Payload(isDiscarded ? #"{"inputDiscarded":true}"# : "{}"))))
         }
     }
 

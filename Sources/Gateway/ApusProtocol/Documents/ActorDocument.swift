@@ -11,6 +11,8 @@ package struct ActorDocument: WireDocument {
     package var expiresAt: Instant?
     package var state: JSONValue?
     package var input: JSONValue?
+    /// Set in the response to a creation with an input, if the actor had been created without one.
+    package var inputDiscarded: Bool?
     package var attributes: JSONValue?
     package var run: RunDocument?
     package var parent: String?

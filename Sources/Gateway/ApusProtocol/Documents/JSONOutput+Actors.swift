@@ -12,6 +12,7 @@ extension JSONOutput {
             member("expiresAt", actor.expiresAt)
             member("state", actor.state)
             member("input", actor.input)
+            member("inputDiscarded", actor.inputDiscarded)
             member("attributes", actor.attributes)
             if let run = actor.run {
                 beginMember("run")

@@ -5,7 +5,8 @@ import Testing
 
 @testable import AppActors
 
-@Test func countSurvivesACrash() async throws {
+/// Give this trait to each test that starts a node. It fails the test if a workflow differs in a replay.
+@Test(.replayingAfterEachOperation) func countSurvivesACrash() async throws {
     let node = try await TestNode(Actors())
     let counter = node.client.counter("a")
     #expect(try await counter.increment(5) == 5)
@@ -14,7 +15,7 @@ import Testing
     #expect(try await counter.increment(2) == 7)
 }
 
-@Test func orderResumesAfterACrash() async throws {
+@Test(.replayingAfterEachOperation) func orderResumesAfterACrash() async throws {
     let node = try await TestNode(Actors())
     let order = node.client.order("o-1")
     try await order.create()

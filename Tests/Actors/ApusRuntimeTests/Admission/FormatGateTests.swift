@@ -56,6 +56,20 @@ private struct Shelves<Box: Defaulted>: Registry { let shelf = Shelf<Box>() }
         }
     }
 
+    @Test("A wait for a condition stalls its run until format version 6")
+    func conditionNeedsVersion6() async throws {
+        let script: Depot.Script = { workflow, _ in
+            try await workflow.wait("ready") { _ in true }
+            return try await workflow.next("ask", from: \.asks).body
+        }
+        try await inWarehouse(at: .v5, script: script) { node in
+            _ = try await node.errorCode("depot", "a", .getOrCreate(input: nil))
+            _ = try await node.pollUntilStatus("stalled")
+            node.store.formatVersion = .v6
+            #expect(try await node.pollUntilStatus("waiting").waitingFor.contains("asks"))
+        }
+    }
+
     @Test("Requests that need a newer format fail until the upgrade")
     func requestsThatNeedANewerFormatFailUntilTheUpgrade() async throws {
         let script: Depot.Script = { workflow, _ in try await workflow.next("ask", from: \.asks).body }

@@ -37,6 +37,7 @@ import Testing
             $0.kept = false
             $0.run = run
             $0.expiresAt = Instant(micros: 2_000)
+            $0.inputDiscarded = true
             $0.parent = "m"
             $0.callers = ["n"]
             $0.state = .encoded(Array("{}".utf8))

@@ -78,6 +78,20 @@ struct Approvals: Feature {
         if scope == .actor { isExact = false } else { self = backup }
     }
 
+    /// Sleeps for a minute, while another branch waits for the change of state that follows the sleep.
+    private static func sleepWhileAwaitingState(_ workflow: inout Workflow<Subject>) async throws {
+        let before: Int = try await workflow.read("before") { $0.lists["timeouts", default: []].count }
+        try await workflow.join(
+            "both",
+            Branch("watch") {
+                try await $0.wait("noted") { $0.lists["timeouts", default: []].count > before }
+            },
+            Branch("timer") { branch in
+                try await branch.sleep("wait", for: .minutes(1))
+                try await branch.turn("note") { $0.append(0, to: "timeouts") }
+            })
+    }
+
     static func run(
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int {
@@ -88,7 +102,7 @@ struct Approvals: Feature {
                     try await $0.batch("take", from: \.approvals, upTo: 2, window: .seconds(7)).count
                 },
                 Branch("timeout") { branch in
-                    try await branch.sleep("wait", for: .minutes(1))
+                    try await sleepWhileAwaitingState(&branch)
                     return 0
                 })
             try await workflow.turn("note") { $0.append(count, to: "batches") }

@@ -56,7 +56,7 @@ struct CompilerMessageTests {
         .inRun(
             #"let (_, _) = try await workflow.turn("a") { _ in (1, 2) }"#, "must be Codable", isClear: true),
         .inRun(
-            #"try await workflow.step("a") { print(workflow.state) }"#, "mutable capture of 'inout' parameter"
+            #"try await workflow.step("a") { print(workflow.key) }"#, "mutable capture of 'inout' parameter"
         ),
         .inRun("workflow.state.count += 1", "'state' is a get-only property"),
         .inRun(
@@ -77,8 +77,14 @@ struct CompilerMessageTests {
             #"try await workflow.send("a", true, to: \.go, of: \App.good, key: "k")"#, "label 'key:'",
             isClear: true),
         .inRun(
-            #"try await workflow.loop("a", state: 0) { _, page in page += 1; return .again }"#,
-            "failed to produce diagnostic"),
+            #"try await workflow.loop("a", state: 0) { _, page in page.ad(1); return .done }"#,
+            "no member 'ad'", isClear: true),
+        .inRun(
+            #"try await workflow.loop("a", state: 0) { loop, _ in loop.stp(); return .done(1) }"#,
+            "no member 'stp'", isClear: true),
+        .inRun(#"var sum = 0; try await workflow.loop("a") { _ in sum += 1 }"#, "captured var"),
+        .inRun("print(workflow.state.count)", "can change in a replay", isClear: true),
+        .inRun("print(workflow.now.timeIntervalSince1970)", "type 'Timestamp'"),
         .inRun(
             #"_ = try await workflow.next("a", from: \.og)"#, "generic parameter 'Body' could not be inferred"
         ),
@@ -102,22 +108,33 @@ struct CompilerMessageTests {
             "missing return in closure"),
     ]
 
+    @Test("A changed capture is reported in every closure that a replay can skip, in loops as a warning")
+    func capturedVariablesAreReported() throws {
+        let calls: [String] = [
+            #"loop("a") { _ in sum += 1 }"#, #"loop("a") { _ in sum += 1; return .done }"#,
+            #"loop("a", state: 0) { _, _ in sum += 1; return .done(1) }"#,
+            #"loop("a", state: 0) { _, _ in sum += 1; return .again }"#,
+            #"step("a") { sum += 1 }"#, #"step("a") {} commit: { _ in sum += 1 }"#,
+            #"step("a") {} rollback: { sum += 1 }"#, #"turn("a") { _ in sum += 1 }"#,
+            #"read("a") { _ in sum += 1; return 1 }"#, #"wait("a") { _ in sum += 1; return true }"#,
+            #"next("a", from: \.go) { _ in sum += 1; return true }"#,
+            #"forEach("a", over: [1]) { _, _ in sum += 1 }"#, #"race("a", Branch("b") { _ in sum += 1 })"#,
+            #"run("a", until: \.go) { _ in sum += 1; return 1 }"#,
+        ]
+        let output = try compile(calls.map { .inRun("var sum = 0; _ = try await workflow.\($0)", "") })
+        for (line, call) in zip(2..., calls) {
+            let severity: String = call.hasPrefix("loop") ? "warning" : "error"
+            let pattern = try Regex("Mistakes.swift:\(line):[0-9]+: \(severity): mutation of captured var")
+            #expect(output.contains(pattern), "\(call)")
+        }
+    }
+
     @Test(
         "The first message names the mistake, or the troubleshooting page lists it", arguments: [false, true])
     func firstDiagnosticMatches(afterTypeChecking: Bool) throws {
         let mistakes: [Mistake] =
             afterTypeChecking ? Self.ownershipMistakes : Self.declarationMistakes + Self.expressionMistakes
-        let folder = try Folder()
-        defer { folder.remove() }
-        // Each mistake has one line, so the line number identifies its messages.
-        let kinds: [String] = mistakes.enumerated().map {
-            "struct Kind\($0): DurableActor { \($1.members.replacing("\n", with: "; ")) }\n"
-        }
-        try folder.write("import Apus\n" + kinds.joined() + Self.sharedSource, to: "Mistakes.swift")
-        let command: String =
-            "swiftc -emit-sil -o /dev/null -swift-version 6 -diagnostic-style llvm Mistakes.swift"
-        let output = try folder.run(command.components(separatedBy: " ") + BuildProducts.compilerFlags())
-            .output
+        let output = try compile(mistakes)
         let page = try String(
             contentsOf: Repository.root.appending(path: "docs/operating/troubleshooting.md"),
             encoding: .utf8)
@@ -133,5 +150,20 @@ struct CompilerMessageTests {
             let isListed: Bool = page.contains(mistake.message)
             #expect(mistake.isClear || isListed, "the page does not list \(mistake.message)")
         }
+    }
+
+    /// Returns the compiler's messages. The first mistake is on line 2.
+    private func compile(_ mistakes: [Mistake]) throws -> String {
+        let folder = try Folder()
+        defer { folder.remove() }
+        // Each mistake has one line, so the line number identifies its messages.
+        let kinds: [String] = mistakes.enumerated().map {
+            "struct Kind\($0): DurableActor { \($1.members.replacing("\n", with: "; ")) }\n"
+        }
+        try folder.write("import Apus\n" + kinds.joined() + Self.sharedSource, to: "Mistakes.swift")
+        let command: String =
+            "swiftc -emit-sil -o /dev/null -swift-version 6 -diagnostic-style llvm Mistakes.swift"
+        return try folder.run(command.components(separatedBy: " ") + BuildProducts.compilerFlags())
+            .output
     }
 }

@@ -6,6 +6,7 @@ import Foundation
 /// - No comment: the blocks of a page are type-checked together, as one file.
 /// - `<!-- file: PATH -->`: the block is a file of the tutorial's package.
 /// - `<!-- excerpt -->`: the block is a part of one of the tutorial's files.
+/// - `<!-- requires: PACKAGE -->`: the block is not compiled, because Apus does not depend on that package.
 struct Page {
     /// The page's path, relative to the repository root.
     let path: String
@@ -33,7 +34,7 @@ struct Page {
                 files[String(match.1)] = block.joined(separator: "\n") + "\n"
             } else if comment == "<!-- excerpt -->" {
                 excerpts.append(block.joined(separator: "\n"))
-            } else {
+            } else if !comment.hasPrefix("<!-- requires: ") {
                 examples.replaceSubrange(block.indices, with: block)
             }
         }
