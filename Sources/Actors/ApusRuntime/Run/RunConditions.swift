@@ -2,7 +2,7 @@ import Apus
 import ApusBase
 import ApusWorkflowCore
 
-/// Suspends workflow code until a condition on the actor's state is true.
+/// Suspends workflow code until a condition on the actor's state is true (W130).
 ///
 /// Only a turn changes the state, and a turn needs the actor in memory. A condition is therefore checked when
 /// an execution reaches it and after each such turn, and needs no work while its actor hibernates.

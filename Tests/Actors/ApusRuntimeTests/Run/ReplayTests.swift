@@ -145,7 +145,7 @@ struct ReplayTests {
     @Test("W8: now, uuid and random are the same on each replay")
     func randomValuesReplayIdentically() async throws {
         let (seen, _) = try await labHarness { workflow, _ in
-            func signs(_ workflow: inout Workflow<LabActor>) -> String {
+            @Sendable func signs(_ workflow: inout Workflow<LabActor>) -> String {
                 "\(workflow.now.rawValue) \(workflow.uuid()) \(workflow.uuid()) "
                     + "\(workflow.random(in: 0...999_999)) \(workflow.random())"
             }
