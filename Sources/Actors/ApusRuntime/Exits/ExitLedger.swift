@@ -81,7 +81,7 @@ package final class ExitLedger: @unchecked Sendable {
 
         /// Returns the suspects that were being retried at `time`. An old trial is no evidence.
         func trial(at time: UInt64) -> Set<ExitMark> {
-            let trialEnd = word(Record.trial.timeIndex) &+ SuspectQueue.isolationMicros
+            let trialEnd = word(Record.trial.timeIndex) &+ SuspectQueue.trialMicros
             guard time < trialEnd else { return [] }
             let count = min(Int(clamping: word(Record.trial.countIndex)), trialMarksMax)
             return Set((0..<count).map { word(Record.trial.bodyIndex + $0) })
@@ -133,7 +133,7 @@ package final class ExitLedger: @unchecked Sendable {
         }
         file = mapping
         words = address.assumingMemoryBound(to: UInt64.self)
-        state = Mutex((saved, SuspectQueue(history)))
+        state = Mutex((saved, SuspectQueue(history, processStart: RunningClock.shared.micros)))
         // The first access to this static property installs the handler, once for the whole process.
         _ = Self.installExitHandler
         guard ownsProcess else { return }
@@ -290,17 +290,9 @@ package final class ExitLedger: @unchecked Sendable {
         guard history.suspects[mark] != nil else { return true }
         return state.withLock { state in
             let earlierTrial = state.queue.trial
-            let isAdmitted = state.queue.admit(
-                mark, now: RunningClock.shared.micros, isOnThread: isAnyOnThread)
+            let isAdmitted = state.queue.admit(mark, now: RunningClock.shared.micros)
             if state.queue.trial != earlierTrial { noteTrial(state.queue.trial) }
             return isAdmitted
-        }
-    }
-
-    private func isAnyOnThread(_ marks: Set<ExitMark>) -> Bool {
-        Self.threadMarkers.contains { index in
-            guard let marker = MarkerValue(words[index]) else { return false }
-            return marker.activity.isOnThread && marks.contains(marker.mark)
         }
     }
 

@@ -42,8 +42,6 @@ struct ExitEvidence {
         case blocking
 
         var isOnThread: Bool { self == .running || self == .blocking }
-        /// How strongly this activity points to the actor. The length of a call makes no difference.
-        var rank: UInt64 { min(rawValue, Self.running.rawValue) }
     }
 
     enum Cause: Equatable {
@@ -63,19 +61,6 @@ struct ExitEvidence {
     /// The suspects that the process was retrying.
     var trial: Set<ExitMark> = []
 
-    /// The actors whose activity has the highest rank.
-    var mostActive: Set<ExitMark> {
-        let highestRank = actors.values.map(\.rank).max()
-        return Set(actors.filter { $0.value.rank == highestRank }.keys)
-    }
-
-    /// The actor whose code was on a thread, if no other actor had code in progress.
-    var soleRunningActor: ExitMark? {
-        let inProgress = actors.filter { $0.value != .returned }
-        guard inProgress.count == 1, let (mark, activity) = inProgress.first else { return nil }
-        return activity.isOnThread ? mark : nil
-    }
-
     /// The cause for the log; nil if it is unknown.
     var summary: String? {
         let suspects = "the \(actors.count) actors that were active are suspects"
@@ -90,8 +75,8 @@ struct ExitEvidence {
 
 /// Decides which actors are responsible for the exits of a node's processes (D55). A value without I/O.
 ///
-/// Direct evidence gives an actor a *strike*. Indirect evidence only makes it a *suspect*. The next process
-/// retries the suspects in turn, and a suspect gets a strike if the process ends while it is retried alone.
+/// Direct evidence gives an actor a *strike*. Indirect evidence only makes it a *suspect*, which the next
+/// process retries in a short *trial*. A suspect gets strikes only if consecutive exits point to it.
 package struct ExitSuspects: Codable, Equatable {
     struct Strike: Codable, Equatable {
         /// When the process ended, in microseconds since 1970.
@@ -101,7 +86,7 @@ package struct ExitSuspects: Codable, Equatable {
 
     /// The number of strikes that quarantine an actor. The other replica may end once more meanwhile.
     static let strikesMax: Int = 2
-    /// The number of consecutive exits during one actor's short calls or retries that quarantine it.
+    /// The number of consecutive exits that quarantine the actor to which they point.
     static let unexplainedExitsMax: Int = 10
     /// The highest count for exits during a blocking call. Outside signals can hit a long call repeatedly, so
     /// such a series sets `expectsAnotherExit`, but never leads to a strike.
@@ -114,9 +99,7 @@ package struct ExitSuspects: Codable, Equatable {
     private(set) var suspects: [ExitMark: UInt64] = [:]
     /// The suspects that are retried before the others.
     private(set) var firstSuspects: Set<ExitMark> = []
-    /// The strike of a suspect that was retried beside equally active actors. The next exit may confirm it.
-    private var unconfirmed: [ExitMark: Strike] = [:]
-    /// The number of consecutive exits during each actor's calls or retries.
+    /// The number of consecutive exits that point to each actor.
     private var unexplainedExits: [ExitMark: Int] = [:]
     /// The actor that caused the last exit, if it is known.
     private(set) var culprit: ExitMark?
@@ -139,14 +122,8 @@ package struct ExitSuspects: Codable, Equatable {
         case .actor(let mark, let reason): blame(mark, with: Strike(time: exit.time, reason: reason))
         case .foreignThread:
             let event = "a detached task or another thread trapped or called exit()"
-            let strike = Strike(time: exit.time, reason: "\(event) while its code was running")
-            blameSoleRunningActor(in: exit, with: strike, after: earlier)
-            judgeTrial(of: exit, with: strike, after: earlier)
-            updateSuspects(for: exit, after: earlier)
-        case .lowMemory:
-            let strike = Strike(time: exit.time, reason: "memory ran out while its code was running")
-            judgeTrial(of: exit, with: strike, after: earlier)
-            updateSuspects(for: exit, after: earlier)
+            judgeSuspects(of: exit, event: event, after: earlier)
+        case .lowMemory: judgeSuspects(of: exit, event: "memory ran out", after: earlier)
         case .unknown: countUnexplained(exit, after: earlier)
         }
     }
@@ -157,7 +134,6 @@ package struct ExitSuspects: Codable, Equatable {
             strikes[mark] = kept.isEmpty ? nil : kept
         }
         suspects = suspects.filter { period.contains($0.value) }
-        unconfirmed = unconfirmed.filter { period.contains($0.value.time) }
     }
 
     /// Counts an exit against each actor that was on a thread. Code can kill its own process, whereas an
@@ -180,38 +156,25 @@ package struct ExitSuspects: Codable, Equatable {
         blame(mark, with: Strike(time: time, reason: "its code ran during \(count) exits"))
     }
 
-    /// Gives a new suspect a strike without a retry, if no other actor had code in progress or was on trial.
-    private mutating func blameSoleRunningActor(
-        in exit: ExitEvidence, with strike: Strike, after earlier: Self
-    ) {
-        guard exit.trial.isEmpty, let mark = exit.soleRunningActor else { return }
-        if earlier.suspects[mark] == nil { blame(mark, with: strike) }
-    }
-
-    /// Gives a strike to a suspect that was retried alone, and confirms its strike from the previous exit.
-    /// If another actor was at least as active, the strike stays unconfirmed instead.
-    private mutating func judgeTrial(of exit: ExitEvidence, with strike: Strike, after earlier: Self) {
-        guard exit.trial.count == 1, let retried = exit.trial.first else { return }
-        if exit.mostActive == [retried] {
-            if let previousStrike = earlier.unconfirmed[retried] { blame(retried, with: previousStrike) }
-            blame(retried, with: strike)
-        } else {
-            unconfirmed[retried] = strike
-            // A busy node may never confirm a strike, so a long series of failed retries also counts.
-            countExit(of: retried, at: exit.time, after: earlier)
-        }
-    }
-
-    /// Adds every active actor to the earlier suspects, and chooses the suspects to retry first.
-    private mutating func updateSuspects(for exit: ExitEvidence, after earlier: Self) {
+    /// Adds the active actors to the suspects. The exit points to the only actor on trial, or else to the only
+    /// active actor. If one actor is both, and the previous exit also pointed to it, both exits are strikes.
+    private mutating func judgeSuspects(of exit: ExitEvidence, event: String, after earlier: Self) {
+        let active = Set(exit.actors.keys)
         suspects = earlier.suspects
-        for mark in exit.actors.keys {
+        for mark in active {
             suspects[mark] = exit.time
         }
-        // Narrow the search: begin with the group that was being retried, or else with a clear favorite.
-        let mostActive = exit.mostActive
-        let hasFavorite = exit.trial.isEmpty && mostActive.count == 1
-        firstSuspects = hasFavorite ? mostActive : exit.trial
+        firstSuspects = exit.trial
+        let candidates = exit.trial.count == 1 ? exit.trial : active
+        guard candidates.count == 1, let mark = candidates.first else { return }
+        let isReproduced = exit.trial == active && earlier.unexplainedExits[mark] != nil
+        if isReproduced, let previousTime = earlier.suspects[mark] {
+            for time in [previousTime, exit.time] {
+                blame(mark, with: Strike(time: time, reason: "\(event) while its code was running"))
+            }
+        } else {
+            countExit(of: mark, at: exit.time, after: earlier)
+        }
     }
 
     /// Attributes the exit to an actor, and keeps the actor's latest `strikesMax` strikes.
@@ -226,57 +189,44 @@ package struct ExitSuspects: Codable, Equatable {
 struct SuspectQueue {
     /// How long the node runs without any suspect, which shows whether the cause is elsewhere.
     private static let quietMicros: UInt64 = 2_000_000
-    private static let trialMicros: UInt64 = 3_000_000
-    /// The time after which the remaining suspects run together.
-    static let isolationMicros: UInt64 = 60_000_000
+    /// How long a trial lasts. A later exit is no evidence against its suspects.
+    static let trialMicros: UInt64 = 3_000_000
+    /// The age of the process at which no suspect waits any longer. A cluster rebalances ownership to a
+    /// restarted node only after this time, so actors that have run elsewhere are not held when they return.
+    private static let isolationMicros: UInt64 = 30_000_000
     /// The number of groups that fit into `isolationMicros`.
-    private static let groupsMax: Int = 12
-
-    private enum Admission { case wait, beginTrial, joinTrial }
+    private static let groupsMax: Int = 8
 
     private let history: ExitSuspects
+    private let isolationEnd: UInt64
     /// The suspects that have not run yet.
     private var waiting: Set<ExitMark>
-    private var start: UInt64?
     /// The group that was admitted last.
     private(set) var trial: Set<ExitMark> = []
-    private var trialEnd: UInt64?
+    private var nextTrialTime: UInt64?
 
-    init(_ history: ExitSuspects) {
+    init(_ history: ExitSuspects, processStart: UInt64) {
         self.history = history
+        isolationEnd = processStart + Self.isolationMicros
         waiting = Set(history.suspects.keys)
     }
 
-    /// Returns whether an actor may run. A suspect that is admitted becomes part of the `trial`.
-    /// `isOnThread` returns whether any of the given actors is running code now.
-    mutating func admit(_ mark: ExitMark, now: UInt64, isOnThread: (Set<ExitMark>) -> Bool) -> Bool {
-        guard waiting.contains(mark) else { return true }
-        // The isolation period begins when the first suspect asks to run.
-        let start = start ?? now
-        self.start = start
-        switch admission(of: mark, now: now, isolationStart: start, isOnThread: isOnThread) {
-        case .wait: return false
-        case .beginTrial: trial = [mark]
-        case .joinTrial: trial.insert(mark)
+    /// Returns whether an actor may run. A suspect that is admitted early becomes part of the `trial`.
+    mutating func admit(_ mark: ExitMark, now: UInt64) -> Bool {
+        guard waiting.contains(mark), now < isolationEnd else { return true }
+        let due = nextTrialTime ?? (now + Self.quietMicros)
+        nextTrialTime = due
+        if now < due {
+            guard canJoinTrial(mark) else { return false }
+            trial.insert(mark)
+        } else {
+            // Reserve the trial for the first suspects, but only briefly, because they may be idle.
+            if now < due + Self.trialMicros, yieldsToFirstSuspects(mark) { return false }
+            trial = [mark]
         }
         waiting.remove(mark)
-        trialEnd = now + Self.trialMicros
+        nextTrialTime = now + Self.trialMicros
         return true
-    }
-
-    /// Decides how to treat a waiting suspect. A new trial can begin once the previous trial's time is over
-    /// and its code has left the threads. After the isolation period, no suspect waits.
-    private func admission(
-        of mark: ExitMark, now: UInt64, isolationStart: UInt64, isOnThread: (Set<ExitMark>) -> Bool
-    ) -> Admission {
-        let nextTrialTime = trialEnd ?? (isolationStart + Self.quietMicros)
-        let canBeginTrial = now >= nextTrialTime && !isOnThread(trial)
-        let isIsolating = now < isolationStart + Self.isolationMicros
-        guard isIsolating else { return canBeginTrial ? .beginTrial : .joinTrial }
-        guard canBeginTrial else { return canJoinTrial(mark) ? .joinTrial : .wait }
-        // Reserve the trial for the first suspects, but only briefly, because they may be idle.
-        let isReserved = now < nextTrialTime + Self.trialMicros
-        return isReserved && yieldsToFirstSuspects(mark) ? .wait : .beginTrial
     }
 
     /// Whether the trial contains only first suspects, or no trial has begun.

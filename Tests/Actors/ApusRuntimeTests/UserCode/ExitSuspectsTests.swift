@@ -21,12 +21,12 @@ struct ExitSuspectsTests {
             if history.strikes.values.contains(where: { $0.count >= ExitSuspects.strikesMax }) {
                 return (exits, history)
             }
-            var queue = SuspectQueue(history)
+            var queue = SuspectQueue(history, processStart: now)
             var active = [ExitMark: ExitEvidence.Activity]()
             while active[culprit] == nil {
                 now += Self.second
                 for mark in actors.keys.sorted().shuffled(using: &random)
-                where queue.admit(mark, now: now, isOnThread: { _ in false }) { active[mark] = actors[mark] }
+                where queue.admit(mark, now: now) { active[mark] = actors[mark] }
             }
             history.add(
                 ExitEvidence(cause: .foreignThread, time: now, actors: active, trial: queue.trial),
@@ -40,7 +40,7 @@ struct ExitSuspectsTests {
         for seed in 0..<300 as Range<UInt64> {
             var random = SplitMix64(seed: seed)
             var actors: [ExitMark: ExitEvidence.Activity] = [:]
-            let count = seed < 2 ? 1_000 : UInt64.random(in: 1...(seed < 20 ? 144 : 12), using: &random)
+            let count = seed < 2 ? 512 : UInt64.random(in: 1...(seed < 20 ? 64 : 8), using: &random)
             for number in 1...count {
                 actors[number << 2] = [.returned, .suspended, .running, .blocking].randomElement(
                     using: &random)
@@ -48,7 +48,7 @@ struct ExitSuspectsTests {
             let (exits, history) = exitsUntilQuarantine(of: 4, among: actors, &random)
             let quarantined = history.strikes.filter { $0.value.count >= ExitSuspects.strikesMax }
             #expect(Array(quarantined.keys) == [4], "seed \(seed)")
-            #expect(exits <= (count <= 12 ? 3 : count <= 144 ? 4 : 5), "seed \(seed): \(exits) exits")
+            #expect(exits <= (count <= 8 ? 3 : count <= 64 ? 4 : 5), "seed \(seed): \(exits) exits")
         }
     }
 
@@ -83,12 +83,12 @@ struct ExitSuspectsTests {
             var actors = [4, 8, 12] as [ExitMark]
             var exits = 0
             while history.strikes[4]?.count != ExitSuspects.strikesMax, exits < 30 {
-                var queue = SuspectQueue(history)
+                var queue = SuspectQueue(history, processStart: now)
                 var active = [ExitMark: ExitEvidence.Activity]()
                 while active[4] == nil {
                     now += Self.second
                     for mark in actors.shuffled(using: &random)
-                    where queue.admit(mark, now: now, isOnThread: { _ in false }) {
+                    where queue.admit(mark, now: now) {
                         active[mark] = .suspended
                     }
                 }
@@ -123,17 +123,43 @@ struct ExitSuspectsTests {
         #expect(history == ExitSuspects())
     }
 
-    @Test("No suspect waits for more than a minute")
+    @Test("No suspect waits once the process has run for 30 seconds")
     func isolationIsBounded() {
         var history = ExitSuspects()
         let actors = Dictionary(
             uniqueKeysWithValues: (1...200).map { (ExitMark($0 << 2), ExitEvidence.Activity.running) })
         history.add(ExitEvidence(cause: .lowMemory, time: 1, actors: actors), now: 1)
-        var queue = SuspectQueue(history)
-        let counts = [0, 2, 59, 60].map { seconds in
-            actors.keys.count { queue.admit($0, now: seconds * Self.second) { trial in !trial.isEmpty } }
+        var queue = SuspectQueue(history, processStart: 0)
+        var lateQueue = queue
+        let counts = [0, 2, 4, 30].map { seconds in
+            actors.keys.count { queue.admit($0, now: seconds * Self.second) }
         }
-        #expect(counts == [0, 17, 17, 200])
+        #expect(counts == [0, 25, 25, 200])
+        let admittedCount = actors.keys.count { lateQueue.admit($0, now: 30 * Self.second) }
+        #expect(admittedCount == 200 && lateQueue.trial.isEmpty)
+    }
+
+    @Test("D55: a waiting run gets no strike for exits that changing actors cause, even during its trials")
+    func waitingRunIsNotBlamed() {
+        var random = SplitMix64(seed: 1)
+        var history = ExitSuspects()
+        for time in 2...500 as ClosedRange<UInt64> {
+            let isOnTrial = time % 8 != 0 && Bool.random(using: &random)
+            let exit = ExitEvidence(
+                cause: .foreignThread, time: time, actors: [4: .suspended, time << 2: .returned],
+                trial: isOnTrial ? [4] : [])
+            history.add(exit, now: time)
+            #expect(history.strikes.isEmpty)
+        }
+    }
+
+    @Test("D55: the only active actor is quarantined even if its exits come long after its trials")
+    func lateCulpritIsQuarantined() {
+        var history = ExitSuspects()
+        for time in 1...10 as ClosedRange<UInt64> {
+            history.add(ExitEvidence(cause: .lowMemory, time: time, actors: [4: .suspended]), now: time)
+        }
+        #expect(history.strikes[4]?.count == ExitSuspects.strikesMax)
     }
 
     @Test("The ledger file carries evidence to the next process, and damage to it blames no actor")
