@@ -29,6 +29,7 @@ package struct Ownership: Sendable {
     /// before it writes its first record (R20).
     var logCheckResults: [ReplicaID: LogCheckResult] = [:]
     var nextLogCheckAt: UInt64 = 0
+    var hasLogCheckTimedOut: Bool = false
 
     /// The other replicas that must sync a record before it is committed (R1, R3).
     var requiredReplicas: [ReplicaID] {
@@ -94,6 +95,8 @@ package struct Progress: Sendable {
     var announcedCommit = LogPosition.zero
     /// Whether the replica is damaged or needs records that the journal no longer has.
     var needsSnapshot = false
+    /// Whether the replica has lost acknowledged records since it last joined the in-sync set (R13).
+    var hasLostRecords: Bool = false
 
     init(replica: ReplicaID, next: LogPosition) {
         self.replica = replica

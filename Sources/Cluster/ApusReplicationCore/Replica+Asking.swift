@@ -27,20 +27,43 @@ extension Replica {
     /// no log check is needed.
     var noMemberIsAhead: Bool {
         guard isCheckingLogs, let owner else { return true }
-        return owner.inSync.allSatisfy { owner.logCheckResults[$0]?.isAhead == false }
+        return owner.inSync.allSatisfy { member in
+            if let result = owner.logCheckResults[member] { return !result.isAhead }
+            // Any other silent member is removed after the timeout.
+            return owner.hasLogCheckTimedOut && isNeededForMinimum(member)
+        }
+    }
+
+    /// Returns whether removing `member` would leave fewer than `inSyncMin` complete replicas (R31). Such a
+    /// removal would not let the owner commit, and would prevent the member from taking over.
+    func isNeededForMinimum(_ member: ReplicaID) -> Bool {
+        guard let configuration, configuration.inSyncMin > 1, let owner else { return false }
+        let incomplete = owner.peers.filter { $0.needsSnapshot || $0.hasLostRecords }.map(\.replica)
+        let complete = configuration.inSync.filter {
+            !incomplete.contains($0) && !configuration.replacedReplicas.contains($0)
+        }
+        return complete.contains(member) && complete.count <= configuration.inSyncMin
     }
 
     /// Returns whether the owner may ask to remove `member` from the in-sync set.
     ///
-    /// Removal is restricted only while `isCheckingLogs` is true. A member that has reported its log end can
-    /// be removed unless its log is ahead. Any other member can be removed only if its disk was replaced, it
-    /// needs a snapshot, or the check has timed out.
+    /// A member that is needed for the minimum stays. While `isCheckingLogs` is true, a member that has
+    /// reported its log end can be removed unless its log is ahead, and any other member only if its disk was
+    /// replaced, it needs a snapshot, or the check has timed out.
     func mayRemoveMember(_ member: ReplicaID, _ now: UInt64) -> Bool {
+        if isNeededForMinimum(member) { return false }
         guard isCheckingLogs, let owner, let configuration else { return true }
         if let answer = owner.logCheckResults[member] { return !answer.isAhead }
         return configuration.replacedReplicas.contains(member)
             || now >= owner.grantedAt &+ settings.logCheckTimeoutMicros
             || owner.peers.contains { $0.replica == member && $0.needsSnapshot }
+    }
+
+    /// Stops waiting for the log ends of silent members that cannot be removed.
+    mutating func expireLogCheck(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
+        guard isCheckingLogs, let grantedAt = owner?.grantedAt else { return }
+        owner?.hasLogCheckTimedOut = now >= grantedAt &+ settings.logCheckTimeoutMicros
+        startEpochIfReady(&effects)
     }
 
     /// Asks the other in-sync replicas where their logs end, once the new epoch is durable on this node

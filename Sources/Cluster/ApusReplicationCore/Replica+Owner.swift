@@ -71,8 +71,12 @@ extension Replica {
             (progress.behindSince, progress.isNew) = (now, areNew)
             peers.append(progress)
         }
-        for index in peers.indices where configuration.inSync.contains(peers[index].replica) {
-            peers[index].isNew = false
+        for index in peers.indices {
+            if configuration.inSync.contains(peers[index].replica) {
+                peers[index].isNew = false
+            } else {
+                peers[index].hasLostRecords = false
+            }
         }
         owner?.peers = peers.sorted { $0.replica < $1.replica }
     }
@@ -162,6 +166,7 @@ extension Replica {
             // replica is removed from the in-sync set without the usual delay (R13).
             peer.match = agreed
             peer.behindSince = 0
+            peer.hasLostRecords = owner?.requiredReplicas.contains(peer.replica) == true
         }
     }
 
@@ -206,6 +211,16 @@ extension Replica {
         finish(reads, &effects)
     }
 
+    /// Fails the reads that have long waited for a member that cannot be removed, to bound their number.
+    private mutating func expireReads(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
+        while let read = owner?.reads.first, now >= read.requestedAt &+ 2 * settings.shrinkAfterMicros,
+            read.awaitedReplicas.contains(where: isNeededForMinimum)
+        {
+            owner?.reads.removeFirst()
+            effects.append(.readLost(read.id))
+        }
+    }
+
     private mutating func finish(_ reads: [ReadRound], _ effects: inout [ReplicaEffect]) {
         for read in reads where read.awaitedReplicas.isEmpty { effects.append(.readConfirmed(read.id)) }
         owner?.reads = reads.filter { !$0.awaitedReplicas.isEmpty }
@@ -224,6 +239,8 @@ extension Replica {
         updateCaughtUp(now)
         advanceCommit(&effects)
         handOverIfBehind(now, &effects)
+        expireLogCheck(now, &effects)
+        expireReads(now, &effects)
         proposeChange(configuration, now, &effects)
         for read in owner?.reads ?? [] {
             for replica in read.awaitedReplicas {
@@ -295,7 +312,10 @@ extension Replica {
         }
         // Add no learner until the epoch's first record is replicated. Before that, this owner's commit
         // position may be too low, so a learner that has reached it could still lack committed records (R9).
-        guard owner.isEpochStartReplicated || !rules.contains(.caughtUpPastStart) else { return }
+        // A silent member that cannot be removed would block this forever (R31). A learner that has the
+        // epoch's first record is then added anyway, because it has all earlier records too.
+        let mayAdd = owner.isEpochStartReplicated || owner.inSync.contains(where: isNeededForMinimum)
+        guard mayAdd || !rules.contains(.caughtUpPastStart) else { return }
         let needed =
             rules.contains(.caughtUpPastStart) ? max(commitPosition, owner.start.next) : commitPosition
         for (index, peer) in owner.peers.enumerated() where !configuration.inSync.contains(peer.replica) {

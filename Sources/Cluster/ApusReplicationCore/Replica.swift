@@ -28,7 +28,8 @@ import ApusBase
 ///
 /// An unresponsive follower blocks commits. After `shrinkAfterMicros`, the owner asks the control plane to
 /// remove it from the in-sync set, and resumes committing when the map shows the removal. The follower
-/// becomes a learner, catches up from the log or a snapshot, and is added again.
+/// becomes a learner, catches up from the log or a snapshot, and is added again. A member that is needed for
+/// `inSyncMin` is removed only after a replacement has joined, so it can still take over (R31).
 ///
 /// If the owner fails, the control plane grants the next epoch to another in-sync replica. That replica
 /// persists the epoch, writes an epoch-start record, and serves once that record is committed. This also

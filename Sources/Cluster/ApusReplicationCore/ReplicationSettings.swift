@@ -45,7 +45,7 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     package static let acknowledgeSynced = Self(rawValue: 1 << 6)
     /// R7: A log is truncated where it diverges, not at its commit position.
     package static let truncateByMatch = Self(rawValue: 1 << 7)
-    /// R9: No replica joins the in-sync set until the epoch's first record is replicated. Before that, the
+    /// R9: No replica joins the in-sync set until it has the epoch's first record. Before that, the
     /// new owner's commit position may be too low.
     package static let caughtUpPastStart = Self(rawValue: 1 << 9)
     /// R10: A follower acknowledges duplicate records only if the originals are synced.

@@ -83,4 +83,39 @@ import Testing
         pair.handle(.received(mismatch, from: learner))
         #expect(lastAppend()?.records.map(\.mark) == [pair.end])
     }
+
+    /// Returns an owner whose only follower, node 2, is down. Node 3 is a learner.
+    private func pairWithLostFollower() -> Pair {
+        var pair = Pair(inSyncMin: 2)
+        pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)
+        setInSync(&pair, true)
+        pair.configuration.revision += 1
+        pair.configuration.learners = [Pair.instance(3, 1).replica]
+        pair.configuration.leavingReplicas = [Pair.instance(2, 1).replica]
+        pair.handle(.configured(pair.configuration))
+        return pair
+    }
+
+    @Test("R31: a silent member stays until its replacement has joined, and reads fail meanwhile")
+    func memberStaysUntilReplaced() {
+        var pair = pairWithLostFollower()
+        let replacement = Pair.instance(3, 1)
+        pair.handle(.confirmRead(9))
+        #expect(pair.requests(after: 20_000).isEmpty)
+        #expect(pair.effects.contains { if case .readLost(9) = $0 { true } else { false } })
+        pair.acknowledge(as: replacement, pair.end.position)
+        #expect(pair.requests(after: 20_000).first?.change == .add(replacement))
+        pair.configuration.revision += 1
+        pair.configuration.inSync.append(replacement.replica)
+        pair.configuration.learners = []
+        pair.handle(.configured(pair.configuration))
+        #expect(pair.requests(after: 20_000).first?.change == .drop(Pair.instance(2, 1).replica))
+    }
+
+    @Test("R31: a damaged member is removed even below the minimum")
+    func damagedMemberIsRemoved() {
+        var pair = pairWithLostFollower()
+        pair.handle(.received(.damaged(epoch: pair.configuration.epoch), from: Pair.instance(2, 1)))
+        #expect(pair.requests(after: 20_000).first?.change == .drop(Pair.instance(2, 1).replica))
+    }
 }

@@ -29,6 +29,10 @@ extension Model {
         let control = world.control
         guard control.isr.contains(node), control.owner != node else { return false }
         guard rules.contains(.onlyOwnerShrinksISR) else { return !control.isr.removing(node).isEmpty }
+        if rules.contains(.keepMinimum), !control.replacedMembers.contains(node) {
+            let completeMembers = control.isr.bits & ~control.replacedMembers.bits
+            guard completeMembers.nonzeroBitCount > scope.inSyncMin else { return false }
+        }
         return control.owner != ControlPlane.noNode && world.hasMember(control.owner)
     }
 

@@ -40,6 +40,7 @@ extension Model {
     /// R1 and R3: returns the highest index that is durable on every required replica.
     func committableIndex(_ node: NodeIndex, in world: World) -> UInt8 {
         let replica = world[node]
+        guard replica.isr.bits.nonzeroBitCount >= scope.inSyncMin else { return 0 }
         var end = replica.disk.log.count
         guard rules.contains(.commitNeedsEveryMember) else { return end }
         let needed = rules.contains(.maximalISR) ? replica.isr.union(replica.pendingAdditions) : replica.isr

@@ -48,6 +48,8 @@ package struct Rules: OptionSet, Hashable, Sendable {
 
     /// R20: an owner that cannot prove its log complete starts only if no other member has a newer log.
     package static let checkLogsBeforeEpoch = Rules(number: 20)
+    /// R31: the ISR keeps `inSyncMin` members with complete logs, even if they do not respond.
+    package static let keepMinimum: Rules = Rules(number: 31)
 
     package static let all: Rules = [
         .commitNeedsEveryMember, .isrThroughControlPlane, .maximalISR, .promoteFromISR,
@@ -56,10 +58,11 @@ package struct Rules: OptionSet, Hashable, Sendable {
         .flushBeforeDuplicateAck, .grantsNameStore, .membersNameStore, .distrustTruncatedLog,
         .stopOnJournalError,
         .rejectOlderIncarnation, .outputGate, .epochIsDurable, .onlyOwnerShrinksISR, .checkLogsBeforeEpoch,
+        .keepMinimum,
     ]
 
     /// The invariant codes of the rules, such as "R4 R7".
     package var names: String {
-        (1...20).filter { contains(Rules(number: $0)) }.map { "R\($0)" }.joined(separator: " ")
+        (1...31).filter { contains(Rules(number: $0)) }.map { "R\($0)" }.joined(separator: " ")
     }
 }

@@ -4,6 +4,8 @@ package struct Scope: Hashable, Sendable {
     package var nodeCount: UInt8 = 3
     /// How many of the nodes are members of the ISR at the beginning; node 0 owns epoch 1.
     package var memberCount: UInt8 = 2
+    /// The number of ISR members that a commit needs, at most `memberCount`.
+    package var inSyncMin: UInt8 = 1
     /// The highest epoch that the control plane grants.
     package var epochsMax: UInt8 = 3
     /// The maximum number of log entries, up to `Log.capacity`.

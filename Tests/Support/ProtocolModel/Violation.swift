@@ -7,6 +7,8 @@ package enum Violation: Hashable, Sendable {
     /// No ISR member has an intact disk. Disk faults always spare one member, so the protocol must have
     /// removed that member.
     case noCopy
+    /// Fewer than `inSyncMin` failures, including the disk faults so far, can leave no member to promote.
+    case noSuccessor
 }
 
 extension Violation: CustomStringConvertible {
@@ -17,6 +19,7 @@ extension Violation: CustomStringConvertible {
         case .twoValues(let index): "#\(index) was acknowledged with two values"
         case .twoOwners(let epoch): "two nodes own epoch \(epoch)"
         case .noCopy: "no disk of the ISR remains"
+        case .noSuccessor: "fewer members than the minimum can be promoted"
         }
     }
 }
@@ -25,6 +28,10 @@ extension Model {
     func violation(in world: World) -> Violation? {
         if world.conflictIndex > 0 { return .twoValues(index: world.conflictIndex) }
         if !nodes.contains(where: world.hasMember) { return .noCopy }
+        if scope.inSyncMin > 1 {
+            let diskFaults = world.usage.wipes + world.usage.lostTails + world.usage.images
+            if nodes.count(where: world.hasMember) + Int(diskFaults) < scope.inSyncMin { return .noSuccessor }
+        }
         for node in nodes {
             let replica = world[node]
             if world.hasMember(node),

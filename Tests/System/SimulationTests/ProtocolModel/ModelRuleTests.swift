@@ -46,6 +46,14 @@ struct RuleCase: CustomTestStringConvertible, Sendable {
             ($0.epochsMax, $0.crashesMax, $0.valuesMax) = (2, 1, 2)
             ($0.imagesMax, $0.restoresSameIncarnation) = (1, true)
         },
+        RuleCase(.keepMinimum, depth: 1) {
+            $0.nodeCount = 3
+            $0.inSyncMin = 2
+            $0.epochsMax = 2
+            $0.messagesMax = 1
+            $0.crashesMax = 1
+            $0.wipesMax = 1
+        },
     ]
 }
 
