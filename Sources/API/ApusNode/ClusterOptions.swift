@@ -81,7 +81,19 @@ struct ClusterOptions: ParsableArguments {
             """, valueName: "mib"))
     var journalMib: Int?
 
+    @Option(
+        help: ArgumentHelp(
+            """
+            How long to wait for a node that is down before its replicas are rebuilt on other nodes \
+            (default: 10). Use the same value on every node. Environment: APUS_REBUILD_DELAY_SECONDS.
+            """, valueName: "seconds"))
+    var rebuildDelaySeconds: Int?
+
     func validate() throws {
+        _ = try ServeCommand.value("APUS_REBUILD_DELAY_SECONDS", as: Int.self, expected: "a number")
+        if let seconds = resolvedRebuildDelaySeconds, !(1...86_400).contains(seconds) {
+            throw ValidationError("--rebuild-delay-seconds is \(seconds); expected 1 to 86400")
+        }
         _ = try ServeCommand.value("APUS_JOURNAL_MIB", as: Int.self, expected: "a number")
         guard resolvedJournalMiB.map({ 1...65_536 ~= $0 }) ?? true else {
             throw ValidationError("--journal-mib must be between 1 and 65536")
@@ -94,7 +106,7 @@ struct ClusterOptions: ParsableArguments {
         }
         guard let configuration else {
             guard advertise == nil, dialFrom == nil, advertiseClients == nil, zone == nil, join == nil,
-                tokenFile == nil, journalMib == nil, caFile == nil
+                tokenFile == nil, journalMib == nil, caFile == nil, rebuildDelaySeconds == nil
             else { throw ValidationError("cluster options require --mesh HOST:PORT") }
             return
         }
@@ -110,6 +122,7 @@ struct ClusterOptions: ParsableArguments {
         var cluster = ClusterConfiguration(mesh: mesh.meshAddress)
         cluster.advertisedMesh = (advertise ?? Self.parsed("APUS_ADVERTISE"))?.meshAddress
         cluster.journalBytesMax = resolvedJournalMiB.map { $0 << 20 }
+        cluster.rebuildDelay = resolvedRebuildDelaySeconds.map { .seconds($0) }
         cluster.sourceAddress = dialFrom ?? ServeCommand.environment("APUS_DIAL_FROM")
         let clients = advertiseClients ?? Self.parsed("APUS_ADVERTISE_CLIENTS")
         cluster.advertisedClientAddress = clients.map {
@@ -125,6 +138,10 @@ struct ClusterOptions: ParsableArguments {
     }
 
     private var resolvedJournalMiB: Int? { journalMib ?? Self.parsed("APUS_JOURNAL_MIB") }
+
+    private var resolvedRebuildDelaySeconds: Int? {
+        rebuildDelaySeconds ?? Self.parsed("APUS_REBUILD_DELAY_SECONDS")
+    }
 
     private var seed: ClientURL? { join ?? Self.parsed("APUS_JOIN") }
     private var tokenPath: String? { tokenFile ?? ServeCommand.environment("APUS_TOKEN_FILE") }

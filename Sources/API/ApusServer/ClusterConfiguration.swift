@@ -23,6 +23,8 @@ package struct ClusterConfiguration: Sendable {
     /// Overrides how much journal is retained for offline nodes. A node that falls further behind receives
     /// full snapshots.
     package var journalBytesMax: Int?
+    /// Overrides how long this node, as the leader, waits for a down node before it rebuilds its replicas.
+    package var rebuildDelay: Duration?
     /// The settings for joining a cluster automatically when the data directory is empty. If nil, the node
     /// waits for an operator.
     package var join: UnattendedJoin?

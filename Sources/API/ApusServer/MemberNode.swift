@@ -164,6 +164,7 @@ package final class MemberNode: Sendable {
         storage.raiseOpenStoreLimit(
             spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
             memoryBytes: host.memoryBytesMax ?? host.memory.limitBytes)
+        storage.keepsBallast = settings.configuration.ownsProcess
         storage.diskReserveBytes = settings.configuration.diskReserveBytes
         let store = try PartitionStore.open(storage, holding: directory.lock)
         if let warning = administrator.certificateWarning { settings.logger.warning("\(warning)") }
@@ -172,6 +173,7 @@ package final class MemberNode: Sendable {
             profile: administrator.profile, peers: membership.peers,
             consensusDirectory: directory.consensusDirectory)
         member.sourceAddress = settings.cluster.sourceAddress
+        if let delay = settings.cluster.rebuildDelay { member.setRebuildDelay(delay) }
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings

@@ -54,6 +54,11 @@ package struct MemberConfiguration: Sendable {
 }
 
 extension MemberConfiguration {
+    /// Sets how long the leader waits for a down node before it rebuilds the node's replicas.
+    package mutating func setRebuildDelay(_ delay: Duration) {
+        controller?.downGraceTicks = UInt64(delay / ControlDriver.tickInterval)
+    }
+
     fileprivate func makeTransport(
         for identity: StoreIdentity, using generator: inout SystemRandomNumberGenerator
     ) throws -> MeshConfiguration {

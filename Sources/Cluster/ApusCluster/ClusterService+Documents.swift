@@ -29,6 +29,8 @@ extension ClusterService {
         let atRisk = count { $0.inSync.count(where: $1.isLive) < $1.settings.replicationFactor }
         let owned = count { partition, _ in partition.owner?.node == localNode }
         let unowned = count { partition, _ in partition.owner == nil }
+        let space = maps.space.withLock { $0 }
+        let lacksSpace = map.map(space.isInsufficient) ?? false
         let failovers = LatencyMetric.failovers.metrics(maps.failoverDurations.withLock { $0 })
         return await local.metrics() + failovers + [
             NodeMetric(
@@ -38,6 +40,13 @@ extension ClusterService {
             NodeMetric(
                 "apus_node_slow", .gauge, "1 if the cluster has marked this node as slow.",
                 maps.map?.slowNodes.contains(localNode) == true ? 1 : 0),
+            NodeMetric(
+                "apus_links_broken", .gauge, "Running nodes that this node cannot reach.",
+                Double(maps.lostPeers.withLock { $0.count })),
+            NodeMetric(
+                "apus_cluster_lacks_rebuild_space", .gauge,
+                "1 if the cluster lacks the disk space to rebuild replicas, now or after the loss of a node.",
+                lacksSpace ? 1 : 0),
             NodeMetric(
                 "apus_partitions_at_risk", .gauge,
                 "Partitions in the cluster with fewer live in-sync replicas than required.",

@@ -53,7 +53,17 @@ package final class ClusterService: ActorService {
 
     package var kinds: [String] { host.kinds }
     package var healthProblem: ActorError? {
-        host.healthProblem ?? (maps.isIsolated.load(ordering: .relaxed) ? .cutOff : nil)
+        host.healthProblem ?? (maps.isIsolated.load(ordering: .relaxed) ? .cutOff : brokenLinkProblem)
+    }
+
+    /// An error if the cluster avoids a broken link by moving work off this node. The node cannot forward
+    /// requests over that link, so load balancers must avoid it too.
+    private var brokenLinkProblem: ActorError? {
+        let lost = maps.lostPeers.withLock { $0 }
+        guard !lost.isEmpty, let marked = maps.map?.slowNodes, marked.contains(localNode) else { return nil }
+        return lost.first { !marked.contains($0) }.map {
+            ActorError(.nodeCutOff, "this node cannot reach node \($0.rawValue); use another node")
+        }
     }
     var local: any ActorService { host }
 

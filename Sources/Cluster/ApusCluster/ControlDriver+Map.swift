@@ -2,6 +2,7 @@ import ApusBase
 import ApusClusterCore
 import ApusMesh
 import Logging
+import Synchronization
 
 /// Keeps the voter list and the mesh connections up to date with the partition map.
 extension ControlDriver {
@@ -76,7 +77,8 @@ extension ControlDriver {
         let decisions = controller?.tick(
             map, group: server.group, isLeader: server.isLeader && client.instance != nil,
             evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfitNodes : [],
-            delaying: server.isLeader ? server.nodesDelayingHandover : [], slowness: server.slowness)
+            delaying: server.isLeader ? server.nodesDelayingHandover : [], slowness: server.slowness,
+            space: maps.space.withLock { $0 })
         for decision in decisions ?? [] {
             setup.logger.info("control plane leader decision: \(decision)")
             switch decision {

@@ -27,12 +27,27 @@ extension ControlDriver {
         for node in map.slowNodes where !known.contains(node) {
             setup.logger.warning(
                 """
-                node \(node.rawValue) is slow, so the cluster moves work away from it; check its disk, CPU \
-                and memory
+                node \(node.rawValue) is slow, so the cluster moves work away from it; check its disk, CPU, \
+                memory and links to other nodes
                 """)
         }
         for node in known where !map.slowNodes.contains(node) && map[node] != nil {
             setup.logger.notice("node \(node.rawValue) is no longer slow, and receives work again")
+        }
+    }
+
+    /// Logs and publishes the running nodes that this node cannot reach.
+    func reportLostPeers() {
+        let lost = client.lostPeers
+        let known = maps.lostPeers.withLock { exchange(&$0, with: lost) }
+        func link(to peer: NodeID) -> String {
+            "the link between node \(localNode.rawValue) and node \(peer.rawValue)"
+        }
+        for peer in lost where !known.contains(peer) {
+            setup.logger.warning("\(link(to: peer)) is broken; check the firewalls and routes between them")
+        }
+        for peer in known where !lost.contains(peer) && connectedNodes.contains(peer) {
+            setup.logger.notice("\(link(to: peer)) works again")
         }
     }
 

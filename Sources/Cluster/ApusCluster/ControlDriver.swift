@@ -216,6 +216,7 @@ package actor ControlDriver {
         maps.isConfirmed.store(client.instance != nil && !client.isIsolated, ordering: .relaxed)
         checkReadiness()
         reportFailovers()
+        reportLostPeers()
     }
 
     func receive(_ frame: Frame, from peer: MeshPeer) {

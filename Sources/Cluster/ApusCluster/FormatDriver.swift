@@ -2,12 +2,17 @@ import ApusBase
 import ApusClusterCore
 import ApusMesh
 import ApusStorage
+import Dispatch
 import Logging
+import Synchronization
 
 /// Upgrades the cluster's format version once all members support a newer one. Performs the I/O for the
-/// `FormatUpgrade` state machine, on the mesh event loop.
+/// `FormatUpgrade` state machine, on the mesh event loop. The same frames carry each node's `NodeReport`.
 package actor FormatDriver {
     private static let tickInterval = Duration.milliseconds(200)
+    /// The interval between two measurements of the replicas' size, which examine every state store.
+    private static let measurementTicks: Int = 15
+    private static let measurementQueue: DispatchQueue = DispatchQueue(label: "apus.disk-usage")
 
     nonisolated let loop: EventLoop
     package nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
@@ -20,6 +25,9 @@ package actor FormatDriver {
     private let logger: Logger
     private var timer: MeshTimer?
     private var lastVersion: FormatVersion?
+    private var report: NodeReport = NodeReport()
+    /// Nil while a measurement is in progress.
+    private var ticksUntilMeasurement: Int? = 1
 
     /// Creates a driver. `automatic` is the newest format version that the cluster may reach without an
     /// operator's command.
@@ -68,12 +76,43 @@ package actor FormatDriver {
         lastVersion = map.formatVersion
         upgrade.recordMarkedVersion(store.markedVersion ?? .v1)
         upgrade.setLowOnDisk(store.isLowOnDisk)
+        if map.formatVersion >= .v6 { updateReport(map) }
         let isLeader = control.assumeIsolated { $0.isLeader }
         let effects = upgrade.tick(map, isLeader: isLeader) { [transport] node in
             transport.assumeIsolated { $0.peer(node, on: .control) }.map { Self.link($0) }
         }
         for effect in effects { perform(effect) }
         control.maps.setLowOnDisk(upgrade.partitionsLowOnDisk(in: map))
+    }
+
+    private func updateReport(_ map: ClusterMap) {
+        ticksUntilMeasurement? -= 1
+        if ticksUntilMeasurement == 0 { measure(map) }
+        report.rejectedPartitions = Array(store.partitionsLackingSpace().prefix(NodeReport.rejectionsMax))
+        report.lostPeers = control.maps.lostPeers.withLock { $0 }
+        upgrade.setReport(report)
+        let space = upgrade.spaceLimits(in: map)
+        control.maps.space.withLock { $0 = space }
+    }
+
+    private func measure(_ map: ClusterMap) {
+        ticksUntilMeasurement = nil
+        let node = store.identity.node
+        let partitions = map.partitions.indices.filter { number in
+            map.partitions[number].inSync.contains { $0.node == node }
+        }
+        Self.measurementQueue.async { [weak self, store, loop] in
+            let usage = store.measureUsage(of: partitions)
+            guard let self else { return }
+            loop.post {
+                self.assumeIsolated { driver in
+                    driver.report.replicaCount = partitions.count
+                    driver.report.dataBytes = min(usage.dataBytes, NodeReport.bytesMax)
+                    driver.report.spareBytes = min(usage.spareBytes, NodeReport.bytesMax)
+                    driver.ticksUntilMeasurement = Self.measurementTicks
+                }
+            }
+        }
     }
 
     private func perform(_ effect: FormatUpgrade.Effect) {

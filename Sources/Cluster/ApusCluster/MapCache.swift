@@ -31,6 +31,11 @@ package final class MapCache: Sendable {
     /// The durations of the failovers in which this node became the new owner, by cause.
     let failoverDurations = Mutex<[String: LatencyHistogram]>([:])
 
+    /// The running nodes that this node has been unable to reach for several seconds.
+    let lostPeers: Mutex<[NodeID]> = Mutex([])
+    /// The limits that free disk space puts on new replicas.
+    let space: Mutex<SpaceLimits> = Mutex(SpaceLimits())
+
     private let partitionsLowOnDisk = Mutex<Set<PartitionID>>([])
     /// Whether `partitionsLowOnDisk` is non-empty. Requests check this flag first to avoid taking the lock.
     private let isAnyLowOnDisk = Atomic<Bool>(false)

@@ -23,6 +23,12 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var nodesUp: Int?
     /// The running nodes that are marked as slow, or all slow nodes if they are the majority.
     package var slowNodes: [UInt64]?
+    /// The pairs of running nodes that cannot reach each other, if any.
+    package var brokenLinks: [[UInt64]]?
+    /// The number of partitions whose next replica fits on no node's disk, if any.
+    package var partitionsLackingSpace: Int?
+    /// The nodes whose replicas would not fit on the other nodes' disks, if any.
+    package var irreplaceableNodes: [UInt64]?
     /// `true` until a cluster that was bootstrapped for several nodes has all its replicas.
     package var bootstrapping: Bool?
     /// Whether the cluster would continue to accept all writes after the loss of any one node.

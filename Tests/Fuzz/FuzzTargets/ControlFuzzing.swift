@@ -21,7 +21,11 @@ extension FuzzTarget {
 
     /// Checks that a decoded format status is unchanged after encoding and decoding again.
     package static let formatStatus = FuzzTarget(
-        "FormatStatus", corpus: [FormatStatus(release: "0.3.0", supported: .v3, automatic: .v2).encoded()]
+        "FormatStatus",
+        corpus: [
+            FormatStatus(release: "0.3.0", supported: .v3, automatic: .v2).encoded(),
+            [1, 1, 49, 6, 6, 1, 1, 0, 2, 3, 4, 1, 5, 1, 7],
+        ]
     ) { bytes in
         guard let status = try? FormatStatus.decode(bytes) else { return nil }
         return (try? FormatStatus.decode(status.encoded())) == status ? nil : "a status changed: \(status)"

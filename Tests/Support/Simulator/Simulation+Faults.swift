@@ -174,6 +174,7 @@ extension Simulation {
     }
 
     func healNetwork() {
+        checkProgress()
         let pairs = Set(network.cuts.map { $0.sorted() }).sorted { $0.lexicographicallyPrecedes($1) }
         network.heal()
         for pair in pairs { resetLink(pair[0], pair[1]) }

@@ -67,6 +67,7 @@ extension Simulation {
             cluster: cluster(of: founder), ring: try ring(of: founder), formats: formats)
         var wanted = ClusterSettings()
         wanted.replicationFactor = settings.replicaCount
+        wanted.inSyncMin = min(settings.inSyncMin, settings.replicaCount)
         wanted.voterTarget = settings.voterCount
         return .initialize(constants, wanted, store: machines[founder].disk.store, profile(founder))
     }

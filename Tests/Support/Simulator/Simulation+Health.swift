@@ -53,6 +53,22 @@ extension SimulationSettings {
         let machine: Int = Int(seed / 2 % UInt64(machineCount))
         script += Slowness.allCases[Int(seed % 2)].script(machine, from: start, to: faultyMicros)
     }
+
+    /// Replaces the faults with one link that breaks in the eighth second and stays broken. The cluster must
+    /// recover within 25 seconds. The seed chooses the link.
+    package mutating func breakOneLink() {
+        var random = SplitMix64(seed: seed)
+        machineCount = max(machineCount, 3)
+        voterCount = max(voterCount, 3)
+        let ends = Array((0..<machineCount).shuffled(using: &random).prefix(2))
+        faults = .none
+        hasOperator = false
+        measuresHealth = true
+        recordsHistory = true
+        faultyMicros = 40_000_000
+        progressPeriod = 33_000_000..<faultyMicros
+        script.append(ScriptedEvent(.cut(from: ends, to: ends), atMicros: 8_000_000))
+    }
 }
 
 /// Slow nodes, in plans that set `measuresHealth`.
@@ -82,6 +98,22 @@ extension Simulation {
         process.health.batchTimes = process.health.batchTimes.suffix(process.journalWrites.count)
     }
 
+    /// Checks, before the network is healed, that the cluster works without its broken links (D110).
+    func checkProgress() {
+        guard let period = settings.progressPeriod, let map = checker.decidedMap else { return }
+        let served = Set(report.history.filter { period.contains($0.calledAt) }.map(\.partition))
+        if served.count < settings.partitionCount {
+            checker.fail("D110: only the partitions \(served.sorted()) make progress")
+        }
+        let owners = Set(map.partitions.compactMap(\.owner).map { Self.machine($0.node) })
+        if network.cuts.contains(where: owners.isSuperset) {
+            checker.fail("D110: two owners cannot exchange messages")
+        }
+        if map.slowNodes.allSatisfy(map.isEvacuated), map.partitions.contains(where: map.isAtRisk) {
+            checker.fail("D110: a partition is still under-replicated")
+        }
+    }
+
     /// Compares a newly committed map with its predecessor, records the changes, and checks D46 and D47.
     func checkPlacement(_ map: ClusterMap) {
         guard settings.measuresHealth, let old = checker.decidedMap, old.version < map.version else { return }
@@ -93,7 +125,9 @@ extension Simulation {
             let mark: PlacementChange? = report.placementChanges.last {
                 $0.kind == .markedSlow && $0.machine == Self.machine(node)
             }
-            if now - (mark?.atMicros ?? 0) < (SlowNodeDetector.recoveryTicks - 1) * Self.tickMicros {
+            let isEarly = now - (mark?.atMicros ?? 0) < (SlowNodeDetector.recoveryTicks - 1) * Self.tickMicros
+            // A broken link can mark more than half of the nodes, which releases another node (D110).
+            if isEarly, old.slowNodes.count <= old.nodes.count(where: \.isUp) / 2 {
                 checker.fail("D46: node \(node.rawValue) gets work again without a period of health")
             }
             record(.markCleared, node)

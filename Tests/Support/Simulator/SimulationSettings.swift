@@ -13,6 +13,10 @@ package struct SimulationSettings: Hashable, Sendable {
     package var measuresHealth: Bool = false
     package var voterCount = 3
     package var replicaCount = 2
+    package var inSyncMin: Int = 1
+    /// The period in which every partition must complete a call, although a fault lasts. It requires
+    /// `recordsHistory`.
+    package var progressPeriod: Range<UInt64>?
     package var partitionCount = 8
     package var clientCount = 4
     /// The length of the fault phase, after which all faults are healed and the cluster must converge.

@@ -37,6 +37,9 @@ struct Simulate: ParsableCommand {
     var whole = false
     @Flag(help: "Also makes one node slow. Use it with --faulty-millis 30000 or more.")
     var slowNode: Bool = false
+    @Flag(help: "Replaces the faults with one lasting broken link, and checks for progress.")
+    var brokenLink: Bool = false
+    @Option(help: "The minimum number of in-sync replicas.") var inSyncMin: Int = 1
     @Flag(help: "Finds the fewest faults with which the seed still fails.") var shrink = false
     @Option(
         help: ArgumentHelp(
@@ -73,6 +76,8 @@ struct Simulate: ParsableCommand {
         }
         if seeds != nil, minutes != nil { throw ValidationError("either --seeds or --minutes") }
         if slowNode, whole { throw ValidationError("--slow-node cannot be combined with --whole") }
+        if brokenLink, whole { throw ValidationError("--broken-link cannot be combined with --whole") }
+        if inSyncMin < 1 { throw ValidationError("--in-sync-min must be at least 1") }
         if shrink, seed == nil { throw ValidationError("--shrink needs a --seed that fails") }
         if let machines, !(1...9 ~= machines) { throw ValidationError("1 to 9 machines") }
         if let copies, !(1...5 ~= copies) { throw ValidationError("1 to 5 copies") }
@@ -147,6 +152,8 @@ struct Simulate: ParsableCommand {
         if let without { settings.disable(rule: without) }
         if let faultyMillis { settings.faultyMicros = faultyMillis * 1_000 }
         settings.keptFaults = keptFaults
+        settings.inSyncMin = inSyncMin
+        if brokenLink { settings.breakOneLink() }
         if slowNode { settings.addSlowNode() }
         return settings
     }

@@ -5,6 +5,12 @@ extension ControlClient {
     /// normal reconnect takes less time.
     static let unreachableAfterTicks: UInt64 = 10
 
+    /// The nodes that have been disconnected for longer than the cluster needs to declare a failed node down.
+    package var lostPeers: [NodeID] {
+        let limit = Controller.FailureSettings().silentTicks
+        return disconnectedSince.filter { ticks - $0.value > limit }.map(\.key).sorted()
+    }
+
     /// Collects this process's observations of other nodes for the next heartbeat.
     ///
     /// - Parameters:

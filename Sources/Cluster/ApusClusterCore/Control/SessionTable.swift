@@ -33,7 +33,8 @@ struct SessionTable: Sendable {
     mutating func tick(_ map: ClusterMap?) {
         now += 1
         guard let map else { return }
-        slowness.tick(map, scores: sessions.compactMapValues { $0.lastHeartbeat?.condition.health })
+        let scores = sessions.compactMapValues { $0.lastHeartbeat?.condition.health }
+        slowness.tick(map, scores: scores, failingLinks: failingLinks(in: map))
         guard map.version != version else { return }
         version = map.version
         var kept: [NodeID: Session] = [:]
@@ -45,6 +46,33 @@ struct SessionTable: Sendable {
             }
         }
         sessions = kept
+    }
+
+    private func recentHeartbeat(of node: NodeID) -> Heartbeat? {
+        guard let session = sessions[node] else { return nil }
+        return now - session.lastContactAt <= ControlServer.reportLifetimeTicks ? session.lastHeartbeat : nil
+    }
+
+    /// Returns whether this voter or another one receives the node's heartbeats.
+    private func isResponding(_ node: NodeID, in map: ClusterMap) -> Bool {
+        if recentHeartbeat(of: node) != nil { return true }
+        return map.voters.voters.compactMap { recentHeartbeat(of: $0.node) }.contains { heartbeat in
+            !heartbeat.overdueNodes.contains {
+                $0.node == node && $0.ticks > ControlServer.reportLifetimeTicks
+            }
+        }
+    }
+
+    /// Returns the pairs of responding nodes of which one cannot reach the other.
+    private func failingLinks(in map: ClusterMap) -> Set<NodePair> {
+        var links: Set<NodePair> = []
+        for node in sessions.keys {
+            for peer in recentHeartbeat(of: node)?.unreachableNodes ?? []
+            where sessions[peer.node]?.incarnation == peer.incarnation && isResponding(peer.node, in: map) {
+                links.insert(NodePair(node, peer.node))
+            }
+        }
+        return links
     }
 
     /// Records a heartbeat if it is from the node's current incarnation.

@@ -129,7 +129,9 @@ extension Controller {
     }
 
     private func isAbsent(_ member: ReplicaID, _ map: ClusterMap) -> Bool {
-        member != localReplica && map[member.node]?.liveness == .down && !isExpectedBack(member.node)
+        let graceTicks = min(settings.downGraceTicks, Settings.voterGraceTicksMax)
+        return member != localReplica && map[member.node]?.liveness == .down
+            && !isExpectedBack(member.node, within: graceTicks)
     }
 
     /// Chooses a running node to add to the Raft group. Prefers the zone with the fewest Raft members, and

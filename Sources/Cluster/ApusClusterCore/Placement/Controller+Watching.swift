@@ -37,9 +37,12 @@ extension Controller {
     func hints(_ map: ClusterMap) -> Planner.Hints {
         var hints = Planner.Hints()
         for node in map.nodes {
-            if !node.isUp, isExpectedBack(node.id) { hints.awaitedNodes.insert(node.id) }
+            if !node.isUp, isExpectedBack(node.id, within: settings.downGraceTicks) {
+                hints.awaitedNodes.insert(node.id)
+            }
             if node.isUp, !isStable(node.id) { hints.ineligibleOwners.insert(node.id) }
         }
+        hints.returnedNodes = hints.ineligibleOwners
         // Ignore a flapping node, which would postpone rebalancing indefinitely.
         let hasNewcomer: Bool = uptimes.values.contains {
             $0.isUp && $0.outageCount < 2 && $0.changedAt > 0 && now < $0.changedAt + settings.settleTicks
@@ -49,9 +52,9 @@ extension Controller {
         return hints
     }
 
-    /// Whether the node is not up and its grace period (`downGraceTicks`) has not expired.
-    func isExpectedBack(_ node: NodeID) -> Bool {
-        uptimes[node].map { !$0.isUp && now < $0.changedAt + settings.downGraceTicks } ?? false
+    /// Whether the node stopped being up less than `graceTicks` ago.
+    func isExpectedBack(_ node: NodeID, within graceTicks: UInt64) -> Bool {
+        uptimes[node].map { !$0.isUp && now < $0.changedAt + graceTicks } ?? false
     }
 
     private func isStable(_ node: NodeID) -> Bool {

@@ -14,6 +14,8 @@ package struct Controller: Sendable {
         package var planTicks: UInt64 = 10
         /// How long to wait for a down node to return before replacing it as a replica and as a voter.
         package var downGraceTicks: UInt64 = 200
+        /// The longest wait for a voter, whose replacement copies little data.
+        static let voterGraceTicksMax: UInt64 = 200
         /// How long a returning node must be up before ownership moves to it. The time doubles with each
         /// further recent outage (D32).
         package var stableTicks: UInt64 = 600
@@ -106,12 +108,14 @@ package struct Controller: Sendable {
     ///   - unfit: The nodes that should not own partitions at the moment.
     ///   - delaying: The owners whose handovers are waiting for long-running steps.
     ///   - slowness: This voter's assessment of slow nodes.
+    ///   - space: The limits that free disk space puts on new replicas.
     ///   - successor: Chooses a new owner from the candidates, which are sorted best first. Every choice is
     ///     safe (R1, R4), because the new owner compares the logs (R20). Only simulations replace it.
     /// - Returns: The actions, or an empty array if this voter is not the leader.
     package mutating func tick(
         _ map: ClusterMap, group: Group, isLeader: Bool, evidence: [NodeID: Evidence] = [:],
         unfit: Set<NodeID> = [], delaying: Set<NodeID> = [], slowness: SlowNodeDetector = SlowNodeDetector(),
+        space: SpaceLimits = SpaceLimits(),
         successor: (PartitionID, [NodeIncarnation]) -> NodeIncarnation? = { $1.first }
     ) -> [Decision] {
         guard isLeader else {
@@ -137,7 +141,7 @@ package struct Controller: Sendable {
         let (grants, hasPendingGrants) = proposeGrants(map, successor)
         if !grants.isEmpty { decisions.append(.propose(grants)) }
         // Do not rebalance while ownership grants are pending, because they will change the planner's input.
-        if !hasPendingGrants { decisions += plan(map, unfit) }
+        if !hasPendingGrants { decisions += plan(map, unfit, space) }
         if let decision = maintainVoters(map, group) { decisions.append(decision) }
         return decisions
     }
@@ -225,7 +229,7 @@ package struct Controller: Sendable {
 
     // MARK: Moves
 
-    private mutating func plan(_ map: ClusterMap, _ unfit: Set<NodeID>) -> [Decision] {
+    private mutating func plan(_ map: ClusterMap, _ unfit: Set<NodeID>, _ space: SpaceLimits) -> [Decision] {
         // Plan immediately if a node has just become unhealthy or started to shut down, because a shutdown
         // waits for its handovers.
         let isUrgent = !unfit.isSubset(of: knownUnfit)
@@ -239,6 +243,7 @@ package struct Controller: Sendable {
         var hints = hints(map)
         hints.ineligibleOwners.formUnion(unfit)
         hints.unfitNodes = unfit
+        hints.space = space
         // Skip planning if the inputs have not changed since the last empty plan.
         if let lastEmptyPlanInputs, lastEmptyPlanInputs == (map.version, hints) { return [] }
         let plan = planner.plan(map, hints: hints)

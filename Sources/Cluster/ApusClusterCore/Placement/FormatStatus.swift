@@ -3,6 +3,7 @@ import ApusBase
 /// A node's release and format versions, as it reports them to every other member.
 ///
 ///     version u8 | release string | supported u8 | automatic u8 | marked u8 | requested u8 | [low disk u8]
+///     | [report]
 ///
 /// A later release may append fields, which this decoder skips.
 package struct FormatStatus: Hashable, Sendable {
@@ -19,8 +20,11 @@ package struct FormatStatus: Hashable, Sendable {
     /// The version with which this node asks all members to mark their data directories, or `.v1` if it is
     /// not coordinating an upgrade.
     package var requestedVersion: FormatVersion
-    /// Whether the node's free disk space is below its reserve. It is encoded only if it is true.
+    /// Whether the node's free disk space is below its reserve. It is encoded if it is true or a report
+    /// follows.
     package var isLowOnDisk = false
+    /// The node's disk space and broken links. Requires format version 6.
+    package var report: NodeReport?
 
     package init(
         release: String, supported: FormatVersion, automatic: FormatVersion, marked: FormatVersion = .v1,
@@ -40,7 +44,8 @@ package struct FormatStatus: Hashable, Sendable {
         for version in [supportedVersion, automaticVersion, markedVersion, requestedVersion] {
             version.encode(into: &writer)
         }
-        if isLowOnDisk { writer.byte(1) }
+        if isLowOnDisk || report != nil { writer.byte(isLowOnDisk ? 1 : 0) }
+        report?.encode(into: &writer)
         return writer.bytes
     }
 
@@ -51,7 +56,10 @@ package struct FormatStatus: Hashable, Sendable {
             release: try reader.string(), supported: try FormatVersion(from: &reader),
             automatic: try FormatVersion(from: &reader), marked: try FormatVersion(from: &reader),
             requested: try FormatVersion(from: &reader))
-        status.isLowOnDisk = reader.peek() == 1
+        if reader.peek() != nil { status.isLowOnDisk = try reader.byte() == 1 }
+        if status.supportedVersion >= .v6, reader.peek() != nil {
+            status.report = try NodeReport(from: &reader)
+        }
         return status
     }
 }

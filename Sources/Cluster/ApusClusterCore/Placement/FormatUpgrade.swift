@@ -87,6 +87,21 @@ package struct FormatUpgrade: Sendable {
 
     package mutating func setLowOnDisk(_ isLow: Bool) { localStatus.isLowOnDisk = isLow }
 
+    package mutating func setReport(_ report: NodeReport) { localStatus.report = report }
+
+    /// Returns the latest reports of this node and the connected members.
+    package func reports(in map: ClusterMap) -> [NodeID: NodeReport] {
+        var reports: [NodeID: NodeReport] = [:]
+        for node in map.nodes {
+            if case .known(let status) = release(of: node) { reports[node.id] = status.report }
+        }
+        return reports
+    }
+
+    package func spaceLimits(in map: ClusterMap) -> SpaceLimits {
+        SpaceLimits(reports(in: map), partitionCount: map.partitions.count)
+    }
+
     /// Returns the connected members that are low on disk space.
     package func nodesLowOnDisk(in map: ClusterMap) -> [NodeID] {
         map.nodes.filter {
@@ -102,8 +117,9 @@ package struct FormatUpgrade: Sendable {
     package func partitionsLowOnDisk(in map: ClusterMap) -> Set<PartitionID> {
         let low = nodesLowOnDisk(in: map)
         guard !low.isEmpty else { return [] }
+        let space = spaceLimits(in: map)
         let indices = map.partitions.indices.filter { index in
-            low.contains { map.partitions[index].includes($0) }
+            low.contains { map.partitions[index].includes($0) && !space.isRejected(index, by: $0, in: map) }
         }
         return Set(indices.map { PartitionID($0) })
     }

@@ -39,7 +39,7 @@ struct MoveSelection {
     }
 
     private mutating func nextMove(of partition: PartitionState) -> Move.Kind? {
-        guard let owner = partition.owner, let wantedOwner = partition.targets.first else { return nil }
+        guard let owner = partition.owner, !partition.targets.isEmpty else { return nil }
         if let replica = missingReplica(of: partition),
             hasTransferCapacity(to: replica.node, from: owner.node)
         {
@@ -47,11 +47,7 @@ struct MoveSelection {
             countTransfer(to: replica.node, from: owner.node)
             return .addLearner(replica)
         }
-        let live = partition.inSync.filter(map.isLive)
-        let isWhole = live.count >= partition.targets.count
-        if isWhole, owner.node != wantedOwner, let node = map[wantedOwner], live.contains(node.replica),
-            promotionCount < limits.promotionsMax
-        {
+        if promotionCount < limits.promotionsMax, let node = successor(of: owner.node, in: partition) {
             promotionCount += 1
             return .promote(node.instance)
         }
@@ -62,6 +58,18 @@ struct MoveSelection {
         else { return nil }
         removalCount += 1
         return .removeReplica(surplus)
+    }
+
+    /// Returns the node that should take over now: normally the intended owner, once all targets are in sync.
+    /// A slow owner yields to any in-sync target, because it may be unable to reach the others (D110).
+    private func successor(of owner: NodeID, in partition: PartitionState) -> NodeState? {
+        guard partition.targets.first != owner else { return nil }
+        let live = partition.inSync.filter(map.isLive)
+        let ready = partition.targets.compactMap { map[$0] }.filter { live.contains($0.replica) }
+        let isWhole = live.count >= partition.targets.count
+        if isWhole, ready.first?.id == partition.targets.first { return ready.first }
+        guard map.slowNodes.contains(owner) else { return nil }
+        return ready.first { !map.slowNodes.contains($0.id) }
     }
 
     private func missingReplica(of partition: PartitionState) -> ReplicaID? {

@@ -75,7 +75,7 @@ extension Placement {
         var best: (place: Int, cost: (Int, Int, UInt64))?
         let id = map.nodes[to].id.rawValue
         for (place, partition) in held[from].enumerated() where isSettled[partition] {
-            guard !targets[partition].contains(to) else { continue }
+            guard !targets[partition].contains(to), hasSpace(to, for: partition) else { continue }
             let excess = zoneExcess(of: to, in: partition, insteadOf: from)
             guard excess <= zoneExcess(of: from, in: partition, insteadOf: from) else { continue }
             let scatter = scatterExcess(of: to, in: partition, insteadOf: from)

@@ -62,6 +62,7 @@ extension Placement {
         for node in ring.walk(from: partition) where !seen[node] {
             seen[node] = true
             guard acceptsReplicas[node], !targets[partition].contains(node) else { continue }
+            guard hasSpace(node, for: partition) else { continue }
             let hasFairShare = Double(load[node]) >= shares.replicasPerNode[node].rounded(.up)
             let cost = PlacementCost(
                 zoneExcess: zoneExcess(of: node, in: partition, insteadOf: old),

@@ -17,6 +17,7 @@ struct Placement {
     /// Whether each node reports that it is shutting down or unhealthy.
     let isUnfit: [Bool]
     let limitsScatter: Bool
+    private let hints: Planner.Hints
 
     /// Each partition's target nodes, with the intended owner first.
     private(set) var targets: [[Int]]
@@ -35,6 +36,7 @@ struct Placement {
     init(_ map: ClusterMap, limits: Planner.Limits, hints: Planner.Hints) {
         self.map = map
         self.limits = limits
+        self.hints = hints
         let nodes = map.nodes
         let mayKeepReplicas: [Bool] = Self.usableNodes(in: map, hints: hints)
         self.mayKeepReplicas = mayKeepReplicas
@@ -65,7 +67,7 @@ struct Placement {
         for (number, partition) in map.partitions.enumerated() {
             // A new cluster rebalances only its empty partitions, whose targets change without a transfer.
             let isEmpty: Bool = hasData == false && partition.epoch.rawValue == 0
-            let kept = isEmpty ? [] : keptTargets(of: partition)
+            let kept = isEmpty ? [] : keptTargets(of: number)
             targets.append([])
             for node in kept { place(node, in: number) }
             let matchesTargets: Bool =
@@ -95,12 +97,14 @@ struct Placement {
 
     /// Returns the partition's target nodes that may keep their replicas, limited to the replication factor.
     /// If the partition has no targets yet, starts from the nodes that hold its records.
-    private func keptTargets(of partition: PartitionState) -> [Int] {
-        var wanted = partition.targets
+    private func keptTargets(of number: Int) -> [Int] {
+        let partition = map.partitions[number]
+        var wanted = targetsWithReturnedNodes(of: number)
         if wanted.isEmpty {
             let present = [partition.owner?.replica].compactMap { $0 } + partition.inSync + partition.learners
             for replica in present where !wanted.contains(replica.node) { wanted.append(replica.node) }
         }
+        wanted.removeAll { hints.space.isRejected(number, by: $0, in: map) }
         var kept = wanted.compactMap { map.index(of: $0) }.filter { mayKeepReplicas[$0] }
         while kept.count > shares.replicasPerPartition {
             // Prefer to drop a target that is not in sync.
@@ -108,6 +112,23 @@ struct Placement {
             kept.remove(at: surplus ?? kept.count - 1)
         }
         return kept
+    }
+
+    /// Returns the partition's targets. If a node has returned with its replica, it takes the place of a
+    /// replacement that is not in sync yet, which saves a copy in each direction (D113).
+    private func targetsWithReturnedNodes(of number: Int) -> [NodeID] {
+        let partition = map.partitions[number]
+        var wanted = partition.targets
+        guard !hints.returnedNodes.isEmpty, map.isAtRisk(partition) else { return wanted }
+        for node in partition.learners.map(\.node)
+        where hints.returnedNodes.contains(node) && !wanted.contains(node) {
+            let unfinished = wanted.firstIndex {
+                !partition.inSync.includes($0) && !hints.returnedNodes.contains($0)
+            }
+            guard let unfinished, let index = map.index(of: node) else { continue }
+            if acceptsReplicas[index], hasSpace(index, for: number) { wanted[unfinished] = node }
+        }
+        return wanted
     }
 
     /// The resulting targets of all partitions that are not offline.
@@ -161,6 +182,10 @@ struct Placement {
     }
 
     // MARK: Bounds
+
+    func hasSpace(_ node: Int, for partition: Int) -> Bool {
+        hints.space.fits(partition, on: map.nodes[node].id, load: load[node], in: map)
+    }
 
     /// Returns the range of loads that need no rebalancing. The range is `share` plus or minus the
     /// `hysteresis` fraction, widened to whole numbers.

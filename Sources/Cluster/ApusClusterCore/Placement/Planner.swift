@@ -14,6 +14,7 @@ import ApusBase
 /// - A partition's targets are distinct nodes, in different zones where possible.
 /// - Rebalancing moves one replica of a partition at a time, and only if all its targets are in sync.
 /// - A plan never removes an in-sync replica. The owner drops a surplus replica once all targets are in sync.
+/// - A node receives a replica only if it has the disk space. A partition may then have too few targets.
 /// - Offline partitions are left unchanged.
 package struct Planner: Sendable {
     /// The concurrency limits and balance tolerances.
@@ -59,6 +60,9 @@ package struct Planner: Sendable {
         package var unfitNodes: Set<NodeID> = []
         /// Whether more nodes may be about to join. Missing replicas are still replaced.
         package var postponesBalancing: Bool = false
+        /// The nodes that have recently returned from an outage.
+        package var returnedNodes: Set<NodeID> = []
+        package var space: SpaceLimits = SpaceLimits()
 
         package init() {}
     }

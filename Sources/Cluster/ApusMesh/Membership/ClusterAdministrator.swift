@@ -183,12 +183,14 @@ package final class ClusterAdministrator: ClusterAdministration {
                 document.partitionsLowOnDisk = upgrade.partitionsLowOnDisk(in: map).count
                 document.message = "disk space is low on \(low); free or add space"
             }
+            document.reportRepairProblems(map, reports: upgrade.reports(in: map))
         }
         if let time = await control.timeWithoutMajority() {
             document.isOutdated = true
             (document.leader, document.nodesUp, document.partitionsAtRisk) = (nil, nil, nil)
             (document.partitionsWithoutOwner, document.partitionsOffline) = (nil, nil)
             document.survivesNodeLoss = nil
+            document.brokenLinks = nil
             document.message =
                 """
                 this node has not reached a majority of the voters for \(time.components.seconds) s; this \

@@ -23,6 +23,30 @@ extension ClusterDocument {
         survivesNodeLoss = map.survivesNodeLoss
     }
 
+    /// Reports broken links, and rebuilds that lack disk space now or would after the loss of a node.
+    mutating func reportRepairProblems(_ map: ClusterMap, reports: [NodeID: NodeReport]) {
+        var messages: [String] = message.map { [$0] } ?? []
+        let links = Set(reports.flatMap { node, report in report.lostPeers.map { NodePair(node, $0) } })
+        if !links.isEmpty {
+            let pairs = links.sorted().map { $0.ends.map(\.rawValue) }
+            let names = pairs.prefix(8).map { "between node \($0[0]) and node \($0[1])" }
+            brokenLinks = pairs
+            messages.append("the link is broken \(names.joined(separator: ", ")); check firewalls and routes")
+        }
+        let space = SpaceLimits(reports, partitionCount: map.partitions.count)
+        let blockedCount = space.blockedPartitionCount(in: map)
+        let irreplaceable = space.irreplaceableNodes(in: map).map(\.rawValue)
+        let advice = "add disk space or a node"
+        if blockedCount > 0 {
+            partitionsLackingSpace = blockedCount
+            messages.append("the rebuild of \(blockedCount) partitions lacks disk space; \(advice)")
+        } else if !irreplaceable.isEmpty {
+            irreplaceableNodes = irreplaceable
+            messages.append("the cluster lacks the disk space to rebuild a lost node's replicas; \(advice)")
+        }
+        if !messages.isEmpty { message = messages.joined(separator: "; ") }
+    }
+
     /// Lists the slow nodes if they are the majority, which the cluster does not mark in the map (D45).
     mutating func reportSlowMajority(_ map: ClusterMap, scores: [NodeID: UInt8]) {
         let running: [NodeID] = map.nodes.filter(\.isUp).map(\.id)

@@ -1,7 +1,50 @@
+import ApusBase
+import Foundation
+
 extension PartitionStore {
     /// Whether the data disk's free space is below the reserve, in which case callers must reject new data.
     package var isLowOnDisk: Bool { applier.disk.isLow(backlogBytes: applier.backlogBytes) }
 
     /// The free space below which `isLowOnDisk` is true, in bytes.
     package var diskReserveBytes: Int { applier.disk.reserveBytes }
+
+    /// The space above the reserve that new replicas must leave free, so that the node still accepts writes.
+    private var headroomBytes: Int { max(diskReserveBytes, 8 << 20) }
+
+    /// The free space above the reserve that no accepted record or snapshot needs. It may be negative.
+    private var unclaimedBytes: Int {
+        applier.disk.bytesAboveReserve(backlogBytes: applier.backlogBytes) - snapshots.incoming.claimedBytes
+    }
+
+    /// Throws unless a snapshot fits on the disk (D112). A snapshot that replaces a local replica may use the
+    /// headroom, because it then frees the old replica's space.
+    func checkSpace(for partition: PartitionID, byteCount: Int, isReplacement: Bool) throws(SnapshotError) {
+        applier.disk.measure()
+        let neededBytes = min(byteCount, .max / 2) + (isReplacement ? 0 : headroomBytes)
+        guard neededBytes <= unclaimedBytes else {
+            snapshots.incoming.rejected.insert(partition, neededBytes: neededBytes)
+            throw .noSpace(byteCount: byteCount)
+        }
+        snapshots.incoming.rejected.remove(partition)
+    }
+
+    /// Returns the partitions whose snapshots were recently rejected for lack of space, and still do not fit.
+    package func partitionsLackingSpace() -> [PartitionID] {
+        snapshots.incoming.rejected.partitions(exceeding: unclaimedBytes)
+    }
+
+    /// Returns the size of the partitions with these numbers, and the space that new replicas may use. It
+    /// blocks on the disk.
+    package func measureUsage(of partitions: [Int]) -> (dataBytes: Int, spareBytes: Int) {
+        var dataBytes = applier.backlogBytes
+        for number in partitions {
+            for suffix in ["", "-wal"] {
+                var status = stat()
+                let exists = stat(applier.storeSet[number].path + suffix, &status) == 0
+                if exists { dataBytes += Int(status.st_size) }
+            }
+        }
+        applier.disk.measure()
+        return (dataBytes, max(0, unclaimedBytes - headroomBytes))
+    }
 }

@@ -56,6 +56,8 @@ package struct StoreConfiguration: Sendable {
     package var journalPagesMax: Int?
     /// The free disk space below which `isLowOnDisk` is true. Nil selects a tenth of the disk, up to 1 GiB.
     package var diskReserveBytes: Int?
+    /// Whether the directory has a `Ballast` file.
+    package var keepsBallast: Bool = false
     /// Returns the total and free space of the disk that contains a directory.
     package var diskSpace: @Sendable (String) -> DiskSpace? = { DiskSpace(of: $0) }
 

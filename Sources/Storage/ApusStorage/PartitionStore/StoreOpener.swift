@@ -28,13 +28,15 @@ struct StoreOpener {
         try StoreFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
         let identity = try loadOrCreateIdentity()
+        let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
+        try incoming.removeIncompleteFiles()
+        Ballast(configuration: configuration).adjust()
         try StagedBackup(directory: directory).remove()
         let template = try StateFile.template(scratch: partitionsPath + "/template")
         let tables = StateStoreSet(
             partitionCount: configuration.partitionCount, parts: partitionsPath,
             openMax: configuration.openStateStoresMax)
         tables.markedVersion = identity.markedVersion
-        let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
         try incoming.recover { () throws(StoreError) in
             try RecoveredJournal.open(directory: journalDirectory, configuration: configuration)
         }

@@ -9,10 +9,11 @@ import Testing
 
     private var marked: [UInt64] { plane.map.slowNodes.map(\.rawValue) }
 
-    private mutating func run(ticks: Int, _ scores: [UInt8]) {
+    private mutating func run(ticks: Int, _ scores: [UInt8], cuts: [(UInt64, UInt64)] = []) {
+        let links = Set(cuts.map { NodePair(NodeID(rawValue: $0.0), NodeID(rawValue: $0.1)) })
         let byNode = Dictionary(uniqueKeysWithValues: zip(plane.map.nodes.map(\.id), scores))
         for _ in 0..<ticks {
-            detector.tick(plane.map, scores: byNode)
+            detector.tick(plane.map, scores: byNode, failingLinks: links)
             if let command = detector.nextChange(in: plane.map) { #expect(plane.run(command) == .accepted) }
         }
     }
@@ -72,5 +73,22 @@ import Testing
         #expect(targets.allSatisfy { $0.count == factor && $0.first != slow })
         #expect(targets.contains { $0.contains(slow) } == keepsReplicas)
         #expect(plane.map.isEvacuated(slow) != keepsReplicas)
+    }
+
+    @Test("D110: one end of a lasting broken link is marked until the link has worked for a minute")
+    mutating func oneEndOfBrokenLinkIsMarked() {
+        run(ticks: 90, [0, 0, 0], cuts: [(2, 3)])
+        run(ticks: 1, [0, 0, 0])
+        run(ticks: 90, [0, 0, 0], cuts: [(2, 3)])
+        #expect(marked.isEmpty)
+        run(ticks: 1_500, [0, 0, 0], cuts: [(2, 3)])
+        #expect(marked == [3])
+        // A broken link outranks the mark of a node that is well connected again.
+        run(ticks: 110, [0, 0, 0], cuts: [(1, 2)])
+        #expect(marked == [2])
+        run(ticks: 1_210, [0, 0, 0])
+        #expect(marked.isEmpty)
+        run(ticks: 110, [0, 0, 0], cuts: [(1, 2), (1, 3)])
+        #expect(marked == [1])
     }
 }

@@ -18,11 +18,14 @@ final class IncomingSnapshots: Sendable {
     private struct State {
         /// The imports in progress, with their completion handlers.
         var imports: [PartitionID: (@Sendable (Result<Void, SnapshotError>) -> Void)?] = [:]
+        /// The bytes that each import has yet to write.
+        var claims: [PartitionID: Int] = [:]
         /// The completion handlers of the renames that wait for a sync of the directory.
         var unsyncedRenames: [@Sendable (StoreError?) -> Void] = []
         var isClosed = false
     }
     private let state = Mutex(State())
+    let rejected: RejectedImports = RejectedImports()
 
     init(directory: String, parts: String) {
         self.directory = directory
@@ -32,12 +35,20 @@ final class IncomingSnapshots: Sendable {
     // MARK: Imports in progress
 
     /// Registers an import. Throws `.busy` if another import of the partition is in progress.
-    func begin(_ partition: PartitionID) throws(SnapshotError) {
+    func begin(_ partition: PartitionID, byteCount: Int) throws(SnapshotError) {
         try state.withLock { (state) throws(SnapshotError) in
             guard !state.isClosed else { throw .store(.closed) }
             guard state.imports[partition] == nil else { throw .busy }
             state.imports.updateValue(nil, forKey: partition)
+            state.claims[partition] = byteCount
         }
+    }
+
+    /// The disk space that the imports in progress still need.
+    var claimedBytes: Int { state.withLock { $0.claims.values.reduce(0, +) } }
+
+    func didWrite(_ byteCount: Int, of partition: PartitionID) {
+        state.withLock { $0.claims[partition]? -= byteCount }
     }
 
     /// Whether the partition's import is still under way, and the store is open.
@@ -49,7 +60,10 @@ final class IncomingSnapshots: Sendable {
     }
 
     func end(_ partition: PartitionID, _ result: Result<Void, SnapshotError>) {
-        let reply = state.withLock { $0.imports.removeValue(forKey: partition) }
+        let reply = state.withLock { state in
+            state.claims[partition] = nil
+            return state.imports.removeValue(forKey: partition)
+        }
         reply??(result)
     }
 
@@ -142,6 +156,13 @@ final class IncomingSnapshots: Sendable {
     }
 
     // MARK: Recovery
+
+    /// Deletes the incomplete files. This writes nothing, so it works on a full disk.
+    func removeIncompleteFiles() throws(StoreError) {
+        for name in try StoreFile.fileNames(in: directory) where name.hasSuffix(".new") {
+            try StoreFile.remove(directory + "/" + name)
+        }
+    }
 
     /// Completes installations that the journal committed before a crash.
     func recover(_ openJournal: () throws(StoreError) -> JournalDatabase) throws(StoreError) {

@@ -63,10 +63,10 @@ extension PartitionStore {
         applier.storeSet.markedVersion.map { UInt32($0.rawValue) } ?? UInt32(StateFile.firstVersion)
     }
 
-    /// Begins a snapshot import, without performing I/O. If `isDamaged` is true, the snapshot replaces the
+    /// Begins a snapshot import, without writing to disk. If `isDamaged` is true, the snapshot replaces the
     /// local state store even if it is older.
     /// - Throws: `.older` if the snapshot is not ahead of the state store, `.busy` if the partition is
-    ///   already importing one, `.newerFormat` or `.unknownPartition`.
+    ///   already importing one, `.noSpace`, `.newerFormat` or `.unknownPartition`.
     /// - Precondition: `StoreConfiguration.isReplicated` is set.
     package func importSnapshot(
         _ header: SnapshotHeader, replacingDamaged isDamaged: Bool = false
@@ -77,7 +77,12 @@ extension PartitionStore {
         }
         let applied = appliedPosition(of: header.partition)
         guard header.mark.position > applied || isDamaged else { throw .older(than: applied) }
-        try snapshots.incoming.begin(header.partition)
+        // An empty snapshot deletes a replica, which must work on a full disk.
+        if header.mark != .origin {
+            let isReplacement = applied > .zero || isDamaged
+            try checkSpace(for: header.partition, byteCount: header.byteCount, isReplacement: isReplacement)
+        }
+        try snapshots.incoming.begin(header.partition, byteCount: header.byteCount)
         return SnapshotWriter(
             header: header, image: snapshots.makeSnapshotID(), incoming: snapshots.incoming,
             journalWriter: journalWriter,

@@ -10,6 +10,8 @@ package enum SnapshotError: Error, Hashable, Sendable, CustomStringConvertible {
     case outgrown
     /// The partition is already importing another snapshot.
     case busy
+    /// The snapshot would leave too little free disk space.
+    case noSpace(byteCount: Int)
     /// The snapshot is no newer than the local state store, which is at the given position.
     case older(than: LogPosition)
     /// The partition number is out of range.
@@ -32,6 +34,7 @@ package enum SnapshotError: Error, Hashable, Sendable, CustomStringConvertible {
         case .store(let error): error.description
         case .outgrown: "too much data was written while the snapshot was open; take a new snapshot"
         case .busy: "a snapshot of this partition is already being received"
+        case .noSpace(let byteCount): "the disk lacks space for a snapshot of \(byteCount) bytes"
         case .older(let position): "the state store is already up to date through record \(position.rawValue)"
         case .unknownPartition: "this node has no such partition"
         case .newerFormat(let found, let newest):

@@ -100,7 +100,9 @@ package final class SnapshotWriter: Sendable {
         } catch {
             throw .store(error)
         }
-        return try file.append(chunk)
+        let next = try file.append(chunk)
+        incoming.didWrite(chunk.bytes.count, of: header.partition)
+        return next
     }
 
     /// Verifies that the file is a valid state store at the header's position, and gives it its final name.

@@ -43,11 +43,12 @@ final class DiskGauge: Sendable {
     var freeBytes: Int { free.load(ordering: .relaxed) }
     var reserveBytes: Int { reserve.load(ordering: .relaxed) }
 
-    /// Returns whether free space is below the reserve. The size of the unapplied records, `backlogBytes`, is
+    /// Returns the free space above the reserve. The size of the unapplied records, `backlogBytes`, is
     /// deducted three times: for the journal, the state store and its write-ahead log.
+    func bytesAboveReserve(backlogBytes: Int) -> Int { freeBytes - 3 * backlogBytes - reserveBytes }
+
     func isLow(backlogBytes: Int = 0) -> Bool {
-        let reserve = reserveBytes
-        return reserve > 0 && freeBytes - 3 * backlogBytes < reserve
+        reserveBytes > 0 && bytesAboveReserve(backlogBytes: backlogBytes) < 0
     }
 
     func measure() {

@@ -1,0 +1,38 @@
+import ApusBase
+
+/// The conditions on one node that hinder repairs, as it reports them to every other member.
+package struct NodeReport: Hashable, Sendable {
+    /// The largest size that a report contains. Sums over all nodes then cannot overflow.
+    package static let bytesMax: Int = 1 << 50
+    /// The largest number of `rejectedPartitions`, which keeps a report small.
+    package static let rejectionsMax: Int = 256
+
+    /// The number of in-sync replicas at the time when the sizes were measured.
+    package var replicaCount: Int = 0
+    /// The size of the node's replicas.
+    package var dataBytes: Int = 0
+    /// The disk space that new replicas may use.
+    package var spareBytes: Int = NodeReport.bytesMax
+    /// The partitions whose snapshots do not fit on the node's disk.
+    package var rejectedPartitions: [PartitionID] = []
+    /// The running nodes that the node cannot reach.
+    package var lostPeers: [NodeID] = []
+
+    package init() {}
+}
+
+extension NodeReport: WireValue {
+    package init(from reader: inout ByteReader) throws(WireError) {
+        replicaCount = try reader.count("replicas", limit: 65_536)
+        dataBytes = try reader.count("data size", limit: Self.bytesMax)
+        spareBytes = try reader.count("spare size", limit: Self.bytesMax)
+        rejectedPartitions = try reader.values("rejected partitions", limit: Self.rejectionsMax)
+        lostPeers = try reader.values("lost peers", limit: ClusterMap.nodesMax)
+    }
+
+    package func encode(into writer: inout ByteWriter) {
+        for number in [replicaCount, dataBytes, spareBytes] { writer.varint(number) }
+        writer.values(rejectedPartitions)
+        writer.values(lostPeers)
+    }
+}

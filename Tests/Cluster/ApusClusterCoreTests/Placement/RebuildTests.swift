@@ -1,0 +1,108 @@
+import ApusBase
+import Testing
+
+@testable import ApusClusterCore
+
+@Suite("Rebuilding replicas without harm") struct RebuildTests {
+    /// Returns reports in which every replica has 100 bytes, and each node has room for `room()` more.
+    private func reports(of fleet: Fleet, room: () -> Int) -> [NodeID: NodeReport] {
+        var reports: [NodeID: NodeReport] = [:]
+        for node in fleet.map.nodes {
+            var report = NodeReport()
+            report.replicaCount = fleet.replicaCount(node.id)
+            report.dataBytes = 100 * report.replicaCount
+            report.spareBytes = 100 * room()
+            reports[node.id] = report
+        }
+        return reports
+    }
+
+    @Test("D112: no node receives a replica that does not fit, and a rebuild resumes with more space")
+    func rebuildRespectsSpace() {
+        for seed in 0..<16 as Range<UInt64> {
+            var random = SplitMix64(seed: seed)
+            var fleet = Fleet(nodes: .random(in: 3...5, using: &random), partitions: 16, seed: seed)
+            var reports = reports(of: fleet) { .random(in: 0...6, using: &random) }
+            let small = fleet.map.nodes[0].id
+            let large = (0..<4).filter { !fleet.map.partitions[$0].includes(small) }
+            reports[small]?.rejectedPartitions = large.map { PartitionID($0) }
+            fleet.hints.space = SpaceLimits(reports, partitionCount: 16)
+            fleet.declareDown(fleet.map.nodes[1].id)
+            fleet.settle()
+            let map = fleet.map
+            for (node, report) in reports {
+                #expect(fleet.replicaCount(node) <= report.replicaCount + report.spareBytes / 100)
+            }
+            #expect(!large.contains { map.partitions[$0].includes(small) })
+            let atRiskCount = map.partitions.count(where: map.isAtRisk)
+            #expect(fleet.hints.space.blockedPartitionCount(in: map) == atRiskCount, "seed \(seed)")
+            fleet.hints.space = SpaceLimits()
+            fleet.settle()
+            #expect(fleet.placementViolations().isEmpty, "seed \(seed)")
+        }
+    }
+
+    @Test("The warning names exactly the nodes whose loss would block a rebuild", arguments: [0, 5, 9])
+    func warningPredictsBlockedRebuild(room: Int) {
+        let healthy = Fleet(nodes: 3, partitions: 16)
+        let space = SpaceLimits(reports(of: healthy) { room }, partitionCount: 16)
+        let blocking = healthy.map.nodes.map(\.id).filter { node in
+            var fleet = healthy
+            fleet.hints.space = space
+            fleet.declareDown(node)
+            fleet.settle()
+            return fleet.map.partitions.contains(where: fleet.map.isAtRisk)
+        }
+        #expect(space.irreplaceableNodes(in: healthy.map) == blocking)
+    }
+
+    @Test("D113: a node that returns during a rebuild keeps the replicas that are not rebuilt yet")
+    func returningNodeEndsRebuild() {
+        var fleet = Fleet(nodes: 3, partitions: 16)
+        let before = fleet.map.partitions.map(\.inSync)
+        let node = fleet.map.nodes[2]
+        fleet.planner.limits.transfersMax = 0
+        fleet.declareDown(node.id)
+        fleet.settle()
+        let registration = Registration(
+            cluster: fleet.map.constants.cluster, node: node.id, store: node.store,
+            lastIncarnation: node.incarnation, profile: node.profile, formats: fleet.map.constants.formats)
+        fleet.run([.register(registration)])
+        fleet.run([.confirm(fleet.map.nodes[2].instance)])
+        fleet.planner.limits.transfersMax = 64
+        fleet.hints.returnedNodes = [node.id]
+        let work = fleet.settle()
+        #expect(work.copies == 0 && fleet.map.partitions.map(\.inSync) == before)
+    }
+
+    @Test("D111: growth from 3 to 12 nodes marks no sender, unless it alone is slow for a minute")
+    func sendersAreNotMarked() {
+        var fleet = Fleet(nodes: 3, partitions: 32)
+        for _ in 0..<9 { fleet.join() }
+        fleet.run(fleet.planner.plan(fleet.map).commands)
+        let map = fleet.map
+        var detector = SlowNodeDetector()
+        func change(after ticks: Int, _ senders: [UInt8]) -> Command? {
+            let scores = zip(map.nodes.map(\.id), senders + [UInt8](repeating: 0, count: 9))
+            for _ in 0..<ticks { detector.tick(map, scores: Dictionary(uniqueKeysWithValues: scores)) }
+            return detector.nextChange(in: map)
+        }
+        #expect(change(after: 1_400, [5, 4, 3]) == nil)
+        #expect(change(after: 1_200, [5, 2, 0]) == nil)
+        #expect(change(after: 100, [5, 2, 0]) == .markSlow(map.nodes[0].id, true))
+    }
+
+    @Test("A node's report matches its golden bytes")
+    func reportMatchesGoldenBytes() throws {
+        var report = NodeReport()
+        report.replicaCount = 2
+        report.dataBytes = 3
+        report.spareBytes = 4
+        report.rejectedPartitions = [PartitionID(5)]
+        report.lostPeers = [NodeID(rawValue: 7)]
+        var status = FormatStatus(release: "1", supported: .v6, automatic: .v6)
+        status.report = report
+        #expect(status.encoded().starts(with: [1, 1, 49, 6, 6, 1, 1, 0, 2, 3, 4, 1, 5, 1, 7]))
+        #expect(try FormatStatus.decode(status.encoded()) == status)
+    }
+}

@@ -1,0 +1,60 @@
+import ApusBase
+import ApusReplicationCore
+import Foundation
+import Testing
+
+@testable import ApusStorage
+
+@Suite("Snapshots and starts on nearly full disks") struct ImportSpaceTests {
+    private let directory: String = NSTemporaryDirectory() + "apus-space-\(UUID())"
+
+    private func open(freeMiB: Int) throws -> PartitionStore {
+        var configuration = StoreConfiguration.snapshots(directory)
+        configuration.diskReserveBytes = 20 << 20
+        configuration.keepsBallast = true
+        configuration.diskSpace = { _ in DiskSpace(freeBytes: freeMiB << 20, totalBytes: 1 << 30) }
+        return try PartitionStore.open(configuration)
+    }
+
+    private func header(_ partition: Int, mib: Int) -> SnapshotHeader {
+        let epoch = Epoch(rawValue: 1)
+        return SnapshotHeader(
+            id: 1, partition: PartitionID(partition), epoch: epoch,
+            mark: LogMark(position: LogPosition(rawValue: 1), epoch: epoch, hash: 1), time: 0, epochs: [],
+            tableFormat: 1, byteCount: mib << 20, chunkBytes: 1 << 16)
+    }
+
+    @Test("D112: concurrent imports leave twice the reserve free, and a replacement leaves the reserve")
+    func importsLeaveHeadroom() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let store = try open(freeMiB: 100)
+        let first = try store.importSnapshot(header(0, mib: 40))
+        #expect(store.measureUsage(of: []).spareBytes == 20 << 20)
+        #expect(throws: SnapshotError.noSpace(byteCount: 21 << 20)) {
+            try store.importSnapshot(header(1, mib: 21))
+        }
+        #expect(throws: SnapshotError.noSpace(byteCount: 41 << 20)) {
+            try store.importSnapshot(header(1, mib: 41), replacingDamaged: true)
+        }
+        #expect(store.partitionsLackingSpace() == [PartitionID(1)])
+        try store.importSnapshot(header(1, mib: 40), replacingDamaged: true).cancel()
+        #expect(store.partitionsLackingSpace().isEmpty)
+        first.cancel()
+        try store.close()
+    }
+
+    @Test("D114: a start on a full disk deletes incomplete snapshots and the ballast before it writes")
+    func fullDiskIsFreedFirst() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        try open(freeMiB: 100).close()
+        try StoreFile.createDirectory(directory + "/incoming")
+        try Data([1]).write(to: URL(fileURLWithPath: directory + "/incoming/0001.new"))
+        let files = ["/ballast", "/incoming/0001.new"].map { directory + $0 }
+        #expect(files.allSatisfy { StoreFile.exists($0) })
+        // Let the first write fail.
+        try FileManager.default.createDirectory(
+            atPath: directory + "/parts/template/file", withIntermediateDirectories: true)
+        #expect(throws: StoreError.self) { try open(freeMiB: 0) }
+        #expect(!files.contains { StoreFile.exists($0) })
+    }
+}
