@@ -146,6 +146,28 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
             exp_annotations: { summary: "a:7420 is slow; the cluster moves work away from it" }
+  - name: ApusLinkBroken
+    interval: 1m
+    input_series:
+      - { series: 'apus_links_broken{job="apus", instance="a:7420"}', values: 0x20 1x20 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusLinkBroken }
+      - eval_time: 30m
+        alertname: ApusLinkBroken
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 cannot reach another running node" }
+  - name: ApusRebuildLacksSpace
+    interval: 1m
+    input_series:
+      - { series: 'apus_cluster_lacks_rebuild_space{job="apus", instance="a:7420"}', values: 0x20 1x20 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusRebuildLacksSpace }
+      - eval_time: 30m
+        alertname: ApusRebuildLacksSpace
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 reports too little disk space to replace a lost node" }
   - name: ApusMajorityLost
     interval: 1m
     input_series:

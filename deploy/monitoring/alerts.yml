@@ -39,6 +39,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is slow; the cluster moves work away from it"
+      - alert: ApusLinkBroken
+        expr: apus_links_broken > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach another running node"
+      - alert: ApusRebuildLacksSpace
+        expr: apus_cluster_lacks_rebuild_space > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} reports too little disk space to replace a lost node"
       - alert: ApusCommitsLag
         expr: apus_commit_lag_seconds > 1
         for: 5m

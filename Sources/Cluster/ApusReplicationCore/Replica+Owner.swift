@@ -212,8 +212,9 @@ extension Replica {
     }
 
     /// Fails the reads that have long waited for a member that cannot be removed, to bound their number.
+    /// Their requests have timed out by then; an earlier failure would make the router repeat them.
     private mutating func expireReads(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
-        while let read = owner?.reads.first, now >= read.requestedAt &+ 2 * settings.shrinkAfterMicros,
+        while let read = owner?.reads.first, now >= read.requestedAt &+ 10 * settings.shrinkAfterMicros,
             read.awaitedReplicas.contains(where: isNeededForMinimum)
         {
             owner?.reads.removeFirst()

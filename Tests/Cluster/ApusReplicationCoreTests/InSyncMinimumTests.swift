@@ -101,7 +101,7 @@ import Testing
         var pair = pairWithLostFollower()
         let replacement = Pair.instance(3, 1)
         pair.handle(.confirmRead(9))
-        #expect(pair.requests(after: 20_000).isEmpty)
+        #expect(pair.requests(after: 60_000).isEmpty)
         #expect(pair.effects.contains { if case .readLost(9) = $0 { true } else { false } })
         pair.acknowledge(as: replacement, pair.end.position)
         #expect(pair.requests(after: 20_000).first?.change == .add(replacement))
