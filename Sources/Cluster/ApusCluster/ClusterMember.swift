@@ -206,6 +206,7 @@ package final class ClusterMember: Sendable {
                 host: host.actors, me: identity.node, ring: identity.ring, maps: control.maps,
                 exchange: exchange)
             host.setRouter(service)
+            await exchange.setRelay(service)
             let gossip = GossipDriver(
                 transport, settings: configuration.gossip, seed: generator.next(), logger: logger)
             await control.connect(to: gossip)

@@ -56,8 +56,8 @@ package final class ClusterService: ActorService {
         host.healthProblem ?? (maps.isIsolated.load(ordering: .relaxed) ? .cutOff : brokenLinkProblem)
     }
 
-    /// An error if the cluster avoids a broken link by moving work off this node. The node cannot forward
-    /// requests over that link, so load balancers must avoid it too.
+    /// An error if the cluster avoids a broken link by moving work off this node. Searches on this node need
+    /// that link, so load balancers must avoid the node too.
     private var brokenLinkProblem: ActorError? {
         let lost = maps.lostPeers.withLock { $0 }
         guard !lost.isEmpty, let marked = maps.map?.slowNodes, marked.contains(localNode) else { return nil }
@@ -152,12 +152,22 @@ package final class ClusterService: ActorService {
                 }
                 updateRouter(stripe) { $0.attemptStarted(attempt, as: .host(token), &$1) }
             case .forward(let attempt, let request, let node):
-                loop.post { [self] in forward(attempt, request, to: node, stripe) }
+                loop.post { [self] in forward(attempt, request, to: nextHop(to: node), stripe) }
             case .abandon(.host(let token)): host.abandon(token)
             case .abandon(.peer(let id)):
                 loop.post { [exchange] in exchange.assumeIsolated { $0.abandon(id) } }
             }
         }
+    }
+
+    /// Returns the owner, or a node that relays the request if the link to the owner is broken (D110).
+    private func nextHop(to owner: NodeID) -> NodeID {
+        let lost = maps.lostPeers.withLock { $0 }
+        guard lost.contains(owner), let map = maps.map, map.slowNodes.contains(localNode) else {
+            return owner
+        }
+        let relay = map.nodes.first { $0.isUp && !lost.contains($0.id) && !map.slowNodes.contains($0.id) }
+        return relay?.id ?? owner
     }
 
     /// Sends a request to another node. Must be called on the mesh event loop.

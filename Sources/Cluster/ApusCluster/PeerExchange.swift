@@ -6,12 +6,14 @@ import Logging
 
 /// Sends requests to the nodes that own their actors, and executes the requests that other nodes send here.
 ///
-/// A request is forwarded at most once. `ClusterService` and `MeshEventRouter` call this actor on the mesh
-/// event loop.
+/// A request is forwarded only once, unless it comes from a node that is marked as slow, which may have a
+/// broken link (D110). `ClusterService` and `MeshEventRouter` call this actor on the mesh event loop.
 actor PeerExchange {
     /// The subscriptions and unsent responses that this node holds for one calling peer.
     private struct PeerServingState {
         var subscriptions: Set<UInt64> = []
+        /// The calls that were submitted to `relay` instead of the host.
+        var relayedCalls: Set<UInt64> = []
         /// Responses that did not fit into the send queue. The list is bounded: each call or subscription
         /// adds at most one final response, and flow control limits the parts of each streamed reply.
         var unsentResponses: [PeerResponse] = []
@@ -21,6 +23,9 @@ actor PeerExchange {
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
     private let transport: MeshTransport
     private let host: any ActorService
+    private weak var relay: ClusterService?
+    /// The nodes whose requests this node passes on. Empty if this node is marked too, which prevents loops.
+    private var relayedNodes: [NodeID] = []
     private let logger: Logger
     private var callTable: PeerCallTable<@Sendable (CallOutcome) -> Void>
     private var servingStates: [NodeID: PeerServingState] = [:]
@@ -36,6 +41,8 @@ actor PeerExchange {
         self.logger = logger
         callTable = PeerCallTable(seed: seed)
     }
+
+    func setRelay(_ service: ClusterService) { relay = service }
 
     // MARK: Outgoing calls
 
@@ -174,6 +181,7 @@ actor PeerExchange {
     /// connections, so the calls would otherwise wait for the connection timeout.
     func applyMap(_ map: ClusterMap) {
         for node in map.nodes where !node.isUp { dropPeer(node.id) }
+        if let relay { relayedNodes = map.slowNodes.contains(relay.localNode) ? [] : map.slowNodes }
     }
 
     /// Ends all calls and subscriptions between this node and `node`. Responds to incoming calls with a
@@ -184,7 +192,7 @@ actor PeerExchange {
         streams.dropPeer(node)
         for then in loss.outgoing { then(.lost) }
         for (id, token) in loss.incoming {
-            host.abandon(token)
+            cancel(id, token, for: node)
             respond(id, .failure(.moved), to: node)
         }
     }
@@ -205,9 +213,7 @@ actor PeerExchange {
                 return respond(id, .failure(.overloaded), to: node)
             }
             if let start = call.stream { request.stream = serveStream(id, start, for: node) }
-            // Submit directly to the local host, so that the request cannot be forwarded again. The host
-            // rejects it if this node does not own the partition.
-            let token = host.submit(request) { [weak self, loop] result in
+            let token = chooseService(id, for: node).submit(request) { [weak self, loop] result in
                 loop.post { [weak self] in
                     self?.assumeIsolated { $0.completeIncomingCall(id, result, for: node) }
                 }
@@ -217,7 +223,7 @@ actor PeerExchange {
             guard let token = callTable.endServing(id, for: node) else { return }
             servingStates[node]?.subscriptions.remove(id)
             streams.endServed(id, for: node)
-            host.abandon(token)
+            cancel(id, token, for: node)
         case .credit(let credit): streams.channel(id, for: node)?.grant(credit)
         case .list, .search:
             guard callTable.mayServe(node) else { return respond(id, .failure(.overloaded), to: node) }
@@ -225,6 +231,18 @@ actor PeerExchange {
         case .subscribe(let event, let actor, let start):
             subscribe(id, to: event, of: actor, start, for: node)
         }
+    }
+
+    /// Returns the service for an incoming call. The host rejects it if this node does not own the partition.
+    private func chooseService(_ id: UInt64, for node: NodeID) -> any ActorService {
+        guard relayedNodes.contains(node), let relay else { return host }
+        servingStates[node, default: PeerServingState()].relayedCalls.insert(id)
+        return relay
+    }
+
+    private func cancel(_ id: UInt64, _ token: RequestToken, for node: NodeID) {
+        let wasRelayed = servingStates[node]?.relayedCalls.remove(id) != nil
+        if wasRelayed { relay?.abandon(token) } else { host.abandon(token) }
     }
 
     private func serveStream(_ id: UInt64, _ start: StreamStart, for node: NodeID) -> ReplyChannel {
@@ -243,6 +261,7 @@ actor PeerExchange {
         _ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID
     ) {
         guard callTable.endServing(id, for: node) != nil else { return }
+        servingStates[node]?.relayedCalls.remove(id)
         streams.endServed(id, for: node)
         switch result {
         case .success(let reply): respond(id, .reply(reply), to: node)
@@ -270,7 +289,9 @@ actor PeerExchange {
     ) {
         guard callTable.mayServe(node) else { return respond(id, .ending(.overloaded), to: node) }
         do throws(ActorError) {
-            let token = try host.subscribe(to: event, of: actor, after: start?.lastPosition) {
+            let token = try chooseService(id, for: node).subscribe(
+                to: event, of: actor, after: start?.lastPosition
+            ) {
                 [weak self, loop] delivery in
                 loop.post { [weak self] in
                     self?.assumeIsolated {
@@ -281,6 +302,7 @@ actor PeerExchange {
             callTable.serve(id, for: node, as: token)
             servingStates[node, default: PeerServingState()].subscriptions.insert(id)
         } catch {
+            servingStates[node]?.relayedCalls.remove(id)
             respond(id, .ending(error), to: node)
         }
     }
@@ -292,7 +314,7 @@ actor PeerExchange {
             delivery.payload, at: withPosition ? delivery.position : nil, isPartial: delivery.isPartial)
         guard !trySend(PeerResponse(id: id, body: body), to: node) else { return }
         // The peer's send queue is full, so end the subscription. The peer then resubscribes.
-        if let token = callTable.endServing(id, for: node) { host.abandon(token) }
+        if let token = callTable.endServing(id, for: node) { cancel(id, token, for: node) }
         respond(id, .failure(.moved), to: node)
     }
 
