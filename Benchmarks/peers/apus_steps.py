@@ -2,7 +2,7 @@
 
 As in temporal_steps.py, one Python process is both the client and the worker, and has 100 slots.
 
-usage: apus_steps.py EXAMPLE-NODE (RUNS STEPS ROUNDS)...
+usage: apus_steps.py EXAMPLE-NODE [fan-out] (RUNS STEPS ROUNDS)...
 """
 
 import asyncio
@@ -17,10 +17,13 @@ async def step(job: apus.AsyncJob, number: int) -> int:
     return number
 
 
-async def main(address: str, workloads: list[str]) -> None:
+async def main(address: str, arguments: list[str]) -> None:
+    fans_out = arguments[0] == "fan-out"
+    workloads = arguments[1:] if fans_out else arguments
+
     async def execute(name: str, steps: int) -> None:
         run = client.actor("remoteJob", name)
-        await run.create({"task": "bench", "input": 1, "steps": steps})
+        await run.create({"task": "bench", "input": 1, "steps": steps, "parallel": fans_out})
         assert await run.result(returns=int) == 1
 
     worker = apus.Worker(address)

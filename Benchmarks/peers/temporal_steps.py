@@ -1,6 +1,6 @@
 """The work of `bench peer` on Temporal: times concurrent runs of empty activities.
 
-usage: temporal_steps.py TEMPORAL-PROGRAM activities|local (RUNS STEPS ROUNDS)...
+usage: temporal_steps.py TEMPORAL-PROGRAM activities|local|fan-out (RUNS STEPS ROUNDS)...
 """
 
 import asyncio
@@ -30,15 +30,18 @@ async def step(number: int) -> int:
 @workflow.defn
 class Steps:
     @workflow.run
-    async def run(self, steps: int, is_local: bool) -> int:
-        execute = workflow.execute_local_activity if is_local else workflow.execute_activity
+    async def run(self, steps: int, mode: str) -> int:
+        execute = workflow.execute_local_activity if mode == "local" else workflow.execute_activity
         timeout = timedelta(minutes=1)
+        if mode == "fan-out":
+            started = [execute(step, number, start_to_close_timeout=timeout) for number in range(steps)]
+            return sum(await asyncio.gather(*started))
         return sum([await execute(step, number, start_to_close_timeout=timeout) for number in range(steps)])
 
 
 async def main(directory: str, program: str, mode: str, workloads: list[str]) -> None:
     async def execute(name: str, steps: int) -> None:
-        arguments = [steps, mode == "local"]
+        arguments = [steps, mode]
         total = await server.client.execute_workflow(Steps.run, args=arguments, id=name, task_queue="bench")
         assert total == sum(range(steps))
 

@@ -81,7 +81,7 @@ final class BenchNode: Sendable {
     let directory: String
 
     init(
-        directory: String? = nil, idle: Duration? = nil, polls: Bool = true,
+        directory: String? = nil, idle: Duration? = nil, polls: Bool = true, shards: Int? = nil,
         backup: ContinuousBackup.Settings? = nil
     ) async throws {
         let path = directory ?? Self.freshDirectory()
@@ -90,7 +90,8 @@ final class BenchNode: Sendable {
         configuration.settings.idleOverride = idle
         // Poll by default, as `serve` does on a multiprocessor.
         configuration.settings.usesBusyPolling = polls && Bench.setting("BENCH_POLLING") != 0
-        configuration.settings.shards = Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
+        configuration.settings.shards =
+            shards ?? Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
         configuration.gateway.threadCount =
             Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threadCount
         var logger = Logger(label: "bench")

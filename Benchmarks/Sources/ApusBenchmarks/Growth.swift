@@ -42,7 +42,8 @@ enum Growth {
         let wanted =
             ProcessInfo.processInfo.environment["BENCH_GROWTH"]?
             .split { $0 == "," || $0.isWhitespace }.map(String.init) ?? []
-        let names = dimensions.map(\.name)
+        let dimensions = dimensions + WideGrowth.dimensions
+        let names = dimensions.map(\.name) + ["neighbor"]
         if let unknown = wanted.first(where: { !names.contains($0) }) {
             throw BenchError("BENCH_GROWTH has no case \(unknown); expected \(names.joined(separator: ","))")
         }
@@ -54,6 +55,11 @@ enum Growth {
                 failures.append("\(dimension.name): \(error)")
             }
             Bench.log("  \(dimension.name): \(Int((.now - began).inSeconds.rounded())) s")
+        }
+        do {
+            if wanted.isEmpty || wanted.contains("neighbor") { metrics += try await WideGrowth.neighbor() }
+        } catch {
+            failures.append("neighbor: \(error)")
         }
         guard failures.isEmpty else { throw BenchError(failures.joined(separator: "; "), measured: metrics) }
         return metrics

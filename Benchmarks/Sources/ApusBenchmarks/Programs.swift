@@ -138,4 +138,5 @@ struct BenchRegistry: Registry {
     let purchase = Purchase(), indexed = Indexed(), unindexed = Unindexed()
     let assistant = Assistant(), hall = Hall(), napper = Napper(), clerk = Clerk(), scribe = Scribe()
     let adder = Adder(), chat = Chat(), alarm = Alarm(), archive = Archive(), narrator = Narrator()
+    let fan: Fan = Fan()
 }

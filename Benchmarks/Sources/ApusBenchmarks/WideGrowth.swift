@@ -1,0 +1,183 @@
+import ApusBase
+import ApusProtocol
+import ApusRuntime
+import ApusServer
+import Foundation
+
+/// The cases of the `growth` section that bring one actor to a documented maximum.
+enum WideGrowth {
+    static let dimensions: [Growth.Dimension] = [
+        wholeRun("deadlines", .deadline, "branch with a deadline"),
+        wholeRun("limited", .limit, "step behind a limit"),
+        wholeRun("remote", .remote, "remote step"),
+        wholeRun("compensations", .compensation, "step and compensation"),
+        wholeRun("children", .child, "child run", branches: 100),
+        Growth.Dimension("approvals", 1_000, "branches", approvals),
+        Growth.Dimension("slow-limit", 1_000, "branches") { try await slowStep(.slowLimit, $0) },
+        Growth.Dimension("slow-consumer", 2_000, "queued") { try await slowStep(.slowConsumer, $0) },
+        items("schedules", 100, action: "schedule"), items("messages", 100, action: "send"),
+        items("events", 100, action: "broadcast"), items("streams", 25, action: "openStreams"),
+    ]
+
+    private static func start(
+        _ work: Fan.Work, _ count: Int, as key: String, on bench: BenchNode
+    ) async throws {
+        let input = Payload(encoding: Fan.Input(work: work, count: count))
+        _ = try await bench.perform("fan", key, .getOrCreate(input: input))
+    }
+
+    /// Waits until the process uses almost no processor time.
+    private static func settle() async throws {
+        try await waitUntil("the node to become idle") {
+            let before = ProcessorTime.seconds
+            try await Task.sleep(for: .milliseconds(100))
+            return ProcessorTime.seconds - before < 0.005
+        }
+    }
+
+    private static func wholeRun(
+        _ name: String, _ work: Fan.Work, _ operation: String, branches: Int = 1_000
+    ) -> Growth.Dimension {
+        Growth.Dimension(name, branches, "branches") { size in
+            try await Growth.withNode { bench in
+                if work == .remote { try connectWorker(to: bench.node.host) }
+                // Both sizes process the same number of items, so that fixed costs have the same share.
+                let runs = 10 * branches / size
+                let micros = try await Growth.cost(on: bench, operations: runs * size) { round in
+                    for key in (0..<runs).map({ "\(round)-\($0)" }) {
+                        try await start(work, size, as: key, on: bench)
+                        do {
+                            _ = try await bench.perform("fan", key, .awaitRun)
+                        } catch let error as ActorError where error.is(.runFailed) && work == .compensation {
+                            // This run fails on purpose.
+                        }
+                    }
+                }
+                return [(operation, micros)]
+            }
+        }
+    }
+
+    /// Connects a worker in this process, which finishes each job at once.
+    private static func connectWorker(to host: ActorHost) throws {
+        var work = ActorRequest(
+            target: try BenchNode.address(ActorAddress.taskKind, Fan.task),
+            operation: .job(.work(worker: "bench", slots: 100)))
+        let channel = ReplyChannel { [weak host] part in
+            guard let host, case .value(let offer, _) = part,
+                let lease = offer["lease"]?.string.flatMap(Lease.init),
+                let key = offer["key"]?.elements?.first?.string,
+                let actor = try? BenchNode.address("fan", key)
+            else { return }
+            host.submit(ActorRequest(target: actor, operation: .job(.start(lease)))) { _ in
+                host.submit(
+                    ActorRequest(target: actor, operation: .job(.finish(lease, .output(Payload("1")))))
+                ) { _ in }
+            }
+        }
+        work.stream = channel
+        host.submit(work) { _ in }
+        channel.grant(1 << 30)
+    }
+
+    @Sendable private static func approvals(_ size: Int) async throws -> Growth.Costs {
+        try await Growth.withNode { bench in
+            try await start(.approval, size, as: "a", on: bench)
+            try await settle()
+            let count = 100
+            func cost(of item: (Int) -> Int) async throws -> Double {
+                try await Growth.cost(on: bench, operations: count) { round in
+                    for number in round * count..<(round + 1) * count {
+                        _ = try await bench.perform(
+                            "fan", "a", .send(queue: "approvals", body: Payload("\(item(number))")))
+                    }
+                    try await settle()
+                }
+            }
+            let oldest = try await cost { $0 }
+            let newest = try await cost { size - 1 - $0 }
+            // The median round has this many open waits on average.
+            let evaluations = Double(size) - 6.5 * Double(count)
+            return [
+                ("approval for the oldest branch", oldest),
+                ("one condition", (newest - oldest) / evaluations),
+            ]
+        }
+    }
+
+    private static func slowStep(_ work: Fan.Work, _ size: Int) async throws -> Growth.Costs {
+        try await Growth.withNode { bench in
+            try await start(work, size, as: "a", on: bench)
+            for _ in 0..<(work == .slowConsumer ? size / 1_000 : 0) {
+                _ = try await bench.perform("fan", "a", .action("send", input: Payload("1000")))
+            }
+            try await settle()
+            let micros = try await Growth.cost(on: bench, operations: 2) { _ in
+                try await Task.sleep(for: .seconds(3))
+            }
+            return [("step behind a slow limit", micros)]
+        }
+    }
+
+    /// Adds items to new actors, either all in one turn or one in each turn.
+    private static func items(_ name: String, _ usual: Int, action: String) -> Growth.Dimension {
+        Growth.Dimension(name, usual, name) { size in
+            try await Growth.withNode { bench in
+                let total = 20 * usual
+                var costs: Growth.Costs = []
+                for (operation, perTurn) in [("item of one turn", size), ("turn with one item", 1)] {
+                    let micros = try await Growth.cost(on: bench, operations: total) { round in
+                        try await bench.performAll(0..<total / perTurn, batch: 100) { turn in
+                            ActorRequest(
+                                target: try BenchNode.address(
+                                    "fan", "\(perTurn)-\(round)-\(turn * perTurn / size)"),
+                                operation: .action(action, input: Payload("\(perTurn)")))
+                        }
+                    }
+                    costs.append((operation, micros))
+                }
+                return costs
+            }
+        }
+    }
+
+    /// Measures queries to another actor of the shard while a run with 10,000 open branches wakes.
+    static func neighbor() async throws -> [BenchResult] {
+        var bench = try await BenchNode(shards: 1)
+        defer { bench.remove() }
+        try await start(.idle, 10_000, as: "a", on: bench)
+        let latencies = Samples()
+        let query = ActorRequest(
+            target: try BenchNode.address("tally", "a"), operation: .action("count", input: .null))
+        for _ in 0..<Growth.rounds {
+            try await settle()
+            try await bench.stop()
+            bench = try await BenchNode(directory: bench.directory, polls: false, shards: 1)
+            let host = bench.node.host
+            _ = try await host.perform(query)
+            // Send at a fixed rate, so that a stall delays every query that arrives during it.
+            let load = Task {
+                while true {
+                    let sent = ContinuousClock.now
+                    host.submit(query) { _ in latencies.add(.now - sent) }
+                    try await Task.sleep(for: .milliseconds(1))
+                }
+            }
+            defer { load.cancel() }
+            _ = try await bench.perform("fan", "a", .action("touch", input: .null))
+            try await waitUntil("the replay", every: .milliseconds(10)) {
+                guard case .document(let actor) = try await bench.perform("fan", "a", .describe) else {
+                    return false
+                }
+                // A description lists 64 waits, and counts the others.
+                return actor.text.contains("and 9936 more")
+            }
+        }
+        try await bench.stop()
+        return [
+            BenchResult(
+                "query beside a waking run of 10,000 branches, p99", latencies.percentile(0.99) / 1_000, "ms",
+                beside: (latencies.percentile(0.5) / 1_000, "p50"))
+        ]
+    }
+}

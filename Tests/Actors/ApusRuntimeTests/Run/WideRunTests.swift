@@ -1,0 +1,183 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusRuntime
+import Synchronization
+import Testing
+import WorkflowTrials
+
+@Suite("Wide and long runs", .timeLimit(.minutes(5)))
+struct WideRunTests {
+    private final class Probe: Sendable {
+        let count: Atomic<Int> = Atomic(0)
+        let host: Mutex<ActorHost?> = Mutex(nil)
+
+        var value: Int { count.load(ordering: .relaxed) }
+        func increment() { count.add(1, ordering: .relaxed) }
+
+        /// Sends one request to the run's shard, and counts its response.
+        func sendRequest() throws {
+            let request = ActorRequest(
+                target: try #require(ActorAddress(path: "lab/a")), operation: .describe)
+            host.withLock { $0.take() }?.submit(request) { _ in self.increment() }
+        }
+    }
+
+    @Test("Each of many branches receives its own message, through crashes", arguments: [1, 2] as [UInt64])
+    func branchesReceiveTheirMessages(seed: UInt64) async throws {
+        let items = Array(0..<150)
+        try await runLive { workflow, log in
+            let received = try await workflow.forEach("items", over: items) { branch, item in
+                try await branch.step("reserve", limit: .concurrency("stock", 20)) {
+                } rollback: {
+                    log.record("\(item)")
+                }
+                return try await branch.race(
+                    "deadline",
+                    Branch("approval") { try await $0.next("wait", from: \.many) { $0 == item }.body },
+                    Branch("never") { try await $0.next("wait", from: \.numbers).body })
+            }
+            if received == items { throw Oops("compensate") }
+        } _: { node in
+            var random = SplitMix64(seed: seed)
+            try await node.create()
+            // No branch takes the negative numbers, so they stay in the queue.
+            for number in (items + [-1, -2]).shuffled(using: &random) where number != 0 {
+                try await node.send("lab", "a", "many", "\(number)")
+                if Int.random(in: 0..<50, using: &random) == 0 { node.crash() }
+            }
+            try await node.send("lab", "a", "many", "0")
+            try await node.waitFor("the rollback") { try await node.settledStatus() == "failed" }
+            #expect(Set(node.effects.distinctNames) == Set(items.map(\.description)))
+            return true
+        }
+    }
+
+    @Test("A condition examines a message once, and only until an older wait takes it")
+    func conditionsRunOnce() async throws {
+        let probe = Probe()
+        try await runLive { workflow, _ in
+            try await workflow.forEach("items", over: Array(0..<100)) { branch, _ in
+                _ = try await branch.next("wait", from: \.many) { number in
+                    probe.increment()
+                    return number >= 0
+                }
+            }
+        } _: { node in
+            try await node.create()
+            try await node.waitFor("all waits") {
+                try await node.document().text.contains("and 36 more")
+            }
+            for number in -1..<100 { try await node.send("lab", "a", "many", "\(number)") }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
+            #expect(probe.value == 200)
+            return true
+        }
+    }
+
+    @Test("The shard serves a request during a long replay", arguments: [false, true])
+    func replayYieldsTheShard(isWide: Bool) async throws {
+        let probe = Probe()
+        try await runLive { workflow, log in
+            let items = Array(0..<600)
+            @Sendable func reach(_ item: Int) throws {
+                if item == items.first { try probe.sendRequest() }
+                if item == items.last { log.record("responses: \(probe.value)") }
+            }
+            for item in items where !isWide {
+                try reach(item)
+                try await workflow.step("step-\(item)", ephemeral: true) {}
+            }
+            try await workflow.forEach("items", over: isWide ? items : [1]) { branch, item in
+                try reach(item)
+                _ = try await branch.next("wait", from: \.many)
+            }
+        } _: { node in
+            try await node.create()
+            try await node.waitFor("the last item") { node.effects.entries.count == 1 }
+            try await node.waitFor("hibernation") {
+                try await node.advance(seconds: 60)
+                return try await !node.describe("lab", "a").isAwake
+            }
+            probe.host.withLock { $0 = node.host }
+            _ = try await node.notes()
+            try await node.waitFor("the replay") { node.effects.entries.count == 2 }
+            #expect(node.effects.distinctNames == ["responses: 0", "responses: 1"])
+            return true
+        }
+    }
+
+    @Test("Only a small actor hibernates between the grants of a limit", arguments: [0, 500])
+    func largeActorStaysAwake(messageCount: Int) async throws {
+        try await runLive { workflow, _ in
+            for name in ["first", "second"] {
+                try await workflow.step(name, limit: .rate("slow", 1, per: .hours(1))) {}
+            }
+        } _: { node in
+            _ = try await node.call("lab", "a", "pour", "\(messageCount)")
+            try await node.waitFor("the limit") {
+                try await node.describe("lab", "a").waitingFor.contains("second")
+            }
+            for _ in 0..<3 { try await node.advance(seconds: 2) }
+            #expect(try await node.describe("lab", "a").isAwake == (messageCount > 0))
+            return true
+        }
+    }
+
+    @Test("A join stalls at its first excess result, and continues with code that returns less")
+    func oversizedJoinStalls() async throws {
+        @Sendable func script(resultBytes: Int) -> LabActor.Script {
+            { workflow, log in
+                try await workflow.forEach("items", over: Array(0..<9), limit: 1) { branch, item -> String in
+                    try await branch.step("work") { log.record("\(item)") }
+                    return String(repeating: "x", count: resultBytes)
+                }
+            }
+        }
+        try await runLive(script(resultBytes: 1 << 20)) { node in
+            try await node.create()
+            try await node.waitFor("the stall") { try await node.describe("lab", "a").status == "stalled" }
+            #expect(node.effects.entries.count == 4)
+            try node.deploy(Lab(node.effects, script(resultBytes: 1)))
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
+            #expect(node.effects.entries.count == 9)
+            return true
+        }
+    }
+
+    @Test(
+        "The pages of a run that keeps changing add up to its document at the first page",
+        arguments: [ReadHistoryPage.Subject.current, .savedRun], [1, 7])
+    func pagesShowOneMoment(subject: ReadHistoryPage.Subject, limit: Int) async throws {
+        try await runLive { workflow, _ in
+            try await workflow.loop("jobs") { loop in _ = try await loop.next("take", from: \.numbers) }
+        } _: { node in
+            _ = try await node.call("lab", "a", "pour", "5")
+            for number in 0..<10 { try await node.send("lab", "a", "numbers", "\(number)") }
+            _ = try await node.settledStatus()
+            let whole = try await node.document(subject.unpagedOperation)
+            var pages = HistoryPages()
+            var cursor: String?
+            for _ in 0..<20 {
+                cursor = pages.append(
+                    try await node.document(.read(ReadHistoryPage(subject, after: cursor, limit: limit))))
+                if cursor == nil { break }
+                try await node.send("lab", "a", "numbers", "1")
+            }
+            #expect(pages.document.members == whole.members)
+
+            let next = try await node.document(.read(ReadHistoryPage(subject, limit: 1)))["next"]?.string
+            let secondPage = ActorRequest.Operation.read(ReadHistoryPage(subject, after: next))
+            try await node.advance(seconds: 31)
+            #expect(try await node.errorCode("lab", "a", secondPage) == "stream.expired")
+            return true
+        }
+    }
+}
+
+extension HarnessNode where R == Lab {
+    fileprivate func document(_ operation: ActorRequest.Operation = .describe) async throws -> Payload {
+        guard case .document(let document) = try await perform("lab", "a", operation) else { return .null }
+        return document
+    }
+}
