@@ -385,6 +385,7 @@ if includesSystemTier {
         tool("ChaosProbe", ["ApusCLI", "Linearizability"]),
         tool("FaultProxy", ["ApusMesh", argumentParser]),
         tool("RogueNode", ["ApusNode", "RogueActors"]),
+        tool("ScenarioWorker", ["Apus", "ApusClient"]),
         tool("SteeredShop", ["ApusHTTP", "ApusNode"], []),
         tool("count-steps", ["ApusServer", "TestSupport", argumentParser]),
         tool("simulate", ["Simulator", argumentParser]),

@@ -134,6 +134,12 @@ public final class ApusConnection: Sendable {
         for channel in channels { try? await channel.closeFuture.get() }
     }
 
+    /// Closes the open sockets, so that their replacements obtain a new token from the provider.
+    func reopenSockets() {
+        let channels = state.withLock { $0.sockets.values.map(\.channel) }
+        channels.forEach(Self.sendCloseFrame)
+    }
+
     var now: Duration { .nanoseconds(Int64(clamping: loop.now.uptimeNanoseconds)) }
 
     // MARK: Driving the routing core

@@ -60,6 +60,10 @@ extension ByteWriter {
             byte(11)
             string(id)
             varint(offset)
+        case .job(.blob(let lease, .write(let write))):
+            byte(12)
+            string(lease.description)
+            self.write(write)
         // Encode all other operations as actions with reserved names, so that a node on an older release can
         // decode and reject them.
         default: self.operation(.action(operation.definition.action, input: operation.input))
@@ -160,6 +164,9 @@ extension ActorRequest {
         // Format versions before 4 have no blob operations, so send a placeholder action that every node
         // rejects as unknown. `mappingUpgradeErrors` converts that rejection to `upgradePending`.
         if version < .v4, case .blob = operation { request.operation = .action("apus:blob", input: .null) }
+        if version < .v6, case .job(.blob(_, .write)) = operation {
+            request.operation = .action(operation.definition.action, input: operation.input)
+        }
         guard version < .v3, !operation.isSubscription else { return request }
         (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)
         return request
@@ -238,6 +245,9 @@ extension ByteReader {
         case 10: return .blob(.write(try blobWrite()))
         case 11:
             return .blob(.read(id: try string(), offset: try count("an offset", limit: .max), isBinary: true))
+        case 12:
+            guard let lease = Lease(try string()) else { throw .invalid("a lease is malformed") }
+            return .job(.blob(lease, .write(try blobWrite())))
         case let kind: throw .unknown(what: "request operation", value: UInt64(kind))
         }
     }

@@ -68,18 +68,15 @@ struct ActorRouteParser {
             }
             return .actor(address, .request, ["method": method, "target": target])
         case ("blobs", 1) where method == "POST" || method == "PUT":
-            // Decode plus signs as spaces, because `URLSearchParams` and curl encode spaces that way.
-            let values = HTTPRoute.parameters(query.replacing("+", with: " "))
-            if let unknown = values.keys.sorted().first(where: { $0 != "name" && $0 != "access_token" }) {
-                throw .init(error: .badRequest("unknown parameter \"\(unknown.prefix(64))\"; expected name"))
-            }
-            return .upload(address, name: values["name"])
+            return .upload(try UploadTarget(address, query: query))
         case ("blobs", 2) where isRead:
             let forcesDownload = query.split(separator: "&").contains {
                 ["download", "download=", "download=true", "download=1"].contains($0)
             }
             return .download(
-                BlobDownload(address: address, id: try Self.name(route), forcesDownload: forcesDownload))
+                BlobDownload(
+                    address: address, id: try Self.name(route), forcesDownload: forcesDownload,
+                    lease: try Self.lease(in: HTTPRoute.parameters(query))))
         case ("blobs", 1) where !isRead: throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "POST", "PUT"])
         case ("blobs", 2) where method != "DELETE":
             var rejection: HTTPRoute.Rejection = HTTPRoute.notAllowed(method, ["GET", "HEAD", "DELETE"])
@@ -151,6 +148,13 @@ struct ActorRouteParser {
     /// The operation definitions, grouped by the first path segment of their routes.
     private static let definitions: [String: [OperationDefinition]] = Dictionary(
         grouping: OperationDefinition.all, by: { $0.route?.literalSegments.first ?? "" })
+
+    /// Returns the `lease` parameter, with which a worker uses the blob routes.
+    static func lease(in values: [String: String]) throws(HTTPRoute.Rejection) -> Lease? {
+        guard let text = values["lease"] else { return nil }
+        guard let lease = Lease(text) else { throw .init(error: .invalidLease) }
+        return lease
+    }
 
     private static func name(_ route: Segments) throws(HTTPRoute.Rejection) -> String {
         guard let name = route.last?[...].percentDecoded, 1...256 ~= name.utf8.count else {

@@ -62,6 +62,22 @@ struct HTTPAdmission {
         connection.respond(GatewayResponse(.tokenInvalidated), closing: true)
     }
 
+    /// Submits the request of a job for a blob route, with the same checks as `apus:job-blob`.
+    func submit(
+        _ job: JobRequest, to address: ActorAddress,
+        reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
+    ) {
+        var request = ActorRequest(target: address, operation: .job(job))
+        request.context = RequestContext(trace: exchange.trace)
+        do throws(ActorError) {
+            _ = try gateway.submit(
+                request, authenticatedBy: exchange.credentials, from: connection.clientAddress,
+                verdict: .notEvaluated, reply: reply)
+        } catch {
+            reply(.failure(error))
+        }
+    }
+
     /// Authorizes a blob upload or download as a whole, and passes the result to `then`. The actor requests
     /// for its individual chunks are not checked again.
     func authorize(

@@ -114,8 +114,8 @@ final class HTTPExchange {
                     throw HTTPRoute.Rejection(error: rejection)
                 }
             }
-            if case .upload(let address, let name) = route {
-                upload = try BlobUpload(to: address, name: name, head.headers)
+            if case .upload(let target) = route {
+                upload = try BlobUpload(to: target, head.headers)
             }
             self.route = .success(route)
             switch route {

@@ -27,9 +27,9 @@ package enum HTTPRoute: Hashable, Sendable {
     /// position of the last event that the client received. If the kind has no such event, the path instead
     /// refers to `unlessActor`, whose key includes those two segments.
     case events(ActorAddress, String, after: String?, unlessActor: ActorAddress?)
-    /// Stores the request body as a blob of the actor, with an optional file name.
-    case upload(ActorAddress, name: String?)
-    case download(BlobDownload)
+    /// Stores the request body as a blob of the actor.
+    indirect case upload(UploadTarget)
+    indirect case download(BlobDownload)
     case cluster(ClusterOperation)
     case access(AccessOperation)
     case backup(BackupOperation)

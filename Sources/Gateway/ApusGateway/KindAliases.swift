@@ -14,11 +14,8 @@ package struct KindAliases: Sendable {
             .databaseUnlessActor(resolve(first), resolve(second))
         case .events(let address, let name, let position, let other):
             .events(resolve(address), name, after: position, unlessActor: other.map(resolve))
-        case .upload(let address, let name): .upload(resolve(address), name: name)
-        case .download(let blob):
-            .download(
-                BlobDownload(address: resolve(blob.address), id: blob.id, forcesDownload: blob.forcesDownload)
-            )
+        case .upload(let target): .upload(resolve(\.address, of: target))
+        case .download(let blob): .download(resolve(\.address, of: blob))
         case .search(let search): .search(resolve(search))
         case .bulkCommand(let name, let search): .bulkCommand(name, resolve(search))
         case .webhook(let kind, let name): .webhook(kind: storedNames[kind]?.name ?? kind, name: name)
@@ -46,5 +43,11 @@ package struct KindAliases: Sendable {
         var search = search
         search.filter.kinds = Set(search.filter.kinds.map { storedNames[$0]?.name ?? $0 })
         return search
+    }
+
+    private func resolve<Value>(_ address: WritableKeyPath<Value, ActorAddress>, of value: Value) -> Value {
+        var resolved = value
+        resolved[keyPath: address] = resolve(value[keyPath: address])
+        return resolved
     }
 }

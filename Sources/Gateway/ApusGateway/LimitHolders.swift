@@ -41,11 +41,20 @@ enum LimitHolders {
             .replacing("run", with: run.replacing("explanation", with: text))
     }
 
+    private static func explainMissingSlots(of task: Payload, named name: String) -> String {
+        let workers: [Payload] = task["workers"]?.elements ?? []
+        guard !workers.isEmpty else { return "No worker is connected for task \"\(name)\"." }
+        return """
+            The workers of task "\(name)" are connected but offer no slots: they are starting or stopping, \
+            or cancelled handlers or other tasks occupy their slots.
+            """
+    }
+
     private static func summary(of limit: Payload) -> String? {
         guard let key = limit["key"]?.string, let used = limit["used"].flatMap({ Int($0.text) })
         else { return nil }
         if let task = limit["task"], let name = task["name"]?.string, limit["override"] == nil {
-            guard task["slots"]?.integer != 0 else { return "No worker is connected for task \"\(name)\"." }
+            guard task["slots"]?.integer != 0 else { return explainMissingSlots(of: task, named: name) }
             let running = task["running"]?.integer ?? 0
             let slots = task["slots"]?.integer ?? 0
             return "The workers of task \"\(name)\" have \(running) of \(slots) slots in use."

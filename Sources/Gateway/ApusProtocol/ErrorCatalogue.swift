@@ -313,6 +313,9 @@ extension ActorError.Code {
 
     /// The job of a remote step has finished or was cancelled, or its lease has expired.
     public static let leaseLost = Self("lease.lost", 409, "Stop the job's handler and discard its result.")
+    /// The job has lost several workers in a row, and the worker has declined such jobs.
+    public static let suspectJob = Self(
+        "lease.suspect", 409, "Start the job without `declineSuspect` when the worker runs no other suspect.")
 
     /// The blob is incomplete, or it or its actor was deleted.
     public static let blobNotFound = Self(
@@ -362,6 +365,6 @@ extension ActorError.Code {
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,
         unknownPartition, unknownJoinToken, streamRequired, streamInterrupted, streamExpired, streamNotFound,
         connectionsUnsupported, connectionClosed, tooManyConnections, tooManySignals, streamEnded,
-        blobNotFound, uploadInterrupted, tooManyUploads, leaseLost,
+        blobNotFound, uploadInterrupted, tooManyUploads, leaseLost, suspectJob,
     ]
 }

@@ -31,6 +31,22 @@ import Testing
         }
     }
 
+    @Test("A job's blob part is forwarded as bytes, and as JSON before the upgrade")
+    func jobBlobPartsAreBinaryAfterTheUpgrade() throws {
+        let lease = try #require(Lease("t:7-0123456789abcdef:w"))
+        var part = BlobWrite(id: "b", name: nil, contentType: nil, from: .client)
+        part.bytes = [255]
+        let request = try request(.job(.blob(lease, .write(part))))
+        let golden: [UInt8] = [12, 22] + Array(lease.description.utf8) + [1, 98, 0, 0, 0, 0, 0, 0, 1, 255]
+        for version in [FormatVersion.v5, .v6] {
+            var writer = ByteWriter()
+            writer.request(request.downgraded(to: version))
+            #expect(writer.bytes.contains(golden) == (version == .v6))
+            var reader = ByteReader(writer.bytes)
+            #expect(try reader.request().operation.input == request.operation.input)
+        }
+    }
+
     @Test("Reply parts match their golden bytes")
     func partsMatchGoldenBytes() throws {
         let parts: [(ReplyPart, [UInt8])] = [

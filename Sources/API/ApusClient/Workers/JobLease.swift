@@ -10,6 +10,14 @@ import Synchronization
 final class JobLease: Sendable {
     typealias Handler = @Sendable (WorkerJob, Payload) async throws -> Payload
 
+    /// The node's response to accepting an offer.
+    enum Start: Sendable {
+        case assigned([String: Payload])
+        /// The job may crash its worker, and has not started.
+        case suspect
+        case withdrawn
+    }
+
     /// The reason that a job ends.
     private enum End: Sendable {
         case outcome(JobRequest.Outcome)
@@ -42,11 +50,11 @@ final class JobLease: Sendable {
         self.connection = connection
     }
 
-    /// Runs the job and reports its outcome. Returns the handler's task if it was cancelled and still runs.
-    func run(_ handler: @escaping Handler) async -> Task<Void, Never>? {
-        let response = await start()
-        guard let assignment = response?.members, !isLost.load(ordering: .relaxed) else { return nil }
-        let job = WorkerJob(lease: self, assignment: assignment)
+    /// Runs a started job and reports its outcome. Returns the handler's task if it was cancelled and still
+    /// runs.
+    func run(_ handler: @escaping Handler, on assignment: [String: Payload]) async -> Task<Void, Never>? {
+        guard !isLost.load(ordering: .relaxed) else { return nil }
+        let job = WorkerJob(lease: self, blobRoutes: JobBlobRoutes(self, connection), assignment: assignment)
         let renewals = scheduleRenewals(every: job.renewalPeriod)
         let handlerTask = launch(handler, for: job)
 
@@ -54,8 +62,10 @@ final class JobLease: Sendable {
         handlerTask.cancel()
         renewals.cancel()
         if case .outcome(let outcome) = end { await finish(with: outcome) }
-        return hasHandlerExited.load(ordering: .relaxed) ? nil : handlerTask
+        return isHandlerRunning ? handlerTask : nil
     }
+
+    var isHandlerRunning: Bool { !hasHandlerExited.load(ordering: .relaxed) }
 
     /// Renews the lease from the event loop, so that a handler that blocks its thread does not lose it.
     private func scheduleRenewals(every period: Duration) -> RepeatedTask {
@@ -139,10 +149,11 @@ final class JobLease: Sendable {
                 switch error {
                 case .actor(.leaseLost):
                     // An offer that was withdrawn can return, so only `start` keeps the lease.
-                    if request != .start(id) { lose() }
+                    if case .start = request { throw CancellationError() }
+                    lose()
                     throw CancellationError()
-                case .actor(let rejection) where rejection.isTransient: break
-                case .timedOut, .tooManyRequests: break
+                case .actor(let rejection) where isOutage(rejection): break
+                case .timedOut, .tooManyRequests, .unexpectedReply: break
                 default: throw error.underlyingError
                 }
             }
@@ -151,16 +162,28 @@ final class JobLease: Sendable {
         throw CancellationError()
     }
 
-    /// Accepts the offer, and returns the job's assignment. Returns nil if the node rejects the start.
-    private func start() async -> Payload? {
+    /// Whether an error concerns the connection or the token, so that the same request can succeed later.
+    private func isOutage(_ error: ActorError) -> Bool {
+        if error.is(.unauthenticated) { return connection.configuration.accessTokenProvider != nil }
+        return error.isTransient || error.is(.outcomeUnknown)
+    }
+
+    /// Accepts the offer.
+    func start(decliningSuspect: Bool) async -> Start {
         var triedOffers = 0
         // The node can withdraw an offer and repeat it while a request is in flight.
         while triedOffers < offerCount.load(ordering: .relaxed) {
             triedOffers = offerCount.load(ordering: .relaxed)
-            let assignment = try? await send(.start(id))
-            if let assignment { return assignment }
+            do {
+                let response = try await send(.start(id, declinesSuspect: decliningSuspect))
+                if let assignment = response.members { return .assigned(assignment) }
+            } catch ActorError.Code.suspectJob {
+                return .suspect
+            } catch {
+                continue
+            }
         }
-        return nil
+        return .withdrawn
     }
 
     /// Converts an error into an outcome with its retry advice. Logs it, unless the job was cancelled.

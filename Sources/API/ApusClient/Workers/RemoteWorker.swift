@@ -43,6 +43,14 @@ public struct RemoteWorker: Sendable {
         _ task: RemoteTask<Input, Output>, slots: Int = 1,
         handler: @escaping @Sendable (WorkerJob, Input) async throws -> Output
     ) {
+        handle(task, slots: WorkerSlots(slots, abandonedMax: slots), handler: handler)
+    }
+
+    /// Sets the handler of a task that shares its slots with other tasks.
+    public mutating func handle<Input, Output>(
+        _ task: RemoteTask<Input, Output>, slots: WorkerSlots,
+        handler: @escaping @Sendable (WorkerJob, Input) async throws -> Output
+    ) {
         subscriptions[task.name] = TaskSubscription(task.name, slots, worker: name, connection) { job, json in
             let input: Input = try PayloadCoding.decodeInput(Input.self, from: json.bytes)
             return Payload(try PayloadCoding.encode(await handler(job, input)))
@@ -50,7 +58,8 @@ public struct RemoteWorker: Sendable {
     }
 
     /// Works until the calling task is cancelled or a signal arrives, and then drains. Call it only once.
-    /// - Parameter handlesSignals: Whether SIGTERM and SIGINT stop the worker.
+    /// - Parameter handlesSignals: Whether SIGTERM and SIGINT stop the worker. If so, the process also exits
+    ///   with status 1 when cancelled handlers do not return. Otherwise, this method then throws.
     /// - Throws: `ActorError` if a task's name or slots are invalid, or a node rejects the token.
     public func run(handlesSignals: Bool = true) async throws {
         // Each subscription runs tasks on the same event loop, which handlers cannot block.
@@ -60,9 +69,10 @@ public struct RemoteWorker: Sendable {
         }
     }
 
-    private enum StopReason: Sendable {
+    enum StopReason: Sendable {
         case signal
         case rejected(ActorError)
+        case stuck(StuckHandlerError)
     }
 
     /// Replaces the default action of SIGTERM and SIGINT with `handler`.
@@ -83,7 +93,7 @@ public struct RemoteWorker: Sendable {
         let (stops, stop) = AsyncStream<StopReason>.makeStream()
         let signalSources = handlesSignals ? Self.observeStopSignals { stop.yield(.signal) } : []
         for subscription in subscriptions.values {
-            await subscription.open { stop.yield(.rejected($0)) }
+            await subscription.open(cancellationGrace: max(drainTimeout, .seconds(10))) { stop.yield($0) }
         }
         let reason = await stops.first { _ in true }
 
@@ -97,6 +107,14 @@ public struct RemoteWorker: Sendable {
             }
         }
         await connection.close()
-        if case .rejected(let error) = reason { throw error }
+        switch reason {
+        case nil, .signal: break
+        case .rejected(let error): throw error
+        case .stuck(let error):
+            guard handlesSignals else { throw error }
+            // The caller may never resume, because stuck handlers can block all threads of its executor.
+            connection.logger.critical("exiting, because \(error)")
+            exit(1)
+        }
     }
 }

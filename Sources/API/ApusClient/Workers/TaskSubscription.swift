@@ -9,30 +9,41 @@ import Synchronization
 ///
 /// It runs its own tasks on the connection's event loop, because handlers can block the global executor.
 actor TaskSubscription: TaskExecutor {
+    /// How long an offer waits for a slot before the node may give it to another worker.
+    private static let offerWaitMax: TimeAmount = .milliseconds(500)
+    /// The process runs one suspect at a time, so that a crash does not count against the others.
+    private static let suspectSlot: WorkerSlots = WorkerSlots(1)
+
     private let task: String
-    private let slots: Int
+    private let slots: WorkerSlots
     private let worker: String
     private let connection: ApusConnection
     private let handler: JobLease.Handler
     /// The jobs that wait or run.
     private var leases: [Lease: JobLease] = [:]
-    /// The offers that have no slot yet, oldest first.
-    private var waiting: [JobLease] = []
     /// The number of slots in use, including those of `lingering` handlers.
     private var occupied: Int = 0
-    /// The cancelled handlers that still run. The node regards their slots as free.
+    /// The cancelled handlers that still have a slot. The node regards their slots as free.
     private var lingering: Int = 0
+    /// The cancelled handlers that have lost their slot and still run.
+    private var abandoned: Int = 0
+    /// The offers that wait for a slot, and those among them that have waited for `offerWaitMax`.
+    private var waiting: Set<ObjectIdentifier> = []
+    private var blocked: Set<ObjectIdentifier> = []
+    private var advertisedSlots: Int?
     private var isDraining: Bool = false
     private var listener: Task<Void, Never>?
-    /// Nil unless the subscription is open.
-    private var onRejection: (@Sendable (ActorError) -> Void)?
+    /// How long a cancelled handler keeps its slot.
+    private var cancellationGrace: Duration = .zero
+    /// Stops the worker. Nil unless the subscription is open.
+    private var stop: (@Sendable (RemoteWorker.StopReason) -> Void)?
 
     nonisolated func enqueue(_ job: UnownedJob) {
         connection.loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 
     init(
-        _ task: String, _ slots: Int, worker: String, _ connection: ApusConnection,
+        _ task: String, _ slots: WorkerSlots, worker: String, _ connection: ApusConnection,
         handler: @escaping JobLease.Handler
     ) {
         self.task = task
@@ -42,23 +53,24 @@ actor TaskSubscription: TaskExecutor {
         self.handler = handler
     }
 
-    /// Starts to receive offers. Calls `onRejection` for an error that reconnecting cannot resolve.
-    func open(onRejection: @escaping @Sendable (ActorError) -> Void) {
-        self.onRejection = onRejection
-        reconnect()
+    /// Starts to receive offers. Calls `stop` if the worker cannot continue.
+    func open(cancellationGrace: Duration, stop: @escaping @Sendable (RemoteWorker.StopReason) -> Void) {
+        self.cancellationGrace = cancellationGrace
+        self.stop = stop
+        advertise()
     }
 
     /// Accepts no more jobs, and releases those that still run after `timeout`.
     func drain(within timeout: Duration) async {
         isDraining = true
-        reconnect()
+        advertise()
         await waitForJobs(upTo: timeout)
         for lease in leases.values {
             lease.release()
         }
         // Allow time for the releases to reach the node.
         await waitForJobs(upTo: .seconds(5))
-        onRejection = nil
+        stop = nil
         listener?.cancel()
     }
 
@@ -70,22 +82,29 @@ actor TaskSubscription: TaskExecutor {
         }
     }
 
-    /// Advertises the current number of slots. Only the request that opens a stream can carry that number.
-    private func reconnect() {
+    private var usableSlots: Int {
+        // A draining worker stays connected without slots, so that it still receives cancellations.
+        if isDraining { return 0 }
+        // While other tasks use the shared slots, the node must offer the waiting jobs to other workers.
+        return (blocked.isEmpty ? slots.count : occupied) - lingering
+    }
+
+    /// Reconnects if the usable slots have changed. Only the request that opens a stream can carry them.
+    private func advertise() {
+        guard stop != nil, advertisedSlots != usableSlots else { return }
+        advertisedSlots = usableSlots
         listener?.cancel()
-        guard let onRejection else { return }
-        listener = Task(executorPreference: self) { await self.listen(onRejection) }
+        listener = Task(executorPreference: self) { await self.listen() }
     }
 
     /// Receives the task's events, and reopens the stream until it is cancelled or permanently rejected.
-    private func listen(_ reject: @Sendable (ActorError) -> Void) async {
-        guard let address = ActorAddress(task: task), 1...JobRequest.slotsMax ~= slots else {
-            reject(.badRequest("task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"))
+    private func listen() async {
+        guard let address = ActorAddress(task: task), 1...JobRequest.slotsMax ~= slots.count else {
+            let message = "task \"\(task)\" needs a name of \(Lease.nameRule), and 1 to 10,000 slots"
+            stop?(.rejected(.badRequest(message)))
             return
         }
         while !Task.isCancelled {
-            // A draining worker stays connected without slots, so that it still receives cancellations.
-            let usableSlots = isDraining ? 0 : slots - lingering
             let request: JobRequest = .work(worker: worker, slots: usableSlots)
             let events = connection.stream(address, request.definition.action, request.document)
             do {
@@ -95,9 +114,10 @@ actor TaskSubscription: TaskExecutor {
             } catch {
                 guard !Task.isCancelled else { return }
                 if let error = error as? ActorError, isPermanent(error) {
-                    reject(error)
+                    stop?(.rejected(error))
                     return
                 }
+                if (error as? ActorError)?.is(.unauthenticated) == true { connection.reopenSockets() }
                 connection.logger.notice("reconnecting for jobs of task \(task): \(error)")
             }
             // The random delay keeps workers from reconnecting all at once.
@@ -136,33 +156,92 @@ actor TaskSubscription: TaskExecutor {
         }
         let lease = JobLease(id, actor, connection)
         leases[id] = lease
-        waiting.append(lease)
-        fillSlots()
+        Task(executorPreference: self) { await self.work(on: lease) }
     }
 
-    /// Starts waiting jobs in the free slots.
-    private func fillSlots() {
-        while !isDraining, occupied < slots, !waiting.isEmpty {
-            occupied += 1
-            let lease = waiting.removeFirst()
-            Task(executorPreference: self) { await self.work(on: lease) }
-        }
-    }
-
-    /// Runs a job, and frees its slot when the handler has exited.
+    /// Runs a job, and frees its slot when the handler has exited or was abandoned.
     private func work(on lease: JobLease) async {
-        let cancelledHandler: Task<Void, Never>? = await lease.run(handler)
+        var start = await takeSlot(andStart: lease, decliningSuspect: true)
+        var isIsolated = false
+        if case .suspect = start {
+            releaseSlot()
+            await Self.suspectSlot.acquire()
+            isIsolated = true
+            start = await takeSlot(andStart: lease, decliningSuspect: false)
+        }
+        var cancelledHandler: Task<Void, Never>?
+        if case .assigned(let assignment) = start {
+            cancelledHandler = await lease.run(handler, on: assignment)
+        }
+        if isIsolated { Self.suspectSlot.release() }
         // After a cancellation, a new offer may have taken the same ID.
         if leases[lease.id] === lease { leases[lease.id] = nil }
-        if let cancelledHandler {
-            // The node regards this slot as free, so advertise one fewer until the handler exits.
-            lingering += 1
-            reconnect()
-            await cancelledHandler.value
-            lingering -= 1
-            reconnect()
-        }
-        occupied -= 1
-        fillSlots()
+        if let cancelledHandler { await waitOrAbandon(cancelledHandler, of: lease) }
+        releaseSlot()
     }
+
+    private func takeSlot(andStart lease: JobLease, decliningSuspect: Bool) async -> JobLease.Start {
+        let offer = ObjectIdentifier(lease)
+        waiting.insert(offer)
+        let timer = connection.loop.scheduleTask(in: Self.offerWaitMax) {
+            _ = Task(executorPreference: self) { await self.markBlocked(offer) }
+        }
+        await slots.acquire()
+        timer.cancel()
+        waiting.remove(offer)
+        blocked.remove(offer)
+        occupied += 1
+        advertise()
+        return isDraining ? .withdrawn : await lease.start(decliningSuspect: decliningSuspect)
+    }
+
+    private func markBlocked(_ offer: ObjectIdentifier) {
+        guard waiting.contains(offer) else { return }
+        blocked.insert(offer)
+        advertise()
+    }
+
+    private func releaseSlot() {
+        occupied -= 1
+        slots.release()
+        advertise()
+    }
+
+    /// Returns when a cancelled handler's slot can be reused. Stops the worker if the handler neither exits
+    /// nor can be abandoned.
+    private func waitOrAbandon(_ handler: Task<Void, Never>, of lease: JobLease) async {
+        lingering += 1
+        defer { lingering -= 1 }
+        advertise()
+        // If blocked handlers have taken every thread of the global executor, no other handler can run.
+        let hasFreeThread = Atomic<Bool>(false)
+        Task.detached { hasFreeThread.store(true, ordering: .relaxed) }
+        let deadline: Duration = connection.now + cancellationGrace
+        while lease.isHandlerRunning, connection.now < deadline {
+            await connection.loop.sleep(for: .milliseconds(20))
+        }
+        guard lease.isHandlerRunning else { return }
+        let problem = StuckHandlerError(task: task, actor: lease.actor)
+        guard abandoned < slots.abandonedMax, hasFreeThread.load(ordering: .relaxed) else {
+            stop?(.stuck(problem))
+            await handler.value
+            return
+        }
+        connection.logger.warning("\(problem); its slot is free again")
+        abandoned += 1
+        Task(executorPreference: self) { await self.forget(handler) }
+    }
+
+    private func forget(_ abandonedHandler: Task<Void, Never>) async {
+        await abandonedHandler.value
+        abandoned -= 1
+    }
+}
+
+/// A handler has not returned long after its job was cancelled.
+struct StuckHandlerError: Error, CustomStringConvertible {
+    let task: String
+    let actor: ActorAddress
+
+    var description: String { "the cancelled handler of task \(task) for \(actor) has not returned" }
 }

@@ -5,6 +5,7 @@ import ApusProtocol
 /// One attempt of a remote step, as its handler receives it.
 public struct WorkerJob: Sendable {
     let lease: JobLease
+    let blobRoutes: JobBlobRoutes
     /// The output of `apus:job-start`.
     let assignment: [String: Payload]
 
@@ -29,7 +30,7 @@ public struct WorkerJob: Sendable {
     public var traceparent: String? { assignment["traceparent"]?.string }
     /// Reads the blobs that the input refers to, and stores blobs that commit with the output.
     public var blobs: BlobStore {
-        BlobStore(isBinary: false) { request, _ in try await lease.send(.blob(lease.id, request)) }
+        BlobStore(isBinary: true) { request, _ in try await blobRoutes.perform(request) }
     }
 
     /// Returns the last checkpoint of an earlier attempt, or throws if it does not decode as `type`.

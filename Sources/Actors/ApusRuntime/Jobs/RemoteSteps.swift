@@ -157,7 +157,8 @@ struct RemoteSteps {
         do {
             switch command {
             case .work: throw ActorError.wrongJobTarget
-            case .start(let lease):
+            case .start(let lease, let declinesSuspect):
+                if declinesSuspect, run.state.core.isSuspect(step.ticket) { throw ActorError.suspectJob }
                 // A worker repeats this request if it loses the response.
                 if !claim.isLeased { try beginAttempt(of: step, claim: claim, on: lease.worker) }
                 reply(.success(.output(try assignment(for: step, claim: claim))))

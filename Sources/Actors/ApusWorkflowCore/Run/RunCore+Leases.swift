@@ -5,6 +5,15 @@ import ApusBase
 extension RunCore {
     /// The number of consecutive expired leases that fail a step.
     package static let lostWorkersMax: Int = 10
+    /// The number of consecutive expired leases after which a step is suspected of crashing its workers.
+    package static let suspectLosses: Int = 3
+
+    /// Whether a step may have crashed its workers. A worker runs one such step at a time, so the steps that
+    /// were lost together with it do not reach `lostWorkersMax`.
+    package func isSuspect(_ ticket: Ticket) -> Bool {
+        guard let step = steps[ticket] else { return false }
+        return step.log.consecutiveFailures(ofType: FailureRecord.workerLost).count >= Self.suspectLosses
+    }
 
     /// Registers an unfinished remote step. Call `proceed` next, unless its attempt is leased.
     package mutating func open(

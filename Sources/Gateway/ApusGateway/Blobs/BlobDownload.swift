@@ -10,31 +10,52 @@ package struct BlobDownload: Hashable, Sendable {
     let id: String
     /// Whether a browser should save the content even if it could display it.
     let forcesDownload: Bool
+    /// The lease of the job that reads the blob. `address` is then the job's actor instead of the blob's.
+    let lease: Lease?
 
     func start(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
+        let described = handler.replyCallback { stream($0, exchange, handler) }
+        if let lease {
+            handler.admission(exchange).submit(.blob(lease, .get(id: id)), to: address, reply: described)
+            return
+        }
         handler.admission(exchange).authorize(.download, at: address) { result in
-            guard handler.isPending(exchange), let head = exchange.raw?.head else { return }
-            if case .failure(let error) = result { return handler.respond(GatewayResponse(error)) }
-            let port = handler.port
-            let number = exchange.number
-            let gateway = handler.gateway
-            let channel = port.replyChannel(id: number, StreamStart(credit: BlobRecord.chunkBytes))
-            exchange.channel = channel
-            Task {
-                do throws(ActorError) {
-                    try await respond(to: head, on: channel, gateway)
-                    port.post(.reply(id: number, .success(.output(.null))))
-                } catch { port.post(.reply(id: number, .failure(error))) }
+            switch result {
+            case .failure(let error): stream(.failure(error), exchange, handler)
+            case .success:
+                let request = ActorRequest(target: address, operation: .blob(.get(id: id)))
+                _ = handler.gateway.requestMonitor.submit(request, reply: described)
             }
         }
     }
 
+    /// Responds with the content of a blob whose description the caller was allowed to read.
+    private func stream(
+        _ description: Result<ActorReply, ActorError>, _ exchange: HTTPExchange,
+        _ handler: HTTPConnectionHandler
+    ) {
+        guard handler.isPending(exchange), let head = exchange.raw?.head else { return }
+        if case .failure(let error) = description { return handler.respond(GatewayResponse(error)) }
+        let port = handler.port
+        let number = exchange.number
+        let gateway = handler.gateway
+        let channel = port.replyChannel(id: number, StreamStart(credit: BlobRecord.chunkBytes))
+        exchange.channel = channel
+        Task {
+            do throws(ActorError) {
+                guard let blob = Blob(try description.get().blobOutput) else { throw .internalError }
+                try await respond(to: head, with: blob, on: channel, gateway)
+                port.post(.reply(id: number, .success(.output(.null))))
+            } catch { port.post(.reply(id: number, .failure(error))) }
+        }
+    }
+
     private func respond(
-        to head: HTTPRequestHead, on channel: ReplyChannel, _ gateway: GatewayContext
+        to head: HTTPRequestHead, with blob: Blob, on channel: ReplyChannel, _ gateway: GatewayContext
     ) async throws(ActorError) {
-        let description = try await ActorRequest(target: address, operation: .blob(.get(id: id)))
-            .reply(from: gateway.requestMonitor.submit)
-        guard let blob = Blob(description.blobOutput) else { throw .internalError }
+        guard let owner = try? ActorAddress(kind: ActorKind(blob.kind), key: ActorKey(blob.key)) else {
+            throw .internalError
+        }
         let response = BlobResponse(blob, head, forcesDownload: forcesDownload)
         let (signals, continuation) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
         _ = channel.attach {
@@ -49,7 +70,7 @@ package struct BlobDownload: Hashable, Sendable {
         var credits = signals.makeAsyncIterator()
         while !unsent.isEmpty, head.method != .HEAD {
             let read = BlobRequest.read(id: id, offset: unsent.lowerBound, isBinary: true)
-            var bytes = try await ActorRequest(target: address, operation: .blob(read))
+            var bytes = try await ActorRequest(target: owner, operation: .blob(read))
                 .reply(from: gateway.service.submit).blobOutput.bytes
             guard !bytes.isEmpty else { throw .noBlob(id) }
             if bytes.count > unsent.count { bytes.removeLast(bytes.count - unsent.count) }

@@ -11,7 +11,7 @@ final class BlobUpload {
     /// The most that an upload buffers: the part in flight, the next part, and one burst of reads.
     static let bufferBytesMax: Int = 2 * BlobWrite.nodePartBytes + (512 << 10)
 
-    private let address: ActorAddress
+    private let target: UploadTarget
     private var part: BlobWrite
     private var context: RequestContext?
     private var isBusy: Bool = false
@@ -19,7 +19,7 @@ final class BlobUpload {
     /// Deletes the incomplete blob. `nil` before the first part is sent and after the last part is stored.
     private var abort: (@Sendable () -> Void)?
 
-    init(to address: ActorAddress, name: String?, _ headers: HTTPHeaders) throws(HTTPRoute.Rejection) {
+    init(to target: UploadTarget, _ headers: HTTPHeaders) throws(HTTPRoute.Rejection) {
         var type = headers.first(name: "content-type")
         if type?.lowercased().hasPrefix("multipart/form-data") == true {
             throw .init(
@@ -28,8 +28,12 @@ final class BlobUpload {
         }
         // `curl -d` and `--data-binary` send this type by default, so treat it as unspecified.
         if type == "application/x-www-form-urlencoded" { type = nil }
-        self.address = address
-        part = BlobWrite(id: Blob.randomID(), name: name, contentType: type, from: .client)
+        self.target = target
+        part = BlobWrite(
+            id: target.segment?.id ?? Blob.randomID(), name: target.name,
+            contentType: target.contentType ?? type, from: .client)
+        part.offset = target.segment?.offset ?? 0
+        part.size = target.segment?.size
     }
 
     // Deletes an incomplete blob after a failure or a disconnect, once no part is in flight.
@@ -43,15 +47,19 @@ final class BlobUpload {
         setPaused(false, handler)
         guard handler.currentExchange === exchange, hasFullPart || handler.isPending(exchange) else { return }
         isBusy = true
-        guard let context else { return authorize(exchange, handler) }
-        let count = min(exchange.body.readableBytes, BlobWrite.nodePartBytes)
-        part.advance(to: exchange.body.readBytes(length: count) ?? [], isLast: !hasFullPart)
-        exchange.body.discardReadBytes()
-        abort = { [service = handler.gateway.service, address, id = part.id] in
-            service.submit(ActorRequest(target: address, operation: .blob(.abort(id: id)))) { _ in }
+        if target.lease == nil, context == nil {
+            authorize(exchange, handler)
+            return
         }
-        var request = ActorRequest(target: address, operation: .blob(.write(part)))
-        request.context = context
+        let count = min(exchange.body.readableBytes, BlobWrite.nodePartBytes)
+        let endsBlob = !hasFullPart && target.segment == nil
+        part.advance(to: exchange.body.readBytes(length: count) ?? [], isLast: endsBlob)
+        exchange.body.discardReadBytes()
+        if part.isLast, hasFullPart {
+            let error: ActorError = .validation("the body extends beyond the blob's size", field: "size")
+            finish(GatewayResponse(error), exchange, handler)
+            return
+        }
         let reply = handler.replyCallback { [self] result in
             switch result {
             case .failure(let error): finish(GatewayResponse(error), exchange, handler)
@@ -60,16 +68,28 @@ final class BlobUpload {
                 var answer = GatewayResponse(status: .created, body: reply.blobOutput.bytes)
                 answer.headers = [("location", Blob(reply.blobOutput)?.path ?? "")]
                 finish(answer, exchange, handler)
+            case .success(let reply) where !hasFullPart:
+                finish(GatewayResponse(status: .ok, body: reply.blobOutput.bytes), exchange, handler)
             case .success:
                 isBusy = false
                 sendNextPart(exchange, handler)
             }
         }
+        if let lease = target.lease {
+            // The end of the attempt deletes a job's incomplete blob, so it needs no abort.
+            handler.admission(exchange).submit(.blob(lease, .write(part)), to: target.address, reply: reply)
+            return
+        }
+        abort = { [service = handler.gateway.service, address = target.address, id = part.id] in
+            service.submit(ActorRequest(target: address, operation: .blob(.abort(id: id)))) { _ in }
+        }
+        var request = ActorRequest(target: target.address, operation: .blob(.write(part)))
+        request.context = context
         _ = handler.gateway.requestMonitor.submit(request, reply: reply)
     }
 
     private func authorize(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
-        handler.admission(exchange).authorize(.upload, at: address) { [self] result in
+        handler.admission(exchange).authorize(.upload, at: target.address) { [self] result in
             do throws(ActorError) {
                 let caller = try result.get()
                 if case .key(let key)? = try exchange.identity {

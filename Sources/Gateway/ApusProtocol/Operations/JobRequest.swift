@@ -4,8 +4,9 @@ import ApusBase
 package enum JobRequest: Hashable, Sendable {
     /// Opens the stream of `WorkEvent` values for a worker that runs up to `slots` jobs at once.
     case work(worker: String, slots: Int)
-    /// Accepts an offer, which begins an attempt.
-    case start(Lease)
+    /// Accepts an offer, which begins an attempt. With `declinesSuspect`, a step that has lost several
+    /// workers is rejected with `lease.suspect` instead, so that the worker can isolate it first.
+    case start(Lease, declinesSuspect: Bool = false)
     case beat(Lease, Beat)
     case finish(Lease, Outcome)
     case blob(Lease, BlobRequest)
@@ -58,7 +59,9 @@ package enum JobRequest: Hashable, Sendable {
             return .job(
                 .work(worker: worker, slots: Int(try $0.integer("slots", in: 0...UInt64(slotsMax)) ?? 1)))
         },
-        define("start", "Accept a job and receive its input", "") { lease, _ in .start(lease) },
+        define("start", "Accept a job and receive its input", #","declineSuspect":true"#) {
+            .start($0, declinesSuspect: try $1.flag("declineSuspect") ?? false)
+        },
         define(
             "beat", "Renew the lease of a job and report progress",
             #","values":[50],"offset":0,"checkpoint":50,"progress":true,"leaseMs":30000"#
@@ -87,7 +90,7 @@ package enum JobRequest: Hashable, Sendable {
             activation: .wakes, repetition: .idempotent, label: "job", since: .v5
         ) {
             guard let lease = try $0.string("lease").flatMap({ Lease($0) }) else {
-                throw ActorError.validation("lease must be the lease of an offer", field: "lease")
+                throw ActorError.invalidLease
             }
             return .job(try parse(lease, $0))
         }
@@ -106,7 +109,7 @@ package enum JobRequest: Hashable, Sendable {
     package var lease: Lease? {
         switch self {
         case .work: nil
-        case .start(let lease), .beat(let lease, _), .finish(let lease, _), .blob(let lease, _): lease
+        case .start(let lease, _), .beat(let lease, _), .finish(let lease, _), .blob(let lease, _): lease
         }
     }
 
@@ -115,7 +118,7 @@ package enum JobRequest: Hashable, Sendable {
         let members: JSONMembers =
             switch self {
             case .work(let worker, let slots): ["worker": worker, "slots": slots]
-            case .start: [:]
+            case .start(_, let declinesSuspect): ["declineSuspect": declinesSuspect.nilIfFalse]
             case .beat(_, let beat):
                 [
                     "values": beat.values.nonEmpty?.map(\.verbatim), "offset": beat.offset,

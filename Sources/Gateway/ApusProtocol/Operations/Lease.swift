@@ -40,4 +40,8 @@ package struct Lease: Hashable, Sendable, CustomStringConvertible {
 extension ActorError {
     package static let leaseLost: ActorError = ActorError(
         .leaseLost, "the job has finished, was cancelled, or belongs to another worker")
+    package static let suspectJob: ActorError = ActorError(
+        .suspectJob, "the job has lost several workers in a row, and may have crashed them")
+    package static let invalidLease: ActorError = .validation(
+        "lease must be the lease of an offer", field: "lease")
 }

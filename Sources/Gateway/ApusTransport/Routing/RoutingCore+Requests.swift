@@ -80,6 +80,14 @@ extension RoutingCore {
         return any.map { ($0, nil) }
     }
 
+    /// Returns the address of a usable connection, preferably to the actor's owner.
+    package func connectedAddress(for actor: ActorAddress, now: Duration) -> NodeAddress? {
+        let owner = table?.owner(of: actor)?.node
+        let usable = links.values.filter { $0.isUsable(at: now) }
+        let preferred = usable.first { $0.node == owner } ?? usable.first
+        return preferred?.address
+    }
+
     /// Sends the queued subscriptions and then the queued requests, each in their original order.
     mutating func dispatchWaiting(_ now: Duration, _ effects: inout [Effect]) {
         for id in ledger.inSendingOrder(exchange(&waitingIDs, with: [])) { dispatch(id, now, &effects) }
