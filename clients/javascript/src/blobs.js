@@ -4,6 +4,7 @@ import { escapedPath, probePaths } from "./node-urls.js"
 /** @typedef {import("../types/index.js").BlobReference} BlobReference */
 /** @typedef {import("../types/index.js").StoredBlob} StoredBlob */
 /** @typedef {import("../types/index.js").Limits} Limits */
+/** @typedef {{ id: string, name?: string, contentType?: string, offset: number, size?: number }} Part */
 
 /** A multiple of the node's chunk size that fits a WebSocket message after base64 encoding. */
 const partBytes = 512 << 10
@@ -35,8 +36,7 @@ export class Blobs {
     let [offset, filled, hasSent] = [0, 0, false]
     const send = async (/** @type {number | undefined} */ size) => {
       hasSent = true
-      const input = { ...description, offset, size, bytes: encode(part.subarray(0, filled)) }
-      const reply = await this.#actor.call("apus:blob-write", input, limits)
+      const reply = await this.writePart({ ...description, offset, size }, part.subarray(0, filled), limits)
       offset += filled
       filled = 0
       onProgress?.(offset)
@@ -69,14 +69,37 @@ export class Blobs {
     const owner = this.#client.actor(kind, key)
     let offset = start
     return new ReadableStream({
-      async pull(controller) {
-        const text = offset < end ? await owner.call("apus:blob-read", { id, offset }, limits) : ""
-        if (text === "") return controller.close()
-        const bytes = decode(text).subarray(0, end - offset)
+      pull: async controller => {
+        const part = offset < end ? await this.readPart(owner, id, offset, limits) : undefined
+        if (!part?.length) return controller.close()
+        const bytes = part.subarray(0, end - offset)
         offset += bytes.length
         controller.enqueue(bytes)
       },
     })
+  }
+
+  /**
+   * @protected
+   * @param {Part} part
+   * @param {Uint8Array} bytes
+   * @param {Limits} limits
+   * @returns {Promise<any>}
+   */
+  writePart(part, bytes, limits) {
+    return this.#actor.call("apus:blob-write", { ...part, bytes: encode(bytes) }, limits)
+  }
+
+  /**
+   * @protected
+   * @param {import("./actor.js").Actor} owner
+   * @param {string} id
+   * @param {number} offset
+   * @param {Limits} limits
+   * @returns {Promise<Uint8Array>} the next bytes, which are empty at the end of the blob
+   */
+  async readPart(owner, id, offset, limits) {
+    return decode(await owner.call("apus:blob-read", { id, offset }, limits))
   }
 
   /**

@@ -7,7 +7,20 @@ import { report } from "./errors.js"
 const program = `
 const timers = new Map()
 const thread = process.getBuiltinModule("node:worker_threads")
-thread.parentPort.on("message", ({ lease, urls, paths, token, periodMs }) => {
+let killTimer
+// Any message from the main thread shows that its event loop runs.
+const killUnlessAnswered = delayMs => {
+  killTimer ??= setTimeout(() => {
+    const message = "exiting, because a cancelled handler has not returned and blocks the event loop\\n"
+    try { process.getBuiltinModule("node:fs").writeSync(2, message) } finally {
+      process.kill(process.pid, "SIGKILL")
+    }
+  }, Math.min(delayMs, 2 ** 31 - 1))
+  thread.parentPort.postMessage("ping")
+}
+thread.parentPort.on("message", ({ lease, urls, paths, token, periodMs, killAfterMs }) => {
+  clearTimeout(killTimer)
+  killTimer = undefined
   clearInterval(timers.get(lease))
   if (!urls) return timers.delete(lease)
   const headers = { "Content-Type": "application/json", ...token && { Authorization: "Bearer " + token } }
@@ -28,7 +41,8 @@ thread.parentPort.on("message", ({ lease, urls, paths, token, periodMs }) => {
   timers.set(lease, setInterval(async () => {
     for (const url of urls) {
       const status = await renewAt(url)
-      if (status < 500) return
+      if (status === 409 && killAfterMs) killUnlessAnswered(killAfterMs)
+      if (status === 200 || status === 409) return
     }
   }, periodMs))
 })`
@@ -41,7 +55,7 @@ let thread
  * next renewal by `periodMs`, and a call without `renewal` ends the renewals.
  * @param {string} lease
  * @param {{ urls: string[], paths: { plain: string, escaped: string, probes: string[] },
- *   token: string | undefined, periodMs: number }} [renewal]
+ *   token: string | undefined, periodMs: number, killAfterMs?: number }} [renewal]
  */
 export function renewWhileBlocked(lease, renewal) {
   if (thread === undefined) {
@@ -55,6 +69,7 @@ export function renewWhileBlocked(lease, renewal) {
       thread = null
       report(error)
     })
+    thread?.on("message", () => thread?.postMessage({}))
     thread?.unref()
   }
   thread?.postMessage({ lease, ...renewal })

@@ -1,6 +1,6 @@
 import { Address, byteCount } from "./address.js"
-import { Blobs } from "./blobs.js"
 import { ApusError } from "./errors.js"
+import { JobBlobs } from "./job-blobs.js"
 import { format } from "./json.js"
 import { renewWhileBlocked } from "./lease-thread.js"
 import { escapedPath, probePaths } from "./node-urls.js"
@@ -12,6 +12,8 @@ import { escapedPath, probePaths } from "./node-urls.js"
  * @property {import("./client.js").Client} client
  * @property {import("./connections.js").World} world
  * @property {() => string[]} urls
+ * @property {number} [killAfterMs] how long a cancelled handler may block the event loop before the process
+ *   is killed
  */
 
 const valueBytesMax = 256 << 10
@@ -21,6 +23,11 @@ const outputBytesMax = (1 << 20) - (16 << 10)
 const batchBytesMax = 512 << 10
 const batchValuesMax = 1000
 const released = '"released":true'
+/** A handler that awaits only its reports lets the event loop run at this interval. */
+const yieldMs = 20
+
+/** The result of starting a job that has lost several workers and may crash this one. */
+export const suspect = Symbol("suspect")
 
 export class Unretryable extends Error {}
 
@@ -68,6 +75,7 @@ export class Lease {
   #offset = 0
   #isProgress = false
   #progressSentAt = -Infinity
+  #yieldedAt = -Infinity
   #beatMs = 0
   #leaseMs = 0
   #wake = () => {}
@@ -85,13 +93,12 @@ export class Lease {
   }
 
   /**
-   * Confirms the offer, runs the handler and reports its outcome. A cancelled handler can exit later.
+   * Runs the handler of a started job, and reports its outcome. A cancelled handler can exit later.
    * @param {string} task
    * @param {import("../types/index.js").Handler} handler
+   * @param {any} started the result of `start`
    */
-  async run(task, handler) {
-    const started = await this.#start()
-    if (!started) return
+  async run(task, handler, started) {
     this.#leaseMs = started.leaseMs
     this.#beatMs = Math.min(started.leaseMs, started.timeoutMs ?? Infinity) / 3
     await this.#postponeThread()
@@ -132,30 +139,36 @@ export class Lease {
     this.#wake()
   }
 
-  /** @returns {Promise<any>} the job's description, or undefined if the offer was withdrawn */
-  async #start() {
+  /**
+   * Confirms the offer.
+   * @param {boolean} declinesSuspect
+   * @returns {Promise<any>} the job's description, `suspect`, or undefined if the offer was withdrawn
+   */
+  async start(declinesSuspect) {
     // The node can withdraw an offer and repeat it while a request is in flight.
     for (let tried = 0; tried < this.offers && !this.#cancellation.signal.aborted;) {
       tried = this.offers
-      try { return await this.#send("start") } catch (error) { if (!isLoss(error)) this.#onError(error) }
+      try {
+        return await this.#send("start", `"declineSuspect":${declinesSuspect}`)
+      } catch (error) {
+        if (error instanceof ApusError && error.is("lease", "suspect")) return suspect
+        if (!isLoss(error)) this.#onError(error)
+      }
     }
   }
 
   /** @param {string} task @param {any} started @returns {Job} */
   #job(task, { step, attempt, idempotencyKey, checkpoint, traceparent }) {
     const { signal } = this.#cancellation
-    // Stands in for every actor in `Blobs`, because the job's actor serves all of its blobs.
-    /** @type {any} */
-    const actor = {
-      call: async (/** @type {string} */ action, /** @type {object} */ input) => {
-        signal.throwIfAborted()
-        const members = format({ op: action.replace("apus:blob-", ""), ...input }) ?? ""
-        return this.#send("blob", members.slice(1, -1))
-      },
-    }
+    const lease = { lease: this.#name, path: this.#actorPath, signal }
+    const blobs = new JobBlobs(this.#host, lease, async (action, input) => {
+      signal.throwIfAborted()
+      const members = format({ op: action.replace("apus:blob-", ""), ...input }) ?? ""
+      return this.#send("blob", members.slice(1, -1))
+    })
     return {
       task, kind: this.#address.kind, key: this.#address.key, step, attempt, idempotencyKey, checkpoint,
-      traceparent, signal, blobs: new Blobs(actor, /** @type {any} */ ({ actor: () => actor })),
+      traceparent, signal, blobs,
       emit: (value, options) => this.#report(encode(value, valueBytesMax, "value"), options?.checkpoint),
       heartbeat: options => this.#report(undefined, options?.checkpoint),
     }
@@ -186,19 +199,36 @@ export class Lease {
       batch.size += byteCount(value ?? "")
       batch.checkpoint = saved ?? batch.checkpoint
     }
-    if (batch || this.#host.world.clock.now() - this.#progressSentAt > this.#beatMs) this.#wake()
-    const wait = saved || this.#batches.length > 1 ? batch?.settled : undefined
+    if (batch || this.#isProgressDue) this.#wake()
+    const wait = saved || this.#batches.length > 1 ? batch?.settled : this.#yieldIfDue()
     const reported = Promise.resolve(wait).then(() => this.#cancellation.signal.throwIfAborted())
     // A cancellation must not end the process of a handler that does not await its reports.
     reported.catch(() => {})
     return reported
   }
 
+  /**
+   * Lets the event loop send reports and receive their responses, which a resolved promise would not.
+   * @returns {Promise<void>}
+   */
+  async #yieldIfDue() {
+    const { clock } = this.#host.world
+    if (clock.now() - this.#yieldedAt < yieldMs) return
+    // The first timer can fire before the loop has read its sockets.
+    for (const delayMs of [0, 1]) await new Promise(resolve => clock.after(delayMs, () => resolve(undefined)))
+    this.#yieldedAt = clock.now()
+  }
+
+  /** Whether the handler's progress must be reported before the next regular beat. */
+  get #isProgressDue() {
+    return this.#isProgress && this.#host.world.clock.now() - this.#progressSentAt > this.#beatMs
+  }
+
   /** Renews the lease until the job has an outcome and all its reports are stored. */
   async #keep() {
     const isNeeded = () => !this.#isLost && (!this.#outcome || this.#batches.length > 0)
     while (isNeeded()) {
-      if (this.#batches.length === 0) {
+      if (this.#batches.length === 0 && !this.#isProgressDue) {
         let cancelTimer = () => {}
         await new Promise(resolve => {
           this.#wake = () => resolve(undefined)
@@ -232,14 +262,19 @@ export class Lease {
     batch?.settle()
   }
 
-  async #postponeThread() {
+  get #actorPath() {
     const { kind, key } = this.#address
-    const path = `/v2/actors/${kind}/${key.map(encodeURIComponent).join(",")}/job/beat`
+    return `/v2/actors/${kind}/${key.map(encodeURIComponent).join(",")}`
+  }
+
+  async #postponeThread() {
+    const path = `${this.#actorPath}/job/beat`
     const paths = { plain: path, escaped: escapedPath(path), probes: probePaths(path) }
+    const { killAfterMs } = this.#host
     const urls = this.#host.urls()
     let token
     try { token = await this.#host.world.getToken?.() } catch { return }
-    renewWhileBlocked(this.#name, { urls, paths, token, periodMs: 0.4 * this.#leaseMs })
+    renewWhileBlocked(this.#name, { urls, paths, token, periodMs: 0.4 * this.#leaseMs, killAfterMs })
   }
 
   /**
@@ -263,6 +298,7 @@ export class Lease {
         if (this.#isLost || !isOutage(error, this.#host)) throw error
       }
       await new Promise(resolve => world.clock.after(1_000, () => resolve(undefined)))
+      if (client.status === "denied") client.connect()
     }
   }
 
@@ -270,21 +306,26 @@ export class Lease {
   #failure(error, job) {
     this.#onError(error, job)
     let [type, message] = ["Error", "the error cannot be converted to text"]
+    let stack
     try {
       type = String((error?.name === "Error" ? error.constructor.name : error?.name) || type)
       message = String(error?.message ?? error)
+      stack = typeof error?.stack === "string" ? error.stack : undefined
     } catch {
       // The job must have an outcome, or it would keep its lease and its slot.
     }
     return `"error":${JSON.stringify({
       type,
-      // A node would reject an unpaired surrogate.
-      message: message.slice(0, 4000).replace(/\p{Surrogate}/gu, "\ufffd"),
+      message: excerpt(message),
+      traceback: stack && excerpt(stack),
       retryable: !(error instanceof Unretryable),
       retryAfterMs: error instanceof RetryAfter ? Math.ceil(error.delayMs) : undefined,
     })}`
   }
 }
+
+/** A node would reject an unpaired surrogate. @param {string} text */
+const excerpt = text => text.slice(0, 4000).replace(/\p{Surrogate}/gu, "\ufffd")
 
 /** @param {string} [reason] from the node's `cancel` event */
 const lost = reason => new ApusError(
@@ -294,16 +335,16 @@ const lost = reason => new ApusError(
 const isLoss = error => error instanceof ApusError && error.is("lease", "lost")
 
 /**
- * Whether a request can succeed later.
+ * Whether a request can succeed later, given that a node has accepted the worker before.
  * @param {unknown} error
  * @param {Host} host
  */
-export function isOutage(error, { client, world }) {
+export function isOutage(error, { world }) {
   if (!(error instanceof ApusError)) return false
-  if (error.is("access", "unauthenticated")) return Boolean(world.renewsToken) && client.status !== "denied"
-  if (error.group === "client") return !["closed", "denied", "no_websocket"].includes(error.code)
+  if (error.is("access", "unauthenticated")) return Boolean(world.renewsToken)
+  if (error.group === "client") return error.code !== "closed"
   return ["cluster", "internal", "node"].includes(error.group) || error.is("access", "limited")
-    || error.is("request", "deadline_exceeded")
+    || error.is("request", "deadline_exceeded") || error.is("request", "outcome_unknown")
 }
 
 /** @param {unknown} output @returns {string} */

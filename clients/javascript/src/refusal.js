@@ -61,7 +61,8 @@ function explain(url, status, error) {
     return { isFinal, error: clientError("no_websocket", `${url} responds to HTTP, but WebSocket `
       + "connections fail; configure your proxy to forward WebSocket upgrades") }
   }
-  if (error) return { isFinal, error: ApusError.from(error) }
+  // A proxy can also respond with JSON that has an `error`.
+  if (error?.group && error.code) return { isFinal, error: ApusError.from(error) }
   return { isFinal, error: isFinal ? clientError("denied", `${url} returned ${status}`)
     : clientError("unreachable", `${url} returned ${status} and does not appear to be an Apus node`) }
 }

@@ -94,6 +94,11 @@ export class ReplyStream {
     this.position = after
   }
 
+  /** Whether a node has accepted the call as a stream. */
+  get wasOpened() {
+    return this.#request?.isOpen ?? false
+  }
+
   [Symbol.asyncIterator]() {
     return this
   }

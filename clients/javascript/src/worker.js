@@ -1,22 +1,29 @@
 import { Address } from "./address.js"
 import { backoff } from "./clock.js"
-import { ApusError, tell } from "./errors.js"
-import { Lease, isOutage } from "./lease.js"
+import { ApusError, clientError, tell } from "./errors.js"
+import { Lease, isOutage, suspect } from "./lease.js"
+import { Slots } from "./slots.js"
 
 /** The time that released jobs have to reach a node, and that their handlers have to clean up. */
 const releaseMs = 5_000
-/** A cancelled handler that takes longer than this to exit reduces the slots that the worker advertises. */
-const exitMs = 500
+/** A longer wait for a slot or for a cancelled handler reduces the slots that the worker advertises. */
+const slowMs = 500
+/** A cancelled handler keeps its slot for the drain time, but at least for this time. */
+const graceMinMs = 10_000
+/** The process runs one suspect at a time, so that a crash does not count against the others. */
+const suspectSlot = new Slots(1)
 const signals = ["SIGTERM", "SIGINT"]
 /** @type {any} */
 const process = /** @type {any} */ (globalThis).process
 /** The workers that a signal stops. @type {Set<Worker>} */
 const signalled = new Set()
 
+const drainAll = () => Promise.allSettled([...signalled].map(worker => worker.stop()))
+
 /** @param {string} signal */
 async function stopAll(signal) {
   const isOnlyListener = process.listenerCount(signal) === 1
-  await Promise.allSettled([...signalled].map(worker => worker.stop()))
+  await drainAll()
   if (isOnlyListener) process.exit()
 }
 
@@ -31,13 +38,26 @@ export class Worker {
   #name
   /** @type {Map<string, Lease>} */
   #leases = new Map()
-  /** The offers that wait for a slot. @type {Set<string>} */
-  #waiting = new Set()
-  /** One promise for each occupied slot. @type {Set<Promise<void>>} */
+  /** The offers that have waited too long for a slot. */
+  #blocked = 0
+  /** One promise for each occupied slot. @type {Set<Promise<unknown>>} */
   #jobs = new Set()
+  /** The cancelled handlers that still have a slot. The node regards their slots as free. */
   #lingering = 0
+  /** The cancelled handlers that have lost their slot and still run. */
+  #abandoned = 0
+  #abandonedMax
+  /** How long a cancelled handler keeps its slot. */
+  #graceMs
+  /** Set if a cancelled handler has stopped the worker. @type {ApusError | undefined} */
+  #stuckError
+  #advertisedSlots = 0
+  #wasAccepted = false
   #stops = 0
   #hasEnded = false
+  #onEnd = () => {}
+  /** Unlike `done`, never rejects. @type {Promise<void>} */
+  #ended = new Promise(resolve => { this.#onEnd = () => resolve(undefined) })
   #onStop = () => {}
   #stream = new AbortController()
 
@@ -52,16 +72,16 @@ export class Worker {
     if (typeof task !== "string" || !/^[\w.-]{1,100}$/.test(task)) {
       throw new TypeError(`${task} is not a valid task name; use 1 to 100 letters, digits, ., - or _`)
     }
-    if (!Number.isInteger(slots) || slots < 1 || slots > 10_000) {
-      throw new TypeError("slots must be an integer from 1 to 10000")
-    }
+    this.#slots = slots instanceof Slots ? slots : new Slots(/** @type {number} */ (slots))
+    // Shared slots protect a resource, which an abandoned handler would still use.
+    this.#abandonedMax = slots instanceof Slots ? 0 : this.#slots.count
     if (!(drainTimeoutMs >= 0)) throw new TypeError("drainTimeoutMs must be a non-negative number")
     for (const name of Object.keys(others)) throw new TypeError(`unknown option ${name}`)
     if (typeof handler !== "function") throw new TypeError("the handler must be a function")
-    this.#host = host
+    this.#graceMs = Math.max(drainTimeoutMs, graceMinMs)
+    this.#host = { ...host, killAfterMs: handleSignals ? this.#graceMs : undefined }
     this.#task = task
     this.#handler = handler
-    this.#slots = slots
     const report = onError ?? (error => console.error(`task ${task}:`, error))
     this.#onError = (error, job) => tell(() => report(error, job))
     const machine = process?.getBuiltinModule?.("node:os").hostname().replace(/[^\w.-]/g, "-").slice(0, 70)
@@ -92,11 +112,13 @@ export class Worker {
       await this.#within(releaseMs, finished)
       for (const lease of this.#leases.values()) lease.lose()
       this.#hasEnded = true
+      this.#onEnd()
       this.#stream.abort()
       if (signalled.delete(this) && signalled.size === 0) {
         for (const signal of signals) process.off(signal, stopAll)
       }
     }
+    if (this.#stuckError) throw this.#stuckError
   }
 
   /** @param {number} times */
@@ -119,17 +141,22 @@ export class Worker {
     let [failures, reported] = [0, ""]
     while (!this.#hasEnded) {
       const { signal } = this.#stream = new AbortController()
-      const input = { worker: this.#name, slots: this.#stops > 0 ? 0 : this.#slots - this.#lingering }
+      this.#advertisedSlots = this.#usableSlots
+      const input = { worker: this.#name, slots: this.#advertisedSlots }
       const call = { json: `,"action":"apus:work","input":${JSON.stringify(input)}`, isReading: true }
       const began = world.clock.now()
+      const events = client.stream(address, { type: "call", ...call }, { signal, timeoutMs: 10_000 })
       try {
-        const events = client.stream(address, { type: "call", ...call }, { signal, timeoutMs: 10_000 })
         for await (const event of events) this.#received(event)
+        this.#wasAccepted = true
       } catch (error) {
+        this.#wasAccepted ||= events.wasOpened
         if (signal.aborted) continue
         // A node of an earlier release knows neither the kind nor the action.
         const isRejection = !(error instanceof ApusError) || ["access", "client"].includes(error.group)
           || error.is("request", "malformed") || error.is("actor", "validation_error")
+        const isDenied = client.status === "denied" || error.code === "no_websocket"
+        if (isDenied && !this.#wasAccepted) throw error
         if (isRejection && !isOutage(error, this.#host)) throw error
         if (error.code !== reported && error.group !== "stream") this.#onError(error)
         reported = error.code
@@ -137,6 +164,7 @@ export class Worker {
       failures = world.clock.now() - began > 2_000 ? 1 : failures + 1
       const aborted = new Promise(resolve => signal.addEventListener("abort", resolve))
       await this.#within(backoff([50, 2_000], failures, world.random()), aborted)
+      if (client.status === "denied" && !this.#hasEnded) client.connect()
     }
   }
 
@@ -146,39 +174,85 @@ export class Worker {
     if (event.type === "cancel") {
       lease?.lose(event.reason)
       this.#leases.delete(event.lease)
-      this.#waiting.delete(event.lease)
     } else if (event.type === "offer" && lease) {
       lease.offers++
     } else if (event.type === "offer") {
-      this.#leases.set(event.lease, new Lease(this.#host, event, this.#onError))
-      this.#waiting.add(event.lease)
-      this.#fillSlots()
+      const offered = new Lease(this.#host, event, this.#onError)
+      this.#leases.set(event.lease, offered)
+      void this.#work(event.lease, offered)
     }
   }
 
-  #fillSlots() {
-    for (const name of this.#waiting) {
-      if (this.#jobs.size >= this.#slots || this.#stops > 0) return
-      this.#waiting.delete(name)
-      const job = this.#work(name).finally(() => {
-        this.#jobs.delete(job)
-        this.#fillSlots()
-      })
-      this.#jobs.add(job)
-    }
+  get #usableSlots() {
+    if (this.#stops > 0) return 0
+    // While other tasks use the shared slots, the node must offer the waiting jobs to other workers.
+    return (this.#blocked > 0 ? this.#jobs.size : this.#slots.count) - this.#lingering
   }
 
-  /** @param {string} name */
-  async #work(name) {
-    const lease = /** @type {Lease} */ (this.#leases.get(name))
-    await lease.run(this.#task, this.#handler)
+  /** Reconnects if the usable slots have changed. Only the request that opens a stream can carry them. */
+  #advertise() {
+    if (this.#usableSlots !== this.#advertisedSlots) this.#stream.abort()
+  }
+
+  /** @param {string} name @param {Lease} lease */
+  async #work(name, lease) {
+    if (await this.#inSlot(() => this.#attempt(name, lease, true)) !== suspect) return
+    await suspectSlot.acquire()
+    await this.#inSlot(() => this.#attempt(name, lease, false)).finally(() => suspectSlot.release())
+  }
+
+  /** @param {() => Promise<unknown>} body @returns {Promise<unknown>} */
+  async #inSlot(body) {
+    const acquired = this.#slots.acquire()
+    if (!await this.#within(slowMs, acquired)) {
+      this.#blocked++
+      this.#advertise()
+      await acquired
+      this.#blocked--
+    }
+    const job = body().finally(() => {
+      this.#jobs.delete(job)
+      this.#slots.release()
+      this.#advertise()
+    })
+    this.#jobs.add(job)
+    this.#advertise()
+    return job
+  }
+
+  /**
+   * @param {string} name
+   * @param {Lease} lease
+   * @param {boolean} declinesSuspect
+   * @returns {Promise<symbol | undefined>} `suspect` if the job must be isolated first
+   */
+  async #attempt(name, lease, declinesSuspect) {
+    const started = this.#stops > 0 ? undefined : await lease.start(declinesSuspect)
+    if (started === suspect) return suspect
+    if (started) await lease.run(this.#task, this.#handler, started)
     if (this.#leases.get(name) === lease) this.#leases.delete(name)
-    if (await this.#within(exitMs, lease.exited)) return
-    // The node regards a cancelled job's slot as free, so the worker withdraws the slot meanwhile.
+    if (await this.#within(slowMs, lease.exited)) return undefined
     this.#lingering++
-    this.#stream.abort()
-    await lease.exited
+    this.#advertise()
+    await this.#waitOrAbandon(lease)
     this.#lingering--
-    this.#stream.abort()
+    return undefined
+  }
+
+  /** Returns when a cancelled handler's slot can be reused, or stops the worker. @param {Lease} lease */
+  async #waitOrAbandon(lease) {
+    const hasEnded = await this.#within(this.#graceMs, Promise.race([lease.exited, this.#ended]))
+    if (hasEnded || this.#stops > 0) return lease.exited
+    const error = clientError("handler_stuck", `a cancelled handler of task ${this.#task} has not returned`)
+    this.#onError(error)
+    if (this.#abandoned < this.#abandonedMax) {
+      this.#abandoned++
+      void lease.exited.then(() => this.#abandoned--)
+      return undefined
+    }
+    this.#stuckError = error
+    if (signalled.has(this)) void drainAll().then(() => process.exit(1))
+    else void this.stop()
+    return lease.exited
   }
 }

@@ -739,14 +739,21 @@ export interface Blobs {
 
 export type Handler<Input = any, Output = unknown> = (job: Job, input: Input) => Output | PromiseLike<Output>
 
+/** Slots that several workers share, for example because their handlers use one GPU. */
+export class Slots {
+  constructor(count: number)
+  readonly count: number
+}
+
 export interface WorkOptions {
-  /** The number of jobs that run at once. The default is 1. */
-  slots?: number
+  /** The number of jobs that run at once, or slots that several tasks share. The default is 1. */
+  slots?: number | Slots
   /** How long running jobs may continue after `stop`, before they move to another worker. Default: 20,000. */
   drainTimeoutMs?: number
   /**
    * Whether SIGTERM and SIGINT stop the worker. The process then exits, unless it has another listener for
-   * the signal. The default is true.
+   * the signal. It also exits if cancelled handlers do not return; with `false`, `done` rejects instead.
+   * The default is true.
    */
   handleSignals?: boolean
   /** Receives the errors of handlers and of connections. The default writes them to the console. */

@@ -24,6 +24,7 @@ from ._errors import (
     UserError,
 )
 from ._job import AsyncJob, Job, JobCancelled, RetryAfter, Unretryable
+from ._slots import Slots
 from ._streams import AsyncStream
 from ._worker import Worker
 
@@ -54,6 +55,7 @@ __all__ = [
     "Run",
     "RunCancelledError",
     "RunFailedError",
+    "Slots",
     "Stream",
     "StreamEvent",
     "StreamInterruptedError",

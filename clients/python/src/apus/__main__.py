@@ -4,9 +4,11 @@ import argparse
 import importlib
 import logging
 import sys
+import threading
 from pathlib import Path
 
 from ._errors import ApusError
+from ._hosting import exit_now
 from ._job import logger
 from ._worker import Worker
 
@@ -29,10 +31,16 @@ def main() -> None:
     if not logger.hasHandlers():
         logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s[%(process)d]: %(message)s")
         logger.setLevel(logger.level or logging.INFO)
+    worker = workers.pop()
     try:
-        workers.pop().run()
+        worker.run()
     except ApusError as error:
         sys.exit(f"the worker stopped: {error}")
+    if worker._has_left_handlers:
+        # Python would wait for the thread pools of the released handlers.
+        timer = threading.Timer(1, exit_now, [0])
+        timer.daemon = True
+        timer.start()
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 """Transfers blobs in parts, each of which can be repeated after a failover."""
 
-import base64
 import inspect
 import secrets
+import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 from contextlib import aclosing, suppress
@@ -18,6 +18,8 @@ from ._streams import AsyncStream
 
 PART_BYTES: int = 256 << 10
 DOWNLOAD_BYTES: int = 4 << 20
+# A job transfers small parts if its handler needs longer than this for one.
+SLOW_PART_SECONDS: float = 0.1
 
 
 class AsyncFile(Protocol):
@@ -32,14 +34,17 @@ Content: TypeAlias = bytes | IO[bytes] | AsyncFile | Iterable[bytes] | AsyncIter
 class AsyncBlobTransfers(ABC):
     """Stores and reads blobs, for an actor's client or for a job."""
 
+    _part_bytes_max: int = PART_BYTES
+
     async def store(
         self, content: Content, *, name: str | None = None, content_type: str | None = None
     ) -> Blob:
         """Uploads bytes, a binary file or an iterable of bytes."""
         upload = {"id": secrets.token_hex(16), "name": name, "contentType": content_type}
         offset, pending = 0, bytearray()
+        written_at = time.monotonic()
 
-        async def write(part: bytearray, size: int | None) -> Any:
+        async def write(part: bytes, size: int | None) -> Any:
             members = {**upload, "offset": offset, "bytes": part, "size": size}
             return await self._call(None, "write", members)
 
@@ -47,12 +52,15 @@ class AsyncBlobTransfers(ABC):
             async with aclosing(_pieces(content)) as pieces:
                 async for piece in pieces:
                     pending += piece
-                    # Keep a full part back, because the last part must state the size.
-                    while len(pending) > PART_BYTES:
-                        await write(pending[:PART_BYTES], None)
-                        del pending[:PART_BYTES]
-                        offset += PART_BYTES
-            return decode(await write(pending, offset + len(pending)), Blob)
+                    is_slow = time.monotonic() - written_at > SLOW_PART_SECONDS
+                    # Keep some bytes back, because the last part must state the size.
+                    while len(pending) > (PART_BYTES if is_slow else self._part_bytes_max):
+                        count = min((len(pending) - 1) // PART_BYTES * PART_BYTES, self._part_bytes_max)
+                        await write(bytes(memoryview(pending)[:count]), None)
+                        del pending[:count]
+                        offset += count
+                        written_at = time.monotonic()
+            return decode(await write(bytes(pending), offset + len(pending)), Blob)
         except Exception:
             # The node deletes an abandoned upload only after an hour.
             if offset > 0:
@@ -82,9 +90,9 @@ class AsyncBlobTransfers(ABC):
 
         return AsyncStream(parts(offset))
 
+    @abstractmethod
     async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:
         """Returns the next bytes of a blob, which are empty at its end."""
-        return base64.b64decode(await self._call(owner, "read", {"id": blob_id, "offset": offset}))
 
     @abstractmethod
     async def _call(
@@ -124,7 +132,6 @@ class AsyncBlobs(AsyncBlobTransfers):
         await self._session.fetch(Request("DELETE", f"{address.path}/blobs/{path_segment(blob_id)}", address))
 
     async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:
-        """Uses the HTTP route, which avoids base64 but is not available to jobs."""
         address, wanted = owner or self._address, range(offset, offset + DOWNLOAD_BYTES)
         request = Request("GET", f"{address.path}/blobs/{path_segment(blob_id)}", address, byte_range=wanted)
         return bytes(await self._session.fetch(request))

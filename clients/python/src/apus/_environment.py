@@ -3,6 +3,7 @@
 import os
 import ssl
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from ._routing import Router
@@ -23,10 +24,26 @@ def token_or_default(token: str | Callable[[], str] | None) -> str | Callable[[]
     if token is not None:
         return token
     text, path = os.environ.get("APUS_ACCESS_TOKEN", ""), os.environ.get("APUS_ACCESS_TOKEN_FILE")
+    return _token_file(path) if path and not text else text
+
+
+def _token_file(path: str) -> Callable[[], str]:
+    """Reads the file for each request, so that a rotated token takes effect."""
+    file = Path(path).absolute()
     try:
-        return Path(path).read_text(encoding="utf-8-sig") if path and not text else text
+        token = file.read_text(encoding="utf-8-sig")
     except (OSError, UnicodeError) as error:
         raise ValueError(f"cannot read APUS_ACCESS_TOKEN_FILE {path!r}: {error}") from error
+
+    def current() -> str:
+        nonlocal token
+        # The file can be missing or empty while it is replaced, and a pipe can be read only once.
+        with suppress(OSError, UnicodeError):
+            if file.is_file():
+                token = file.read_text(encoding="utf-8-sig").strip() or token
+        return token
+
+    return current
 
 
 def tls_or_default(tls: ssl.SSLContext | None) -> ssl.SSLContext | None:

@@ -4,7 +4,9 @@ import asyncio
 import inspect
 import logging
 import math
+import os
 import threading
+import traceback
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
@@ -25,6 +27,7 @@ from ._codec import (
     has_decimal_for_text,
 )
 from ._errors import ApusError
+from ._hosting import flush_output
 
 # The type of a job's emitted values. It is `Any` unless the handler specifies it, as in `Job[int]`.
 if TYPE_CHECKING:
@@ -157,8 +160,13 @@ class Job(_JobFacts, Generic[Progress]):
 
 
 class _JobBlobs(AsyncBlobTransfers):
+    _part_bytes_max: int = 4 << 20
+
     def __init__(self, call: Call) -> None:
         self._perform: Call = call
+
+    async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:
+        return bytes(await self._call(owner, "read", {"id": blob_id, "offset": offset}))
 
     async def _call(
         self, owner: Address | None, operation: str, members: dict[str, Any], timeout: float | None = None
@@ -196,10 +204,18 @@ class Handler:
         return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
 
     def run(self, job: Job, assignment: Assignment) -> Outcome:
+        process, status = os.getpid(), 0
         try:
             return success(self.call(job, assignment), self._declared_output)
         except BaseException as error:
+            code = (error.code or 0) if isinstance(error, SystemExit) else 1
+            status = code if isinstance(code, int) else 1
             return failure(error, job)
+        finally:
+            # A child from `os.fork` must not report an outcome for its parent.
+            if os.getpid() != process:
+                flush_output()
+                os._exit(status)
 
     async def run_async(self, job: AsyncJob, assignment: Assignment) -> Outcome:
         try:
@@ -230,6 +246,9 @@ def failure(error: BaseException, job: object) -> Outcome:
         "message": message[:MESSAGE_LENGTH_MAX].encode(errors="replace").decode(),
         "retryable": not isinstance(error, Unretryable),
     }
+    with suppress(BaseException):
+        lines = "".join(traceback.format_exception(error))
+        document["traceback"] = lines[-MESSAGE_LENGTH_MAX:].encode(errors="replace").decode()
     # A subclass may not have called the initializer.
     if isinstance(error, RetryAfter) and hasattr(error, "milliseconds"):
         document["retryAfterMs"] = error.milliseconds

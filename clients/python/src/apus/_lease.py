@@ -9,8 +9,9 @@ from typing import Any
 
 from ._address import Address
 from ._codec import encode, encode_with_bytes
-from ._errors import AccessError, ApusError, RequestTimeoutError, UnreachableError
+from ._errors import AccessError, ApusError, RequestTimeoutError, UnexpectedResponseError, UnreachableError
 from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
+from ._job_blobs import BlobRoutes
 from ._runners import Runner
 from ._session import Request, Session
 
@@ -18,7 +19,7 @@ RELEASED: Outcome = b'"released":true'
 # With one more value of the maximum size, a full batch still fits a request.
 BATCH_BYTES: int = 512 << 10
 BATCH_VALUES: int = 1000
-# A token that has worked counts as revoked only after the nodes have rejected it for this long.
+# A rejected token that has worked, or a proxy's limit on the size, is final only after this time.
 REJECTION_SECONDS: int = 10
 
 
@@ -38,12 +39,20 @@ class _Batch:
         return bool(self.values or self.checkpoint)
 
 
+class SuspectJob(Exception):
+    """The job has lost several workers and may crash this one. It has not started."""
+
+
 class Lease:
-    def __init__(self, session: Session, task: str, offer: dict[str, Any]) -> None:
+    def __init__(
+        self, session: Session, task: str, offer: dict[str, Any], *, has_token_function: bool
+    ) -> None:
         self._session: Session = session
         self._task: str = task
         self._actor: Address = Address(offer["kind"], tuple(offer["key"]))
         self._member: bytes = b'"lease":' + encode(offer["lease"])
+        self._has_token_function: bool = has_token_function
+        self._blobs: BlobRoutes = BlobRoutes(session, self._actor, offer["lease"], self._send_blob)
         self._outcome: Outcome | None = None
         self._cancel_handler: Callable[[], object] = lambda: None
         self._changed: asyncio.Event = asyncio.Event()
@@ -55,26 +64,34 @@ class Lease:
         self._is_cancelled: bool = False
         self._is_lost: bool = False
         self.offers: int = 1
+        # After a restore, the node can offer a lease again while its earlier handler still runs.
+        self.has_ended: bool = False
         # Set when the handler has exited.
         self.exited: asyncio.Event = asyncio.Event()
 
     def __str__(self) -> str:
         return f"the job of task {self._task} for {self._actor.kind} {'/'.join(self._actor.key)}"
 
-    async def start(self, runner: Runner) -> bool:
-        """Confirms the offer and starts the handler. Returns false if the offer was withdrawn."""
+    async def start(self, *, declines_suspect: bool) -> Assignment | None:
+        """Confirms the offer. Returns `None` if the offer was withdrawn, and can raise `SuspectJob`."""
         document, tried = None, 0
         # The node can withdraw an offer and repeat it while a request is in flight.
         while document is None and tried < self.offers and not self._is_cancelled:
             tried = self.offers
             try:
-                document = await self._send("start")
+                document = await self._send("start", b'"declineSuspect":' + encode(declines_suspect))
             except ApusError as error:
+                if (error.group, error.code) == ("lease", "suspect"):
+                    raise SuspectJob from None
                 if not is_lease_lost(error):
                     logger.error("cannot start %s: %s", self, error)
         if document is None or self._is_lost:
-            return False
+            return None
         self._beat_seconds = min(document["leaseMs"], document.get("timeoutMs") or document["leaseMs"]) / 3000
+        return Assignment(self._task, self._actor, document)
+
+    async def run(self, runner: Runner, assignment: Assignment) -> None:
+        """Runs the handler and reports its outcome. A cancelled handler can exit later."""
         loop = asyncio.get_running_loop()
 
         def exited(outcome: Outcome) -> None:
@@ -85,10 +102,12 @@ class Lease:
         if self._is_cancelled:
             self.exited.set()
         else:
-            self._cancel_handler = runner(Assignment(self._task, self._actor, document), self._call, exited)
-        return True
+            self._cancel_handler = runner(assignment, self._call, exited)
+        await self._keep()
+        self.has_ended = True
+        self._blobs.close()
 
-    async def keep(self) -> None:
+    async def _keep(self) -> None:
         """Renews the lease until the job has an outcome, and then reports the outcome."""
         while not self._is_lost and (self._outcome is None or self._batch.has_data):
             if not self._batch.has_data:
@@ -130,7 +149,7 @@ class Lease:
     async def _call(self, operation: str, members: dict[str, Any]) -> Any:
         self._check_running()
         if operation == "blob":
-            return await self._send("blob", encode_with_bytes(members)[1:-1])
+            return await self._blobs.perform(members)
         while len(self._batch.values) >= BATCH_VALUES or self._batch.size >= BATCH_BYTES:
             await self._batch.settled.wait()
             self._check_running()
@@ -145,6 +164,9 @@ class Lease:
         if members["checkpoint"]:
             await batch.settled.wait()
             self._check_running()
+
+    async def _send_blob(self, members: dict[str, Any]) -> Any:
+        return await self._send("blob", encode_with_bytes(members)[1:-1])
 
     def _check_running(self) -> None:
         if self._is_cancelled or self.exited.is_set():
@@ -184,7 +206,7 @@ class Lease:
     async def _send(self, operation: str, *members: bytes) -> Any:
         """Repeats a request through any outage, because a new owner grants each lease a full period."""
         body = b"{%s}" % b",".join((self._member, *members))
-        request = Request("POST", f"{self._actor.path}/job/{operation}", self._actor, body)
+        request = Request("POST", f"{self._actor.path}/job/{operation}", self._actor, body, is_job=True)
         rejections = 0
         while not self._is_lost:
             try:
@@ -194,7 +216,9 @@ class Lease:
                 if is_lease_lost(error) and operation != "start":
                     self.lose()
                 is_outage = isinstance(error, RequestTimeoutError | UnreachableError)
-                if isinstance(error, AccessError):
+                if error.code == "unauthenticated" and self._has_token_function:
+                    is_outage = True
+                elif isinstance(error, AccessError | UnexpectedResponseError):
                     rejections += 1
                     is_outage = rejections <= REJECTION_SECONDS
                 if not is_outage and error.group not in ("cluster", "internal", "node"):

@@ -4,15 +4,17 @@ import asyncio
 import multiprocessing
 import os
 import signal
+import socket
 import threading
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from multiprocessing.connection import Connection
 from typing import Any, TypeAlias
 
 from ._blocking import complete
 from ._errors import ApusError
+from ._hosting import flush_native_output, flush_output, print_whole_lines, reset_sigterm_in_forks
 from ._job import Assignment, AsyncJob, Call, Handler, Job, JobCancelled, Outcome, failure
 
 # The time that a cancelled handler's process has to clean up before it is killed.
@@ -52,8 +54,11 @@ def on_loop(handler: Handler, loop: asyncio.AbstractEventLoop) -> Runner:
 def in_thread(run: Blocking) -> Runner:
     def start(assignment: Assignment, call: Call, exited: Exited) -> Callable[[], object]:
         home, cancelled = asyncio.get_running_loop(), threading.Event()
+        process = os.getpid()
 
         async def bridge(operation: str, members: dict[str, Any]) -> Any:
+            if os.getpid() != process:
+                raise RuntimeError("a forked process cannot use the job; return its results to the handler")
             if cancelled.is_set():
                 raise JobCancelled
             return asyncio.run_coroutine_threadsafe(call(operation, members), home).result()
@@ -77,36 +82,34 @@ class Processes:
         self._idle: list[_Child] = []
         self._children: set[_Child] = set()
 
-    def run(self, assignment: Assignment, call: Call, cancelled: threading.Event) -> Outcome:
-        child: _Child | None = None
+    @asynccontextmanager
+    async def reserve(self) -> AsyncIterator[Runner]:
+        """Waits for a process that has imported the handler, so that loading is not a part of any attempt."""
         try:
             child = self._take()
-            outcome = child.run(assignment, call, cancelled)
-            if not cancelled.is_set():
-                self._idle.append(child)
-                return outcome
         except Exception as error:
-            outcome = b"" if cancelled.is_set() else failure(error, f"the process for task {assignment.task}")
-        if child:
-            self._discard(child)
-        return outcome
+            outcome = failure(error, "starting a handler's process")
+            yield in_thread(lambda *arguments: outcome)
+            return
+        try:
+            await child.wait_until_loaded()
+            yield in_thread(child.run)
+        finally:
+            self._idle.append(child)
 
     def close(self) -> None:
-        for child in list(self._children):
-            self._discard(child)
+        for child in self._children:
+            child.kill()
 
     def _take(self) -> "_Child":
-        with suppress(IndexError):
-            while not (child := self._idle.pop()).process.is_alive():
-                self._discard(child)
-            return child
+        while self._idle:
+            child = self._idle.pop()
+            if child.process.is_alive():
+                return child
+            self._children.discard(child)
         child = _Child(self._handler)
         self._children.add(child)
         return child
-
-    def _discard(self, child: "_Child") -> None:
-        self._children.discard(child)
-        child.kill()
 
 
 class _Child:
@@ -114,11 +117,37 @@ class _Child:
         # Forking is unsafe in a process with threads, and breaks libraries such as CUDA.
         context = multiprocessing.get_context("spawn")
         self._pipe, remote = context.Pipe()
+        self._is_loaded: bool = False
         self.process = context.Process(target=_serve, args=(handler, remote))
         with remote:
             self.process.start()
+        self._reaper: threading.Thread = threading.Thread(target=self._reap, daemon=True)
+        self._reaper.start()
+
+    async def wait_until_loaded(self) -> None:
+        """Also returns if the process ends, which then fails its job."""
+        if self._is_loaded:
+            return
+        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self._pipe, readable.set)
+        try:
+            await readable.wait()
+        finally:
+            loop.remove_reader(self._pipe)
+        with suppress(EOFError, OSError):
+            self._is_loaded = self._pipe.recv()
 
     def run(self, assignment: Assignment, call: Call, cancelled: threading.Event) -> Outcome:
+        try:
+            outcome = self._relay(assignment, call, cancelled)
+            if not cancelled.is_set():
+                return outcome
+        except BaseException as error:
+            outcome = b"" if cancelled.is_set() else failure(error, f"the process for task {assignment.task}")
+        self.kill()
+        return outcome
+
+    def _relay(self, assignment: Assignment, call: Call, cancelled: threading.Event) -> Outcome:
         """Passes the handler's calls to the worker until the handler returns."""
         kill_at: float | None = None
         with suppress(EOFError, OSError):
@@ -143,17 +172,23 @@ class _Child:
         raise ProcessExited(f"the handler's process ended with exit code {self.process.exitcode}")
 
     def kill(self) -> None:
-        """Also ends the programs that the handler has started."""
+        self.process.kill()
+        self._reaper.join()
+
+    def _reap(self) -> None:
+        """After the process has ended, ends the programs that the handler has started."""
+        self.process.join()
         if self.process.pid:
             with suppress(OSError):
                 os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.kill()
-        self.process.join()
+        # A program in another process group can still hold the pipe open.
+        with suppress(OSError), socket.socket(fileno=os.dup(self._pipe.fileno())) as end:
+            end.shutdown(socket.SHUT_RDWR)
 
 
 def _serve(handler: Handler, pipe: Connection) -> None:
     """The main function of a handler's process."""
-    cancelled, lock = threading.Event(), threading.Lock()
+    cancelled = threading.Event()
 
     def cancel(*arguments: object) -> None:
         cancelled.set()
@@ -164,21 +199,38 @@ def _serve(handler: Handler, pipe: Connection) -> None:
             parent.join()
             os.killpg(0, signal.SIGKILL)
 
+    # Ctrl+C and SIGTERM must drain the worker instead of ending its jobs.
+    os.setsid()
+    signal.signal(signal.SIGTERM, lambda *arguments: None)
+    signal.signal(signal.SIGINT, cancel)
+    threading.Thread(target=end_with_parent, daemon=True).start()
+    reset_sigterm_in_forks()
+    print_whole_lines()
+    with suppress(EOFError, JobCancelled):
+        pipe.send(True)
+        while not cancelled.is_set():
+            _serve_job(handler, pipe, cancelled)
+
+
+def _serve_job(handler: Handler, pipe: Connection, cancelled: threading.Event) -> None:
+    lock, has_ended = threading.Lock(), False
+
     async def call(operation: str, members: dict[str, Any]) -> Any:
         if cancelled.is_set():
             raise JobCancelled
         with lock:
+            # A thread that outlives its handler must not report for the next job.
+            if has_ended:
+                raise JobCancelled
             pipe.send((operation, members))
             reply = pipe.recv()
         if isinstance(reply, BaseException):
             raise reply
         return reply
 
-    # Ctrl+C and SIGTERM must drain the worker instead of ending its jobs.
-    os.setsid()
-    signal.signal(signal.SIGTERM, lambda *arguments: None)
-    signal.signal(signal.SIGINT, cancel)
-    threading.Thread(target=end_with_parent, daemon=True).start()
-    with suppress(EOFError, JobCancelled):
-        while not cancelled.is_set():
-            pipe.send(directly(handler)(pipe.recv(), call, cancelled))
+    outcome = directly(handler)(pipe.recv(), call, cancelled)
+    has_ended = True
+    flush_output()
+    flush_native_output()
+    with lock:
+        pipe.send(outcome)

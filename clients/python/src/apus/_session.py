@@ -20,6 +20,7 @@ from ._errors import (
     ApusError,
     InvalidRequestError,
     RequestTimeoutError,
+    UnexpectedResponseError,
     UnreachableError,
     error_from,
     needs_backoff,
@@ -75,6 +76,10 @@ class Request:
     byte_range: range | None = None
     # Another form of the same value, which is sent if the node cannot decode `body`.
     fallback_body: bytes | None = None
+    # Whether the request belongs to a job. Its URL has worked, so a response of a proxy means an outage.
+    is_job: bool = False
+    # Whether the body or the response is a part of a job's blob.
+    is_job_blob: bool = False
 
 
 @dataclass(frozen=True)
@@ -161,6 +166,14 @@ class Session:
             except InvalidRequestError as other:
                 # Either form can have been the intended one, so the traceback shows both errors.
                 raise rejection from other
+
+    async def send_once(self, request: Request) -> Reply | None:
+        """Makes one attempt, and returns `None` after any failure."""
+        deadline = time.monotonic() + self._timeout
+        with suppress(ApusError, httpx.RequestError, httpx.InvalidURL, _ProxyError):
+            url = await self._route(request.address, deadline)
+            return await self._attempt(url, request, deadline, FIRST_ATTEMPT_SECONDS)
+        return None
 
     async def _send(self, request: Request, started: float) -> Reply:
         timeout = self._timeout if request.timeout is None else request.timeout
@@ -286,13 +299,14 @@ class Session:
         self._check_open()
         left = max(deadline - time.monotonic(), 0.001)
         timeouts = httpx.Timeout(max(min(left, silence), 0.001)).as_dict()
+        is_long_download = bool(request.byte_range) and not request.is_job_blob
         response = await self.transport.open(
             httpx.Request(
                 request.method,
                 url + request.path,
                 headers=self._headers(request, left),
                 content=request.body,
-                extensions={"timeout": timeouts, "is_stream": request.is_stream or bool(request.byte_range)},
+                extensions={"timeout": timeouts, "is_stream": request.is_stream or is_long_download},
             )
         )
         self._has_connected = True
@@ -301,7 +315,7 @@ class Session:
         if request.is_stream and response.is_success and is_event_stream(response):
             return Reply(url, response, None)
         try:
-            if is_event_stream(response):
+            if is_event_stream(response) and not request.is_job:
                 raise ApusError("stream", "required", "the action returns a stream; use call_stream")
             body = await self._body(response, deadline, silence)
         finally:
@@ -310,7 +324,8 @@ class Session:
             # A proxy can ignore the range and return the whole blob. 416 means that the blob ends earlier.
             contents = {200: body[wanted.start : wanted.stop], 206: body, 416: b""}
             return Reply(url, response, contents[response.status_code])
-        return Reply(url, response, _document(response, body, self.transport.proxies))
+        parse_body = _job_document if request.is_job else _document
+        return Reply(url, response, parse_body(response, body, self.transport.proxies))
 
     async def _body(self, response: httpx.Response, deadline: float, silence: float) -> bytes:
         is_range = response.status_code == 206
@@ -333,7 +348,8 @@ class Session:
         own = {
             "Accept-Encoding": "identity",
             "Authorization": token and f"Bearer {token}",
-            "Content-Type": request.body and "application/json",
+            "Content-Type": request.body
+            and ("application/octet-stream" if request.is_job_blob else "application/json"),
             "Idempotency-Key": request.idempotency_key,
             "Last-Event-ID": request.last_event_id,
             "Range": request.byte_range and f"bytes={request.byte_range.start}-{request.byte_range[-1]}",
@@ -374,6 +390,19 @@ def _document(response: httpx.Response, body: bytes, proxies: Proxies) -> Any:
     if response.status_code in (408, 429) or response.is_server_error:
         raise _ProxyError(summary)
     raise unexpected_response(f"the response is not from an Apus node; {summary}")
+
+
+def _job_document(response: httpx.Response, body: bytes, proxies: Proxies) -> Any:
+    """Like `_document`, but treats every response of a proxy as an outage, except a limit on the size."""
+    try:
+        document = _document(response, body, proxies)
+    except UnexpectedResponseError as error:
+        if response.status_code == 413:
+            raise
+        raise _ProxyError(error.message) from None
+    if document is None or "output" not in document:
+        raise _ProxyError(f"the response with status {response.status_code} is not from an Apus node")
+    return document
 
 
 def _retry_after(response: httpx.Response) -> float:

@@ -4,8 +4,16 @@ import asyncio
 import math
 import random
 import time
-from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    aclosing,
+    asynccontextmanager,
+    contextmanager,
+    suppress,
+)
+from dataclasses import dataclass, field
 from typing import Any
 
 import httpx
@@ -13,14 +21,16 @@ import httpx
 from ._address import Address
 from ._codec import encode
 from ._errors import AccessError, ApusError, InvalidRequestError, error_from, unexpected_response
+from ._hosting import Watchdog
 from ._job import logger
-from ._lease import REJECTION_SECONDS, Lease
+from ._lease import REJECTION_SECONDS, Lease, SuspectJob
 from ._runners import Runner
 from ._session import Request, Session, is_event_stream
+from ._slots import Slots
 from ._streams import server_events
 
-# A cancelled handler that takes longer than this to exit reduces the slots that the worker advertises.
-EXIT_SECONDS: float = 0.5
+# A longer wait for a slot, a process or a cancelled handler reduces the slots that the worker advertises.
+SLOW_SECONDS: float = 0.5
 FIRST_PAUSE_SECONDS: float = 0.05
 LONGEST_PAUSE_SECONDS: float = 2
 CANCEL_REASONS: dict[str, str] = {
@@ -32,22 +42,45 @@ CANCEL_REASONS: dict[str, str] = {
 
 @dataclass(frozen=True)
 class Link:
-    """The name and the session that the tasks of a worker share."""
+    """The state that the tasks of a worker share."""
 
     worker: str
     session: Session
     has_token_function: bool
+    # How long a cancelled handler keeps its slot.
+    grace_seconds: float
+    watchdog: Watchdog | None
+    # Receives the error that stops the worker when a cancelled handler cannot be abandoned.
+    stuck: asyncio.Future[ApusError]
+    # The worker runs one suspect at a time, so that a crash does not count against the others.
+    suspect_slot: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+@dataclass(frozen=True)
+class Capacity:
+    slots: Slots
+    # How many cancelled handlers may keep running without a slot.
+    abandoned_max: int
+    # Provides the place in which one job runs.
+    reserve: Callable[[], AbstractAsyncContextManager[Runner]]
 
 
 class Subscription:
-    def __init__(self, task: str, slots: int, runner: Runner, link: Link) -> None:
+    def __init__(self, task: str, capacity: Capacity, link: Link) -> None:
         self._task: str = task
-        self._slots: int = slots
-        self._runner: Runner = runner
+        self._capacity: Capacity = capacity
         self._link: Link = link
-        self._free: asyncio.Semaphore = asyncio.Semaphore(slots)
+        self._advertised_slots: int = capacity.slots.count
         self._slots_changed: asyncio.Event = asyncio.Event()
-        self._lingering: int = 0
+        self._occupied: int = 0
+        # The occupied slots that the node regards as free: a process loads, or a cancelled handler runs.
+        self._withheld: set[Lease] = set()
+        # The offers that have waited too long for a slot.
+        self._blocked: set[Lease] = set()
+        # The cancelled handlers that have lost their slot.
+        self._abandoned: list[Lease] = []
+        # The jobs that have no attempt and no request in flight.
+        self._unstarted: set[asyncio.Task[Any]] = set()
         self._is_draining: bool = False
         self._has_connected: bool = False
         self._leases: dict[str, Lease] = {}
@@ -70,7 +103,13 @@ class Subscription:
 
     def drain(self) -> None:
         self._is_draining = True
-        self._slots_changed.set()
+        self._advertise()
+        for job in self._unstarted:
+            job.cancel()
+
+    @property
+    def has_running_handlers(self) -> bool:
+        return self._occupied > 0 or not all(lease.exited.is_set() for lease in self._abandoned)
 
     def release(self) -> None:
         for lease in self._leases.values():
@@ -101,7 +140,7 @@ class Subscription:
 
     async def _receive(self) -> None:
         session, address = self._link.session, Address("apus-task", (self._task,))
-        slots = 0 if self._is_draining else self._slots - self._lingering
+        slots = self._advertised_slots
         body = encode({"worker": self._link.worker, "slots": slots})
         reply = await session.send(Request("POST", f"{address.path}/work", address, body, is_stream=True))
         try:
@@ -132,34 +171,96 @@ class Subscription:
             logger.warning("the job of task %s for %s was cancelled: %s", self._task, actor, reason)
             if lease := self._leases.pop(name, None):
                 lease.lose()
-        elif event["type"] == "offer" and name in self._leases:
+        elif event["type"] == "offer" and name in self._leases and not self._leases[name].has_ended:
             self._leases[name].offers += 1
         elif event["type"] == "offer" and not self._is_draining:
-            self._leases[name] = Lease(self._link.session, self._task, event)
+            self._leases[name] = Lease(
+                self._link.session, self._task, event, has_token_function=self._link.has_token_function
+            )
             job = asyncio.create_task(self._work(name, self._leases[name]))
-            self.jobs.add(job)
-            job.add_done_callback(self.jobs.discard)
+            for members in (self.jobs, self._unstarted):
+                members.add(job)
+                job.add_done_callback(members.discard)
 
     async def _work(self, name: str, lease: Lease) -> None:
-        async with self._free:
-            try:
-                if self._is_draining or not await lease.start(self._runner):
-                    return
-                await lease.keep()
-            finally:
-                if self._leases.get(name) is lease:
-                    del self._leases[name]
-            if not lease.exited.is_set():
-                await self._wait_for_exit(lease)
+        try:
+            await self._attempt(lease, declines_suspect=True)
+        except SuspectJob:
+            logger.warning("%s has lost several workers, so it runs apart from other such jobs", lease)
+            self._unstarted.add(_current_task())
+            async with self._link.suspect_slot:
+                await self._attempt(lease, declines_suspect=False)
+        finally:
+            if self._leases.get(name) is lease:
+                del self._leases[name]
 
-    async def _wait_for_exit(self, lease: Lease) -> None:
-        """The node regards a cancelled job's slot as free, so the worker withdraws the slot meanwhile."""
+    async def _attempt(self, lease: Lease, *, declines_suspect: bool) -> None:
+        async with self._slot(lease), AsyncExitStack() as stack:
+            with self._listed_if_slow(lease, self._withheld):
+                runner = await stack.enter_async_context(self._capacity.reserve())
+            self._unstarted.discard(_current_task())
+            assignment = None if self._is_draining else await lease.start(declines_suspect=declines_suspect)
+            if assignment is None:
+                return
+            if self._link.watchdog and (timeout := assignment.document.get("timeoutMs")):
+                limit = max(timeout, assignment.document["leaseMs"]) / 1000
+                stack.enter_context(self._link.watchdog.watching(limit))
+            await lease.run(runner, assignment)
+            if not lease.exited.is_set():
+                with self._listed_if_slow(lease, self._withheld):
+                    await self._wait_or_abandon(lease)
+
+    @asynccontextmanager
+    async def _slot(self, lease: Lease) -> AsyncIterator[None]:
+        with self._listed_if_slow(lease, self._blocked):
+            await self._capacity.slots._free.acquire()
+            self._occupied += 1
+        try:
+            yield
+        finally:
+            self._occupied -= 1
+            self._capacity.slots._free.release()
+            self._advertise()
+
+    @contextmanager
+    def _listed_if_slow(self, lease: Lease, members: set[Lease]) -> Iterator[None]:
+        def add() -> None:
+            members.add(lease)
+            self._advertise()
+
+        timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, add)
+        try:
+            yield
+        finally:
+            timer.cancel()
+            members.discard(lease)
+            self._advertise()
+
+    def _advertise(self) -> None:
+        # While other tasks use the shared slots, the node must offer the waiting jobs to other workers.
+        available = self._occupied if self._blocked else self._capacity.slots.count
+        slots = 0 if self._is_draining else available - len(self._withheld)
+        if slots != self._advertised_slots:
+            self._advertised_slots = slots
+            self._slots_changed.set()
+
+    async def _wait_or_abandon(self, lease: Lease) -> None:
+        """Returns when a cancelled handler's slot can be reused, or stops the worker."""
         with suppress(TimeoutError):
-            await asyncio.wait_for(lease.exited.wait(), EXIT_SECONDS)
+            await asyncio.wait_for(lease.exited.wait(), self._link.grace_seconds)
             return
-        logger.warning("%s was cancelled, but its handler still occupies a slot", lease)
-        self._lingering += 1
-        self._slots_changed.set()
+        problem = f"{lease} was cancelled, but its handler has not returned"
+        self._abandoned = [other for other in self._abandoned if not other.exited.is_set()]
+        if len(self._abandoned) < self._capacity.abandoned_max:
+            logger.warning("%s; its slot is free again", problem)
+            self._abandoned.append(lease)
+            return
+        if not self._link.stuck.done():
+            self._link.stuck.set_result(ApusError("client", "handler_stuck", problem))
         await lease.exited.wait()
-        self._lingering -= 1
-        self._slots_changed.set()
+
+
+def _current_task() -> asyncio.Task[Any]:
+    task = asyncio.current_task()
+    assert task, "a job runs in a task"
+    return task

@@ -9,18 +9,20 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
 from ._environment import router_for, tls_or_default, token_or_default
 from ._errors import UnreachableError
+from ._hosting import Watchdog, exit_now, print_whole_lines, reset_sigterm_in_forks
 from ._job import AsyncJob, Handler, Job, logger
 from ._pool import PooledTransport
 from ._routing import Router
-from ._runners import Processes, Runner, directly, in_thread, on_loop
+from ._runners import Processes, directly, in_thread, on_loop
 from ._session import Session
-from ._task import Link, Subscription
+from ._slots import Slots
+from ._task import Capacity, Link, Subscription
 from .typed import Task
 
 # The types of a task. They are `Any` if the task is specified by its name.
@@ -32,11 +34,12 @@ if TYPE_CHECKING:
 else:
     Input, Output = TypeVar("Input"), TypeVar("Output")
 
-SLOTS_MAX: int = 10_000
 # The time after which the worker logs an outage. It keeps retrying.
 REQUEST_SECONDS: float = 10
 # The time that released jobs have to reach a node, and that their handlers have to clean up.
 RELEASE_SECONDS: float = 5
+# A cancelled handler keeps its slot for the drain time, but at least for this time.
+GRACE_SECONDS_MIN: float = 10
 
 
 class _Registration(Protocol[Input, Output]):
@@ -53,13 +56,17 @@ class _Registration(Protocol[Input, Output]):
 @dataclass(frozen=True)
 class _Task:
     handler: Handler
-    slots: int
+    slots: Slots
+    is_shared: bool
     processes: Processes | None
 
-    def runner(self, loop: asyncio.AbstractEventLoop) -> Runner:
-        if self.handler.is_async:
-            return on_loop(self.handler, loop)
-        return in_thread(self.processes.run if self.processes else directly(self.handler))
+    def capacity(self, loop: asyncio.AbstractEventLoop) -> Capacity:
+        if self.processes:
+            return Capacity(self.slots, 0, self.processes.reserve)
+        runner = on_loop(self.handler, loop) if self.handler.is_async else in_thread(directly(self.handler))
+        # An abandoned handler would still use the shared resource, or block the event loop.
+        abandoned_max = 0 if self.is_shared or self.handler.is_async else self.slots.count
+        return Capacity(self.slots, abandoned_max, lambda: nullcontext(runner))
 
 
 class Worker:
@@ -92,16 +99,18 @@ class Worker:
         self._tasks: dict[str, _Task] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stops: int = 0
+        self._owns_process: bool = False
+        self._has_left_handlers: bool = False
         self._stop_requested: asyncio.Event = asyncio.Event()
 
     def task(
-        self, task: Task[Input, Output] | str, *, slots: int = 1, process: bool = False
+        self, task: Task[Input, Output] | str, *, slots: int | Slots = 1, process: bool = False
     ) -> _Registration[Input, Output]:
         """Registers a handler, which receives a `Job` or an `AsyncJob` and the step's input.
 
         Args:
             task: A task that `apus types --python` has generated, or the name of the `RemoteTask`.
-            slots: The number of jobs that run at once.
+            slots: The number of jobs that run at once, or `Slots` that several tasks share.
             process: Whether a synchronous handler runs in child processes instead of threads. The worker
                 can then kill a cancelled handler, and survives a handler that crashes or holds the GIL.
         """
@@ -109,8 +118,10 @@ class Worker:
         declared_types = (task.input_type, task.output_type) if isinstance(task, Task) else ()
         if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9._-]{1,100}", name):
             raise ValueError(f"{name!r} is not a valid task name; use 1 to 100 letters, digits, ., - or _")
-        if type(slots) is not int or not 1 <= slots <= SLOTS_MAX:
-            raise ValueError(f"slots must be an integer from 1 to {SLOTS_MAX}, not {slots!r}")
+        pool = slots if isinstance(slots, Slots) else Slots(slots)
+        if pool._worker not in (None, self):
+            raise ValueError("these slots belong to another worker; register both tasks with one worker")
+        pool._worker = self
 
         def register(function: Callable[..., Any]) -> Any:
             handler = Handler(function, *declared_types)
@@ -122,15 +133,21 @@ class Worker:
                 raise ValueError("process=True needs a synchronous function at the top level of a module")
             if process and os.name != "posix":
                 raise ValueError("process=True is not available on Windows")
-            self._tasks[name] = _Task(handler, slots, Processes(handler) if process else None)
+            self._tasks[name] = _Task(handler, pool, pool is slots, Processes(handler) if process else None)
             return function
 
         return register
 
     def run(self) -> None:
-        """Works until SIGTERM, Ctrl+C or `stop`. Raises `AccessError` if a node rejects the token."""
-        is_main = threading.current_thread() is threading.main_thread()
-        numbers = (signal.SIGTERM, signal.SIGINT) if is_main else ()
+        """Works until SIGTERM, Ctrl+C or `stop`. Raises `AccessError` if a node rejects the token.
+
+        If cancelled handlers do not return, it exits with status 1. On a thread other than the main thread,
+        it raises `ApusError` instead, as `serve` does.
+        """
+        self._owns_process = threading.current_thread() is threading.main_thread()
+        if self._owns_process:
+            print_whole_lines()
+        numbers = (signal.SIGTERM, signal.SIGINT) if self._owns_process else ()
         previous = {number: signal.signal(number, lambda *arguments: self.stop()) for number in numbers}
         try:
             asyncio.run(self.serve())
@@ -145,6 +162,7 @@ class Worker:
         """
         if self._loop or not self._tasks:
             raise RuntimeError("a worker runs once, and needs at least one handler from @worker.task")
+        reset_sigterm_in_forks()
         caller = asyncio.get_running_loop()
         self._loop = loop = asyncio.new_event_loop()
         ended: asyncio.Future[BaseException | None] = caller.create_future()
@@ -179,13 +197,17 @@ class Worker:
     async def _work(self, caller: asyncio.AbstractEventLoop) -> None:
         link = self._link()
         subscriptions = [
-            Subscription(name, task.slots, task.runner(caller), link) for name, task in self._tasks.items()
+            Subscription(name, task.capacity(caller), link) for name, task in self._tasks.items()
         ]
         listeners = [asyncio.create_task(subscription.listen()) for subscription in subscriptions]
+        if link.watchdog:
+            listeners.append(asyncio.create_task(link.watchdog.run()))
         try:
             stopped = asyncio.create_task(self._stopped(times=1))
-            ended, _ = await asyncio.wait([stopped, *listeners], return_when=asyncio.FIRST_COMPLETED)
+            causes: list[asyncio.Future[Any]] = [stopped, link.stuck, *listeners]
+            ended, _ = await asyncio.wait(causes, return_when=asyncio.FIRST_COMPLETED)
             await self._drain(subscriptions)
+            self._has_left_handlers = any(each.has_running_handlers for each in subscriptions)
             for task in ended:
                 task.result()
         finally:
@@ -195,6 +217,12 @@ class Worker:
             for processes in filter(None, (task.processes for task in self._tasks.values())):
                 processes.close()
             await link.session.close()
+        if link.stuck in ended:
+            if not self._owns_process:
+                raise link.stuck.result()
+            # An exception would not end the process, because the handler can block the main thread.
+            logger.critical("exiting, because %s", link.stuck.result().message)
+            exit_now(1)
 
     async def _drain(self, subscriptions: list[Subscription]) -> None:
         for subscription in subscriptions:
@@ -219,10 +247,14 @@ class Worker:
 
     def _link(self) -> Link:
         host = re.sub(r"[^A-Za-z0-9._-]", "-", socket.gethostname())[:70]
+        grace_seconds = max(self._drain_timeout, GRACE_SECONDS_MIN)
         return Link(
             worker=f"{host}-{os.getpid()}-{secrets.token_hex(4)}",
             session=Session(PooledTransport(self._tls), self._router, self._current_token, REQUEST_SECONDS),
             has_token_function=callable(self._token),
+            grace_seconds=grace_seconds,
+            watchdog=Watchdog(grace_seconds) if self._owns_process else None,
+            stuck=asyncio.get_running_loop().create_future(),
         )
 
     def _current_token(self) -> str:

@@ -1,7 +1,6 @@
 """Runs a worker's handlers without a node."""
 
 import asyncio
-import base64
 import secrets
 import threading
 from collections.abc import Callable
@@ -91,7 +90,7 @@ class FakeStep:
             return {}
         if blob_id not in self._contents:
             raise NotFoundError("blob", "not_found", f"blob {blob_id} not found; create it with blobs.store")
-        return base64.b64encode(self._contents[blob_id][members["offset"] : members["offset"] + PART_BYTES])
+        return bytes(self._contents[blob_id][members["offset"] : members["offset"] + PART_BYTES])
 
 
 def _checked(output: Any) -> Any:

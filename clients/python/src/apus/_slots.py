@@ -1,0 +1,17 @@
+"""The capacity of a worker."""
+
+import asyncio
+
+SLOTS_MAX: int = 10_000
+
+
+class Slots:
+    """Slots that several tasks of one worker share, for example because their handlers use one GPU."""
+
+    def __init__(self, count: int) -> None:
+        if type(count) is not int or not 1 <= count <= SLOTS_MAX:
+            raise ValueError(f"slots must be an integer from 1 to {SLOTS_MAX}, not {count!r}")
+        self.count: int = count
+        self._free: asyncio.Semaphore = asyncio.Semaphore(count)
+        # The event loop of only one worker may use the semaphore.
+        self._worker: object = None

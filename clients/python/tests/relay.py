@@ -1,0 +1,56 @@
+"""A proxy for HTTP and WebSockets that can replace its node with a fixed response."""
+
+import select
+import socket
+import threading
+from contextlib import suppress
+from socketserver import BaseRequestHandler, ThreadingTCPServer
+
+
+class Relay(ThreadingTCPServer):
+    daemon_threads: bool = True
+
+    def __init__(self, node_address: str) -> None:
+        super().__init__(("127.0.0.1", 0), _Connection)
+        self.url: str = f"http://127.0.0.1:{self.server_address[1]}"
+        self.node_port: int = int(node_address.rpartition(":")[2])
+        # While this is set, open connections close, and each new one receives this status and body.
+        self.outage: tuple[int, bytes] | None = None
+        self.rejects_blob_routes: bool = False
+        self.rejections: int = 0
+        self.forwarded_bytes: int = 0
+        threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
+
+    def __exit__(self, *exception: object) -> None:
+        self.shutdown()
+        self.server_close()
+
+
+class _Connection(BaseRequestHandler):
+    server: Relay
+
+    def handle(self) -> None:
+        with suppress(OSError):
+            if outage := self.server.outage:
+                self.request.recv(1 << 16)
+                self._reject(*outage)
+                return
+            with socket.create_connection(("127.0.0.1", self.server.node_port)) as node:
+                self._forward(node)
+
+    def _forward(self, node: socket.socket) -> None:
+        while not self.server.outage:
+            for source in select.select([node, self.request], [], [], 0.05)[0]:
+                data = source.recv(1 << 16)
+                if not data or self.server.outage:
+                    return
+                if self.server.rejects_blob_routes and b"lease=" in data:
+                    self._reject(200, b'{"status":"ok"}')
+                    return
+                self.server.forwarded_bytes += len(data)
+                (self.request if source is node else node).sendall(data)
+
+    def _reject(self, status: int, body: bytes) -> None:
+        head = f"HTTP/1.1 {status} Proxy\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n"
+        self.request.sendall(head.encode() + body)
+        self.server.rejections += 1
