@@ -71,9 +71,9 @@ struct UpgradeTests {
 
         await cluster.members[3]?.abandon()
         try await cluster.start(3)
-        try await cluster.waitForMap("version 5") { $0.formatVersion == .v5 }
-        #expect(cluster.markedVersions == [.v5, .v5, .v5])
-        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v5 })
+        try await cluster.waitForMap("version 6") { $0.formatVersion == .v6 }
+        #expect(cluster.markedVersions == [.v6, .v6, .v6])
+        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v6 })
         await cluster.stop()
     }
 

@@ -210,8 +210,8 @@ import Testing
 
     @Test("A newer identity file is rejected as a newer format")
     func newerIdentityFileIsRejectedAsNewerFormat() {
-        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 6, newest: 5)) {
-            try IdentityFile.decode(Array("apus-store 6\nwhatever\n".utf8))
+        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 7, newest: 6)) {
+            try IdentityFile.decode(Array("apus-store 7\nwhatever\n".utf8))
         }
     }
 

@@ -57,11 +57,11 @@ struct FormatVersionTests {
         #expect(try tableVersion() == "1")
 
         let raised = try open()
-        #expect(try firstLine() == "apus-store 5", "marked before the store accepts a record")
+        #expect(try firstLine() == "apus-store 6", "marked before the store accepts a record")
         try raised.close()
         try append(keeping: .v2, creationBody("b"))
         let store = try open(keeping: .v2)
-        #expect(store.markedVersion == .v5, "a mark never decreases")
+        #expect(store.markedVersion == .v6, "a mark never decreases")
         #expect(try store.actors(in: partition, kind: nil, limit: 9, after: nil).count == 2)
         try store.close()
         #expect(try tableVersion() == "5", "older releases must also refuse a backup of this file")
@@ -146,10 +146,10 @@ struct FormatVersionTests {
         try open().close()
         try Connection(path: stateStorePath, create: false).execute("DROP TABLE meta; PRAGMA user_version=6")
         let what = "partition 0 (\(stateStorePath))"
-        let expected = StoreError.newerFormat(what: what, found: 6, newest: 5)
+        let expected = StoreError.newerFormat(what: what, found: 7, newest: 6)
         #expect(throws: expected) { try open() }
         #expect(try StoreExamination(of: scratch.subpath("data")).faults == [expected.description])
-        #expect(throws: StoreError.newerFormat(what: stateStorePath, found: 6, newest: 5)) {
+        #expect(throws: StoreError.newerFormat(what: stateStorePath, found: 7, newest: 6)) {
             try StagedBackup.verifyStateStore(stateStorePath, position: LogPosition(rawValue: 1), hash: 0)
         }
     }
@@ -157,10 +157,10 @@ struct FormatVersionTests {
     @Test("An examination does not call a directory of a newer release damaged")
     func examinationDoesNotCallDirectoryOfNewerReleaseDamaged() throws {
         try append(creationBody("a"))
-        try "apus-store 6\n".write(
+        try "apus-store 7\n".write(
             toFile: scratch.subpath("data/identity"), atomically: true, encoding: .utf8)
         let found = try StoreExamination(of: scratch.subpath("data"))
-        let expected = StoreError.newerFormat(what: "the identity file", found: 6, newest: 5)
+        let expected = StoreError.newerFormat(what: "the identity file", found: 7, newest: 6)
         #expect(found.hasNewerFormat && found.faults == [expected.description])
     }
 
