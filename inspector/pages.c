@@ -198,6 +198,9 @@ static const unsigned char icon_svg[] = {
 static const unsigned char json_view_js[] = {
 #embed "pages/inspector/json-view.js"
 };
+static const unsigned char kind_list_js[] = {
+#embed "pages/inspector/kind-list.js"
+};
 static const unsigned char main_js[] = {
 #embed "pages/inspector/main.js"
 };
@@ -338,6 +341,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/home-page.js", SCRIPT, home_page_js),
     PAGE("/inspector/icon.svg", PICTURE, icon_svg),
     PAGE("/inspector/json-view.js", SCRIPT, json_view_js),
+    PAGE("/inspector/kind-list.js", SCRIPT, kind_list_js),
     PAGE("/inspector/main.js", SCRIPT, main_js),
     PAGE("/inspector/menu.js", SCRIPT, menu_js),
     PAGE("/inspector/metrics.js", SCRIPT, metrics_js),

@@ -18,6 +18,8 @@ import "./actor-streams.js"
 export class ActorFacts extends View {
   /** @type {any} */
   actor
+  /** @type {boolean} */
+  hasWorkflow = true
   /** @type {(name: string, values: object) => void} */
   command = () => {}
   /** @type {any} */
@@ -45,7 +47,7 @@ export class ActorFacts extends View {
     return h("div.facts",
       h("section", h("h2", "State"), json(state)),
       input !== undefined && h("section", h("h2", "Input"), json(input)),
-      run?.output !== undefined && h("section", h("h2", "Result"), json(run.output)),
+      this.hasWorkflow && run?.output !== undefined && h("section", h("h2", "Result"), json(run.output)),
       undelivered && h("section", h("h2", "Undelivered messages"),
         may("operate") && h("p",
           h("button", { onclick: () => this.command("resend", {}) }, "Resend…"), " ",
@@ -63,7 +65,7 @@ export class ActorFacts extends View {
         ["Location", this.#home],
         ["In memory", awake ? "yes" : "no (hibernated)"],
         ["Created", clock(createdAt, now)]])),
-      run?.explanation && !run.explanation.includes('"chat-signals"')
+      this.hasWorkflow && run?.explanation && !run.explanation.includes('"chat-signals"')
         && h("section", h("h2", "Run status"), h("p", run.explanation)),
       run?.strikes && h("section", h("h2", "Traps and blocked threads"),
         h("ul", run.strikes.map(({ at, reason }) => h("li", `${clock(at, now)}: ${reason}`)))),

@@ -51,6 +51,8 @@ export class ActorPage extends View {
   #previous
   /** Whether the actor's kind runs an agent; undefined while loading. @type {boolean | undefined} */
   #hasChat
+  /** The names of the kind's actions and queries. @type {string[]} */
+  #actions = []
   /** Whether the run contains an agent's operations. */
   #hasAgent = false
   /** Whether the tree was built with the agent's internal operations. */
@@ -62,6 +64,7 @@ export class ActorPage extends View {
     this.tick()
     askTypes().then(document => {
       const actions = typesOf(document, this.kind)?.actions
+      this.#actions = [...actions?.keys() ?? []].filter(name => !isInternal(name))
       this.#hasChat = ["uiMessages", "prompt", "stop", "approve"].every(name => actions?.has(name))
       this.update()
     })
@@ -108,15 +111,27 @@ export class ActorPage extends View {
     return this.#previous.tree
   }
 
+  /**
+   * Whether there is a run to show. The node reports an empty, completed run for a kind without a workflow.
+   * @returns {boolean}
+   */
+  get #hasWorkflow() {
+    const { actor, entries } = this.#sight
+    if (actor?.run?.status !== "completed") return Boolean(actor?.run)
+    const hasOutput = (actor.run.output ?? null) !== null
+    return entries?.length !== 0 || hasOutput || Boolean(actor.run.previous)
+  }
+
   render() {
     const { actor, isKnown, error } = this.#sight
     const title = h("h1", h("a", { href: link({ query: { kind: this.kind } }) }, this.kind), " ",
       h("span.key", keyText(this.key)))
     if (!actor) return h("header.head", title, error ? h("p.error", error.message) : this.#absent(isKnown))
-    const chosen = this.query.view ?? (this.#hasChat && may("call") ? "chat" : actor.run ? "" : "state")
+    const usual = this.#hasWorkflow ? "" : "state"
+    const chosen = this.query.view ?? (this.#hasChat && may("call") ? "chat" : usual)
     const view = chosen === "timeline" ? "" : chosen
     const tabs = Object.entries(views).filter(([name]) =>
-      name === "chat" ? this.#hasChat : actor.run || name !== "graph")
+      name === "chat" ? this.#hasChat : this.#hasWorkflow || name !== "graph")
     return [
       this.#head(title, actor, error),
       h("nav.tabs", { "aria-label": "Views of the actor" }, tabs.map(([name, text]) => h("a", {
@@ -133,7 +148,7 @@ export class ActorPage extends View {
    * @returns {string}
    */
   #timelineView() {
-    return this.#hasChat === false && this.#sight.actor?.run ? "" : "timeline"
+    return this.#hasChat === false && this.#hasWorkflow ? "" : "timeline"
   }
 
   #absent(isKnown) {
@@ -148,17 +163,20 @@ export class ActorPage extends View {
     const said = explain(actor, this.#sight.entries ?? [], Date.now())
     const isPossible = name => may(commands[name].isCall ? "call" : "operate")
       && (fits(name, status) || name === "retry" && said.offers.includes(name))
-    const offers = said.offers.filter(offer => isPossible(offer.split(":")[0]))
+    const offers = (this.#hasWorkflow ? said.offers : []).filter(offer => isPossible(offer.split(":")[0]))
     const others = Object.keys(commands).filter(name =>
       isPossible(name) && !offers.some(offer => offer.startsWith(name)))
-    return h("header.head", { class: groupOf(status) },
-      h("div.title", badge(status), title, attributeLinks(actor.attributes, 8),
+    return h("header.head", { class: this.#hasWorkflow && groupOf(status) },
+      h("div.title", this.#hasWorkflow && badge(status), title, attributeLinks(actor.attributes, 8),
         actor.parent && h("span.attribute", h("small", "child of"), " ", actorLink(actor.parent))),
-      h("p.lead", h("b", said.text), " ", said.end, said.to && [" ", actorLink(said.to)]),
+      this.#hasWorkflow
+        && h("p.lead", h("b", said.text), " ", said.end, said.to && [" ", actorLink(said.to)]),
       waitsForLimit(actor.run) && h("actor-limits", { ".actor": actor }),
       said.detail && h("p.error", said.detail),
       error && client.online && h("p.notice", "This page is not updating: ", error.message),
       h("div.buttons", offers.map(name => this.#offer(name)),
+        !this.#hasWorkflow && may("call") && this.#actions.map(action =>
+          h("button", { onclick: () => this.#begin("call", { action }) }, `${action}…`)),
         menu("More", others.map(name => ({ name, title: `${commands[name].title}…` })),
           name => this.#begin(name))))
   }
@@ -174,7 +192,10 @@ export class ActorPage extends View {
   #part(view, actor) {
     const command = (name, values) => this.#begin(name, values)
     if (view === "chat") return h("actor-chat", { tabindex: 0, ".actor": this.actor })
-    if (view === "state") return h("actor-facts", { tabindex: 0, ".actor": actor, ".command": command })
+    if (view === "state") {
+      return h("actor-facts",
+        { tabindex: 0, ".actor": actor, ".hasWorkflow": this.#hasWorkflow, ".command": command })
+    }
     if (view === "queues") return h("actor-queues", { tabindex: 0, ".actor": actor, ".command": command })
     if (view === "related") return h("actor-relations", { ".actor": actor, ".entries": this.#sight.entries })
     if (view === "events") return h("actor-events", { ".actor": this.actor })

@@ -8,6 +8,7 @@ import { lacksWorkers, taskList, tasksPath } from "./task-list.js"
 import { View } from "./view.js"
 import { count, several, short, staleAfterMs } from "./words.js"
 import "./actor-list.js"
+import "./kind-list.js"
 import "./node-activity.js"
 
 /** The list of actors, problems and activity. Property: `query`, the list's filter from the URL. */
@@ -47,6 +48,7 @@ export class HomePage extends View {
         problemList(problems?.value, this.polls),
         !isSearching && attentionList(attention),
         !isSearching && taskList(tasks),
+        !isSearching && h("kind-list", { key: "kinds" }),
         !isSearching && h("node-activity", { key: "activity", ".census": census.value?.groups }),
         h("actor-list", { key: "actors", ".query": this.query })),
     ]

@@ -98,7 +98,7 @@ export class RunTimeline extends View {
         ticks.map(({ place, label }) => h("span", { style: { left: percent(place) } }, label)),
         folds.map(({ from, to, label, isIdle }) => h("span.folded", {
           title: `${label}${isIdle ? " of idle time" : ""}, not to scale`, style: extent(from, to),
-        }, isIdle ? `${label} idle` : label)))),
+        }, h("b", label), isIdle && h("i", " idle"))))),
       h("virtual-rows", {
         id: "operations", ".role": "tree", ".label": "Operations", ".rows": rows, ".selected": this.#current,
         ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, marks, now),

@@ -31,7 +31,8 @@ struct Trap: Sendable {
     private var cause: String {
         if let failedCheck { return failedCheck }
         return switch signal {
-        case SIGILL, SIGTRAP: "a Swift runtime check failed, such as an overflow or an index out of range"
+        case SIGILL, SIGTRAP:
+            "a Swift runtime check failed, such as unwrapping nil, an overflow or an index out of range"
         case SIGABRT where isFatal: "the process was aborted; memory may be corrupted"
         case SIGABRT: "a cast or an assertion failed"
         case SIGFPE: "division by zero"
