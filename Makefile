@@ -19,7 +19,7 @@ PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusMo
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
 # These scripts must also run on macOS, so they use only POSIX sh.
 POSIX_SCRIPTS = Scripts/build-quietly Scripts/install-missing Scripts/new-project Template/project/apus \
-	clients/python/run-tests
+	Template/project/dev clients/python/run-tests
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^Apus(\w+Core|Base|Protocol|Transport)Tests\.
 # All debug goals share one folder and one set of flags, so each module is compiled once. The flags shorten the

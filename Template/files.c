@@ -42,6 +42,9 @@ static const unsigned char actortests_swift[] = {
 static const unsigned char apus[] = {
 #embed "project/apus"
 };
+static const unsigned char dev[] = {
+#embed "project/dev"
+};
 static const unsigned char schema_json[] = {
 #embed "project/apus-schema.json"
 };
@@ -64,6 +67,7 @@ static const struct apus_template_file files[] = {
     ENTRY("apus", apus),
     ENTRY("apus-schema.json", schema_json),
     ENTRY("compose.yaml", compose_yaml),
+    ENTRY("dev", dev),
 };
 
 const struct apus_template_file *apus_template_files(size_t *count) {

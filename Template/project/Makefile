@@ -3,10 +3,18 @@ FLAGS = -debug-info-format none -Xswiftc -index-ignore-system-modules \
 	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld 2> /dev/null)),-Xswiftc -use-ld=lld) \
 	-Xswiftc -driver-batch-size-limit -Xswiftc 100
 
-.PHONY: build run test flags
+.PHONY: build dev reset run test flags
 
 build:
 	swift build $(FLAGS) --product App
+
+dev:
+	@exec ./dev
+
+reset:
+	rm -rf apus-data
+	@mkdir -p .build && touch .build/reset-requested
+	@echo "A node of 'make dev' restarts by itself. Restart any other node that used this data."
 
 run:
 	swift run $(FLAGS) App

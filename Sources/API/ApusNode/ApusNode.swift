@@ -54,11 +54,8 @@ public enum ApusNode {
     }
 
     private static func serve(_ registry: some Registry, _ command: ServeCommand) async throws {
-        var logger =
-            command.logFormat == .json
-            ? Logger(label: "apus") { JSONLogHandler(label: $0) } : Logger(label: "apus")
-        logger.logLevel = command.logLevel
-        logger = logger.queued
+        apus_process_buffer_lines()
+        let logger = command.makeLogger()
         // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread
         // that makes the first call (D57).
         if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
@@ -70,6 +67,7 @@ public enum ApusNode {
             dataDirectory: command.data, host: listen.host, port: listen.port,
             cluster: command.membership.configuration)
         configuration.ownsProcess = true
+        configuration.checksStoredActors = command.isDevelopment
         try command.threads.apply(to: &configuration)
         try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion
@@ -96,6 +94,11 @@ public enum ApusNode {
         if let secure = configuration.gateway.tlsListener, let securePort {
             printLine(
                 "with TLS on \(secure.host):\(securePort)\(secure.isOnlyPort ? ", no plain-text port" : "")")
+        }
+        if command.isDevelopment, configuration.gateway.servesInspector {
+            let scheme = command.listen.address == nil ? "https" : "http"
+            let host = listen.host.contains(":") ? "[\(listen.host)]" : listen.host
+            printLine("the inspector is at \(scheme)://\(host):\(port)/")
         }
         let name = await signals.next()
         printLine("\(name): stopping")

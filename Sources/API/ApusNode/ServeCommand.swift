@@ -98,6 +98,13 @@ struct ServeCommand: ParsableCommand {
     var logFormat: LogFormat =
         Self.environment("APUS_LOG_FORMAT").flatMap(LogFormat.init(rawValue:)) ?? .text
 
+    @Flag(
+        name: .customLong("dev"),
+        help:
+            "Log each request and step in a short form, and first check the stored actors against the program."
+    )
+    var isDevelopment: Bool = false
+
     @Flag(help: "Do not serve the inspector at /.")
     var noInspector = false
 
@@ -120,6 +127,10 @@ struct ServeCommand: ParsableCommand {
         _ = try Self.value("APUS_LOG", as: Logger.Level.self, expected: levels)
         _ = try Self.value("APUS_LOG_FORMAT", as: LogFormat.self, expected: "text or json")
         _ = try origins
+        if isDevelopment, membership.configuration != nil {
+            throw ValidationError(
+                "--dev requires a single node; in a cluster, use --log debug and `apus verify`")
+        }
         for flag in ["idle-seconds", "no-inspector", "no-polling"] {
             let name: String = "APUS_" + flag.uppercased().replacing("-", with: "_")
             // A manifest can define the variable only to pass its value to the flag.
@@ -140,6 +151,17 @@ struct ServeCommand: ParsableCommand {
             else { return nil }
             return "the environment variable \(name) is ignored; did you mean APUS_\(near)?"
         }
+    }
+
+    func makeLogger() -> Logger {
+        var logger =
+            switch logFormat {
+            case .json: Logger(label: "apus") { JSONLogHandler(label: $0) }
+            case .text where isDevelopment: Logger(label: "apus") { _ in DevelopmentLogHandler() }
+            case .text: Logger(label: "apus")
+            }
+        logger.logLevel = isDevelopment ? min(logLevel, .debug) : logLevel
+        return logger.queued
     }
 
     /// The address of the plain-text port. With `--listen none`, the address of the TLS port.

@@ -33,6 +33,8 @@ package struct NodeConfiguration: Sendable {
     package var mcpKinds: [String] = []
     /// Whether the process runs nothing but this node.
     package var ownsProcess: Bool = false
+    /// Whether a single node checks its stored actors against the program before it serves them.
+    package var checksStoredActors: Bool = false
     /// The clock of actors and their timers. Tests replace it to control time.
     package var clock: any HostClock = SystemClock()
 
@@ -159,6 +161,13 @@ package final class Node: Sendable {
         let store = try PartitionStore.open(storage)
         if let version = store.markedVersion, version > configuration.formatVersion {
             logger.warning("--keep-format-version has no effect: the data already has version \(version)")
+        }
+        if configuration.checksStoredActors {
+            do {
+                try await StartupCheck(of: SingleNodeStore(store), logger: logger).run(with: kinds)
+            } catch {
+                logger.warning("cannot check the stored actors against this program: \(error)")
+            }
         }
         let backup = configuration.continuousBackup(
             of: store, origin: Array("\(store.identity.store)".utf8), logger: logger)

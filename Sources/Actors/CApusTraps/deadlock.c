@@ -55,6 +55,13 @@ void apus_process_flush_output(void) {
     funlockfile(stdout);
 }
 
+void apus_process_buffer_lines(void) {
+    // The program may have printed already. glibc and Darwin then reset the stream if it gets a new buffer.
+    static char buffer[BUFSIZ];
+    fflush(stdout);
+    setvbuf(stdout, buffer, _IOLBF, sizeof(buffer));
+}
+
 uint64_t apus_traps_count(void) { return atomic_load(&trap_total); }
 
 bool apus_shards_are_deadlocked(void) { return atomic_load(&is_deadlocked); }

@@ -226,6 +226,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         {
             answer = GatewayResponse(.buffersFull)
         }
+        gateway.requestLog?.add(exchange, status: answer.status, body: answer.body)
         sequencer.pause()
         var rest = answer.encoded(for: exchange, keepAlive: state.isReusable)
         unwrittenBytes = rest.readableBytes
@@ -272,6 +273,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             body.end()
             return respond(GatewayResponse(.buffersFull))
         }
+        gateway.requestLog?.add(exchange, status: head.status)
         let action: State.Action = state.beginStream(
             body, hasKnownLength: body.hasKnownLength,
             keepAlive: exchange.keepAlive && head.version == .http1_1)

@@ -12,6 +12,7 @@ final class HTTPExchange {
 
     let number: UInt64
     let method: HTTPMethod
+    let uri: String
     let requestID: String
     let route: Result<HTTPRoute, HTTPRoute.Rejection>
     let bodyBytesMax: Int
@@ -78,6 +79,7 @@ final class HTTPExchange {
         self.number = number
         headBytes = head.uri.utf8.count + headers.byteCount
         method = head.method
+        uri = head.uri
         requestID = Self.requestID(headers.requestID)
         let isHTTP10: Bool = head.version == .http1_0
         self.isHTTP10 = isHTTP10

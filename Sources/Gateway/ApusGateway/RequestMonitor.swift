@@ -83,7 +83,7 @@ extension ActorRequest {
     }
 
     /// The name of the target action or queue, or `nil` for other operations.
-    fileprivate var member: String? {
+    var member: String? {
         switch operation {
         case .action(let name, _), .send(let name, _, _), .request(let name, _, _, _): name
         default: nil

@@ -29,6 +29,8 @@ struct RunEventHandler {
         case .attemptFailed: shard.counters.stepFailures += 1
         case .jobFailed(let task): shard.counters.countFailure(ofTask: task)
         case .descriptionChanged: partition.observersIfUsed?.markChanged(of: actor.address)
+        case .retrying(let message, let metadata) where actor.logsSteps:
+            shard.logger.warning("\(message)", metadata: metadata)
         case .retrying(let message, let metadata):
             shard.retryLogThrottle.logIfDue(shard.reading.monotonic) { others in
                 let suffix = others > 0 ? " (\(others) similar messages suppressed)" : ""
@@ -58,6 +60,7 @@ struct RunEventHandler {
         case .unstalled: partition.actors.stalledRuns.remove(actor.id)
         case .ended(let record):
             partition.actors.runEnded(record, at: actor.address)
+            shard.logger.debug("the run of \(actor.address) ended: \(record.status)")
             shard.counters.runsEnded += 1
             if record.status == .failed { shard.counters.runsFailed += 1 }
             if record.status == .cancelled { shard.counters.runsCancelled += 1 }

@@ -115,3 +115,8 @@ extension RunHost {
         }
     }
 }
+
+extension RunHost {
+    /// Whether the log level asks for a line about every step and retry.
+    var logsSteps: Bool { logger.logLevel <= .debug }
+}

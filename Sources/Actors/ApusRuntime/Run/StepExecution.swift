@@ -92,17 +92,33 @@ final class StepExecution: @unchecked Sendable {
     /// Logs the retry of a step that keeps failing.
     func logRetry() {
         let run: RunContext = runner.run
-        guard let progress = run.state.core.steps[ticket], let last = progress.log.lastFailure,
-            progress.attempts >= Self.firstLoggedAttempt
-        else { return }
+        guard let progress = run.state.core.steps[ticket], let last = progress.log.lastFailure else { return }
+        let isWarning = progress.attempts >= Self.firstLoggedAttempt
+        guard isWarning || run.host.logsSteps else { return }
         let path = run.state.core.history.path(of: node)
         let address = run.host.address
         let message = """
             step "\(path)" of \(address) failed on attempt \(progress.attempts); retrying in \
             \(Timestamp(rawValue: progress.retryAt).since(run.now)): \(last.type): \(last.message)
             """
+        guard isWarning else {
+            run.host.logger.debug("\(message)")
+            return
+        }
         run.host.report(
             .retrying(message, ["actor": "\(address)", "step": "\(path)", "attempt": "\(progress.attempts)"]))
+    }
+
+    /// Logs the step's outcome at the level `debug`.
+    func logEnd(as state: StepState) {
+        let run: RunContext = runner.run
+        let subject = "step \"\(run.state.core.history.path(of: node))\" of \(run.host.address)"
+        switch state {
+        case .completed: run.host.logger.debug("\(subject) completed")
+        case .failed(let failure, _), .uncommitted(_, let failure):
+            run.host.logger.debug("\(subject) failed: \(failure.type): \(failure.message)")
+        case .started, .retrying, .leased: break
+        }
     }
 
     /// Removes the attempt from the `ExitLedger`, so that it is not suspected of a later process exit.

@@ -111,6 +111,9 @@ __attribute__((noreturn)) void apus_process_await_deadline(void);
 /// Flushes the standard output, unless another thread holds its lock.
 void apus_process_flush_output(void);
 
+/// Makes the standard output write each line at once, also to a file or a pipe.
+void apus_process_buffer_lines(void);
+
 // MARK: Evidence about exits
 
 /// The low bits of a marker, which give the state of the actor's code.

@@ -13,6 +13,7 @@ final class GatewayContext: Sendable {
     let backups: any BackupSource
     let drainTracker = DrainTracker()
     let requestMonitor: RequestMonitor
+    let requestLog: RequestLog?
     let buffers: BufferBudget
 
     init(
@@ -26,6 +27,7 @@ final class GatewayContext: Sendable {
         self.logger = logger
         self.backups = backups
         requestMonitor = RequestMonitor(service, configuration)
+        requestLog = RequestLog(logger)
         buffers = BufferBudget(bytesMax: configuration.bufferBytesMax)
         self.access = AccessGate(configuration.access, access)
     }

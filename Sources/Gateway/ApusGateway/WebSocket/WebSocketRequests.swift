@@ -40,14 +40,19 @@ struct WebSocketRequests {
     }
 
     private func submit(_ request: ActorRequest, id: UInt64, _ verdict: KindDecision) {
+        let logResult = gateway.requestLog?.begin(request)
         do throws(ActorError) {
             let token = try gateway.submit(
                 request, authenticatedBy: connection.credentials,
                 from: connection.context?.remoteAddress?.ipAddress ?? "", verdict: verdict
-            ) { [port = connection.port] in port.post(.reply(id: id, $0)) }
+            ) { [port = connection.port] result in
+                logResult?(result)
+                port.post(.reply(id: id, result))
+            }
             connection.credentials.markAccepted()
             connection.session.recordSubmission(id: id, token: token)
         } catch {
+            logResult?(.failure(error))
             // Close on token expiry, so that the client reconnects with a new token and resends the request.
             if connection.credentials.hasExpired(by: error) { return connection.close(.tokenExpired) }
             finish(id, .failure(error))

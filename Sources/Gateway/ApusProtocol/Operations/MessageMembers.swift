@@ -8,9 +8,10 @@ enum MessageMembers {
     ]
 
     static func operation(_ arguments: OperationArguments) throws(ActorError) -> ActorRequest.Operation {
+        guard (try? arguments.members()) != nil else { throw missingBody(arguments.document) }
         try arguments.rejectTypos(of: knownNames, corrections: corrections)
         guard let body = try arguments.members()["body"], let queue = arguments.urlValues["name"] else {
-            throw .validation("the request's JSON object has no member \"body\"", field: "body")
+            throw missingBody(arguments.document)
         }
         let options = try MessageOptions(
             delayMillis: arguments.integer("delayMs") ?? 0,
@@ -20,5 +21,11 @@ enum MessageMembers {
         return try arguments.flag("wait") == true
             ? .request(queue: queue, body: body, timeoutMillis: timeout, options: options)
             : .send(queue: queue, body: body, options: options)
+    }
+
+    private static func missingBody(_ request: Payload) -> ActorError {
+        let message = request.bytes.count <= 80 ? String(decoding: request.bytes, as: UTF8.self) : "…"
+        return .validation(
+            #"the request has no member "body"; send the message as {"body": \#(message)}"#, field: "body")
     }
 }

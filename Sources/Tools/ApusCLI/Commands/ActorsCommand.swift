@@ -4,8 +4,9 @@ import ArgumentParser
 struct ActorsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "actors",
-        abstract: "Find, count, inspect, park, delete and restore actors, and copy their databases.",
+        abstract: "Create, call, find, inspect, park, delete and restore actors, and copy their databases.",
         subcommands: [
+            Create.self, Call.self,
             List.self, Count.self, Show.self, Park.self, Release.self, Keep.self, Unkeep.self, Delete.self,
             Restore.self,
             ExportDatabase.self,

@@ -26,7 +26,7 @@ struct NewCommand: ParsableCommand {
             try ProjectTemplate(name: folder.lastPathComponent, apus: source).write(to: folder)
             Console.print([
                 "Created \(folder.path). In that directory, run:",
-                "  make run        start a node at http://127.0.0.1:7420",
+                "  make dev        start a node at http://127.0.0.1:7420, and restart it after each edit",
                 "  make test       run the tests",
                 "  ./apus status   run an apus command",
             ])
