@@ -222,7 +222,8 @@ let package = Package(
         .systemLibrary(
             name: "CApusSQLite", path: "Sources/Storage/CApusSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .brew(["sqlite"])]),
-        .target(name: "CApusVFS", dependencies: ["CApusSQLite"], path: "Sources/Storage/CApusVFS"),
+        .target(
+            name: "CApusVFS", dependencies: ["CApusSQLite", "CApusSupport"], path: "Sources/Storage/CApusVFS"),
 
         // The client protocol, with its server and its transport
         module(
@@ -400,7 +401,7 @@ if includesSystemTier {
                 "FaultProxy", "Linearizability", "MockServicesCommand", "RogueNode", "ScriptedModelServer",
                 "ShopNode", "TestSupport",
             ]),
-        tests("Product", in: "System", ["ApusAgents", "ApusCLI", "ApusNode", "TestSupport"]),
+        tests("Product", in: "System", ["ApusAgents", "ApusCLI", "ApusNode", "FaultyDisk", "TestSupport"]),
         tests("Project", in: "System", ["ApusAgents", "ApusLoad", "ApusNode", "ApusTesting", "TestSupport"]),
         tests("Simulation", in: "System", ["Linearizability", "ProtocolModel", "Simulator"]),
     ]

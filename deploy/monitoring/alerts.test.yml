@@ -190,6 +190,28 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: apus, instance: "a:7420" }
             exp_annotations: { summary: "a:7420 has not joined the cluster" }
+  - name: ApusDataDamaged
+    interval: 1m
+    input_series:
+      - { series: 'apus_replicas_damaged{job="apus", instance="a:7420"}', values: 0x20 1x200 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusDataDamaged }
+      - eval_time: 130m
+        alertname: ApusDataDamaged
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 has damaged data that has not been repaired" }
+  - name: ApusDataRepaired
+    interval: 1m
+    input_series:
+      - { series: 'apus_replicas_repaired_total{job="apus", instance="a:7420"}', values: 0x20 1x200 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusDataRepaired }
+      - eval_time: 130m
+        alertname: ApusDataRepaired
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "damaged data at a:7420 was repaired; check its disk" }
   - name: ApusDiskLow
     interval: 1m
     input_series:

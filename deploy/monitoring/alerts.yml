@@ -122,6 +122,17 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "messages between actors at {{ $labels.instance }} could not be delivered"
+      - alert: ApusDataDamaged
+        expr: apus_replicas_damaged > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that has not been repaired"
+      - alert: ApusDataRepaired
+        expr: apus_replicas_repaired_total > 0 unless apus_replicas_repaired_total == apus_replicas_repaired_total offset 6h
+        labels: { severity: ticket }
+        annotations:
+          summary: "damaged data at {{ $labels.instance }} was repaired; check its disk"
       - alert: ApusDiskLow
         expr: apus_disk_free_bytes < apus_disk_reserve_bytes + 0.15 * apus_disk_size_bytes
         for: 1m

@@ -159,6 +159,7 @@ package final class Node: Sendable {
         storage.diskReserveBytes = configuration.diskReserveBytes
         storage.indexesJournal = configuration.backup != nil
         let store = try PartitionStore.open(storage)
+        store.damage.observe { logger.critical("\(StoreError.partitionDamaged($0, detail: $1))") }
         if let version = store.markedVersion, version > configuration.formatVersion {
             logger.warning("--keep-format-version has no effect: the data already has version \(version)")
         }

@@ -43,6 +43,13 @@ struct NodeBackups: BackupSource {
             NodeMetric(
                 "apus_journal_bytes", .gauge, "Size of the journal, including its write-ahead log.",
                 Double(Self.databaseSize(directory + "/lanes/0/journal.db"))),
+            NodeMetric(
+                "apus_replicas_damaged", .gauge, "Partitions whose state store is damaged on this node.",
+                Double(store.damage.reasons.count)),
+            NodeMetric(
+                "apus_replicas_repaired_total", .counter,
+                "Damaged state stores that were replaced by an intact copy.",
+                Double(store.damage.replacedCount)),
         ]
         let tables = ((try? FileManager.default.contentsOfDirectory(atPath: directory + "/parts")) ?? [])
             .reduce(0) { $0 + Self.databaseSize("\(directory)/parts/\($1)/state.db") }

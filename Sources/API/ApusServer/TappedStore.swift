@@ -30,6 +30,7 @@ final class TappedStore: StoreOnDisk {
     }
 
     var backlogBytes: Int { store.backlogBytes }
+    var lostPartitions: [PartitionID] { store.lostPartitions }
     var startsEmptyLogs: Bool { store.startsEmptyLogs }
     var formatVersion: FormatVersion { store.formatVersion }
     func isLowOnDisk(_ partition: PartitionID) -> Bool { store.isLowOnDisk(partition) }

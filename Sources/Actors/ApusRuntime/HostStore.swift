@@ -9,6 +9,8 @@ package protocol HostStore: AnyObject, Sendable {
     var backlogBytes: Int { get }
     /// Whether the free disk space of a node that stores the partition is below its reserve.
     func isLowOnDisk(_ partition: PartitionID) -> Bool
+    /// The damaged partitions of a single node, which only a restore can bring back.
+    var lostPartitions: [PartitionID] { get }
     /// Whether to write an epoch's initial record even if the partition's log is empty. In a cluster, a
     /// partition starts serving only after that record commits. A single node omits the record, so that
     /// unused partitions have no files.
@@ -97,6 +99,7 @@ extension HostStore {
     }
 
     package var formatVersion: FormatVersion { .current }
+    package var lostPartitions: [PartitionID] { [] }
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
 
     /// Reads all items after `from` and truncates the result, which is adequate for in-memory stores.

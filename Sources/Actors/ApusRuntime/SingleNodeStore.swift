@@ -26,10 +26,12 @@ package final class SingleNodeStore: StoreOnDisk {
             let partition = PartitionID(number)
             let end = base.logEnd(of: partition)
             let epoch = Epoch(rawValue: end.epoch.rawValue + 1)
-            events += [.lead(partition, epoch, after: end), .serve(partition, epoch)]
             ends.append(.standDown(partition, epoch))
+            guard !base.damage.contains(partition) else { continue }
+            events += [.lead(partition, epoch, after: end), .serve(partition, epoch)]
         }
         onEvents(events)
+        base.damage.observe { [ends] partition, _ in onEvents([ends[Int(partition.rawValue)]]) }
         base.start(
             onDurable: { [base] marks in
                 // This node is the only replica, so a durable record is committed.
@@ -43,9 +45,16 @@ package final class SingleNodeStore: StoreOnDisk {
             })
     }
 
-    package func append(_ records: [SealedRecord]) { base.append(records) }
+    /// Drops the records of damaged partitions, because they may depend on a failed read (D100).
+    package func append(_ records: [SealedRecord]) {
+        let damage: DamageRegistry = base.damage
+        base.append(damage.isEmpty ? records : records.filter { !damage.contains($0.partition) })
+    }
+
+    package var lostPartitions: [PartitionID] { base.damage.reasons.keys.sorted() }
+
     package func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
-        reply(true)
+        reply(!base.damage.contains(partition))
     }
 
     package func close() throws(StoreError) { try base.close() }

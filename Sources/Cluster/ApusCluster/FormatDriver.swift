@@ -90,6 +90,8 @@ package actor FormatDriver {
         if ticksUntilMeasurement == 0 { measure(map) }
         report.rejectedPartitions = Array(store.partitionsLackingSpace().prefix(NodeReport.rejectionsMax))
         report.lostPeers = control.maps.lostPeers.withLock { $0 }
+        report.damagedCount = store.damage.reasons.count
+        report.repairedCount = store.damage.replacedCount
         upgrade.setReport(report)
         let space = upgrade.spaceLimits(in: map)
         control.maps.space.withLock { $0 = space }

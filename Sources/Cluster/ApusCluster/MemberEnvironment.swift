@@ -108,16 +108,21 @@ final class MemberEnvironment: ReplicaEnvironment {
         }
     }
 
-    /// Proposes transferring ownership to `instance`, whose log is newer than the local log (R20). Ignores
-    /// the outcome, because the local replica repeats the proposal if necessary.
+    /// Proposes transferring ownership to `instance`, because the local replica is outdated (R20) or damaged.
+    /// Ignores the outcome, because the local replica repeats the proposal if necessary.
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command) {
+        control.assumeIsolated { $0.propose([command]) { _ in } }
+        guard !store.damage.contains(partition) else {
+            logger.notice(
+                "node \(instance.node.rawValue) will take over the damaged partition \(partition.rawValue)")
+            return
+        }
         logger.warning(
             """
             node \(instance.node.rawValue) has newer records of partition \(partition.rawValue) and will \
             take ownership; if this node's data directory was restored from a disk image or copy, restart \
             the node with an empty directory
             """)
-        control.assumeIsolated { $0.propose([command]) { _ in } }
     }
 
     // MARK: Host

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusClusterCore
 import ApusReplicationCore
+import Logging
 
 /// Connects the replicas to the `SnapshotDriver`.
 extension ReplicaLoop {
@@ -30,6 +31,9 @@ extension ReplicaLoop {
 
     private func installFinished(_ header: SnapshotHeader, _ didSucceed: Bool) {
         guard didSucceed else { return handle(.snapshotFailed, of: header.partition) }
+        if replication?.replicas.isDamaged(header.partition) == true {
+            logger.notice("rebuilt the damaged replica of partition \(header.partition.rawValue)")
+        }
         replication?.snapshotInstalled(
             header.mark, epochs: header.epochs, epoch: header.epoch, time: header.time, of: header.partition,
             now: now)

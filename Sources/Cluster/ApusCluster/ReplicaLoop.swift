@@ -125,6 +125,7 @@ actor ReplicaLoop {
         replication = ProcessReplicas(
             replicas, of: instance, times: recoveredLogs.map(\.time), timeOf: { $0.time })
         recoveredLogs = []
+        reportDamagedStores()
         applyMap(map)
         for (bytes, sender) in earlyFrames.take() { receive(bytes, from: sender) }
     }
@@ -180,10 +181,19 @@ actor ReplicaLoop {
         // Tick the replicas only on every second tick to save CPU. There are hundreds of replicas, and their
         // timeouts are hundreds of milliseconds.
         ticks += 1
+        reportDamagedStores()
         if !ticks.isMultiple(of: 2) { replication?.handleAll(.tick, now: now) }
         snapshots.assumeIsolated { $0.handleTick() }
         if ticks.isMultiple(of: Self.releaseTicks) { requestReleases() }
         finishRound()
+    }
+
+    private func reportDamagedStores() {
+        guard !store.damage.isEmpty else { return }
+        for (partition, reason) in store.damage.reasons
+        where replication?.replicas.isDamaged(partition) == false {
+            replication?.handle(.stateStoreDamaged(reason), of: partition, now: now)
+        }
     }
 
     private func probeDisk(at start: Duration) {
@@ -228,6 +238,8 @@ actor ReplicaLoop {
             for read in content.reads { read.reply(false) }
             return
         }
+        // This comes first, so that no record or read that depends on a failed read is accepted (D100).
+        reportDamagedStores()
         let now = now
         if content.persistedBatch > 0 {
             batchSynced(content.persistedBatch)

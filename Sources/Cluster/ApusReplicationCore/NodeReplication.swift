@@ -54,10 +54,11 @@ package struct NodeReplication: Sendable {
         takeEffects(of: partition)
     }
 
-    /// Passes a tick or a link change to the replicas of the partitions that this process owns. Follower
-    /// replicas do not use these events, and skipping them saves most of an idle node's CPU time.
+    /// Passes a tick or a link change to the owners and the damaged replicas. Other replicas do not use these
+    /// events, and skipping them saves most of an idle node's CPU time.
     package mutating func handleAll(_ event: ReplicaEvent, now: UInt64) {
-        for partition in partitions where replicas.ownedEpoch(of: partition) != nil {
+        for partition in partitions
+        where replicas.ownedEpoch(of: partition) != nil || replicas.isDamaged(partition) {
             handle(event, of: partition, now: now)
         }
     }

@@ -52,6 +52,8 @@ extension Replica {
     /// replaced, it needs a snapshot, or the check has timed out.
     func mayRemoveMember(_ member: ReplicaID, _ now: UInt64) -> Bool {
         if isNeededForMinimum(member) { return false }
+        // Any member may be the last intact replica.
+        guard !isDamaged else { return false }
         guard isCheckingLogs, let owner, let configuration else { return true }
         if let answer = owner.logCheckResults[member] { return !answer.isAhead }
         return configuration.replacedReplicas.contains(member)

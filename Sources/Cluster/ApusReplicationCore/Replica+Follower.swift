@@ -123,7 +123,7 @@ extension Replica {
     /// adopted epoch is also synced (R18).
     mutating func acknowledge(_ effects: inout [ReplicaEffect]) {
         let position = min(durablePosition, matchPosition)
-        guard let leader, durableEpoch >= promisedEpoch, position > ackedPosition else { return }
+        guard let leader, !isDamaged, durableEpoch >= promisedEpoch, position > ackedPosition else { return }
         ackedPosition = position
         effects.append(.send(.acknowledged(epoch: promisedEpoch, position: position), to: leader.node))
     }

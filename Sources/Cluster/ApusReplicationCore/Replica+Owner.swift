@@ -84,7 +84,7 @@ extension Replica {
     mutating func append(_ records: [LogRecord], _ effects: inout [ReplicaEffect]) {
         // Accept records only after the `lead` effect has started the epoch. The host has already assigned
         // their positions and hashes.
-        guard owner?.hasStartedEpoch == true, !records.isEmpty else { return }
+        guard owner?.hasStartedEpoch == true, !isDamaged, !records.isEmpty else { return }
         for record in records { log.append(record) }
         write(.append(records), &effects)
         trim()
@@ -104,7 +104,7 @@ extension Replica {
         // setting `isEpochStartReplicated`, which must be true before a learner can join the set.
         guard (owner?.inSync.count ?? 0) + 1 >= configuration?.inSyncMin ?? 1 else { return }
         commit(through: position, &effects)
-        if !isServing, commitPosition > start {
+        if !isServing, !isDamaged, commitPosition > start {
             owner?.isServing = true
             isLogKnownComplete = true
             effects.append(.serve(epoch))

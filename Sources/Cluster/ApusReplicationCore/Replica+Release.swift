@@ -10,7 +10,7 @@ extension Replica {
     /// Whether this node still stores the partition's records, although it is no longer an in-sync replica or
     /// a learner.
     package var isSurplus: Bool {
-        log.end.position > .zero && owner == nil && !isInstalling && pendingWrites.isEmpty
+        (log.end.position > .zero || isDamaged) && owner == nil && !isInstalling && pendingWrites.isEmpty
             && excludes(localInstance.node)
     }
 

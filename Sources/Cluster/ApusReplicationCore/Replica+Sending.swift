@@ -126,6 +126,11 @@ extension Replica {
         let peer = owner.peers[index]
         self.owner?.peers[index].needsSnapshot = true
         guard !owner.requiredReplicas.contains(peer.replica), peer.state != .snapshot else { return }
+        // Earlier acknowledgements no longer count, because the snapshot may end before them (R9).
+        self.owner?.peers[index].match = .zero
+        self.owner?.peers[index].caughtUpSince = nil
+        self.owner?.peers[index].isJoining = false
+        guard !isDamaged else { return }
         self.owner?.peers[index].state = .snapshot
         effects.append(.sendSnapshot(to: peer.replica))
     }

@@ -71,6 +71,7 @@ package struct Replica: Sendable {
     /// The last epoch that this process has owned.
     var lastOwnedEpoch = Epoch(rawValue: 0)
     package internal(set) var isDamaged = false
+    var nextRepairRequestAt: UInt64 = 0
     /// Whether this process has verified that its log contains every committed record. If so, it can become
     /// the owner without first comparing logs with the other in-sync replicas (R20).
     package internal(set) var isLogKnownComplete = false
@@ -137,7 +138,10 @@ package struct Replica: Sendable {
         case .releaseRequested: leader = nil
         case .deletionStarted: (isInstalling, isLogKnownComplete) = (true, false)
         case .confirmRead(let id): confirmRead(id, now, &effects)
-        case .tick: tick(now, &effects)
+        case .stateStoreDamaged(let reason): stateStoreDamaged(reason, now, &effects)
+        case .tick:
+            requestRepair(now, &effects)
+            tick(now, &effects)
         case .flush: flush(now, &effects)
         }
         assert(durablePosition <= log.end.position, "only records in the log count as synced (R6)")
@@ -312,7 +316,7 @@ package struct Replica: Sendable {
         case .confirm(let epoch, let round):
             if epoch < promisedEpoch {
                 effects.append(.send(.rejected(epoch: epoch, promised: promisedEpoch), to: sender.node))
-            } else {
+            } else if !isDamaged || round != Self.successorRound {
                 effects.append(.send(.confirmed(epoch: epoch, round: round), to: sender.node))
             }
         case .rejected(let epoch, let promised):
@@ -329,6 +333,7 @@ package struct Replica: Sendable {
         case .damaged(let epoch):
             guard epoch == owner?.epoch else { return }
             handleDamageReport(sender, &effects)
+        case .confirmed(let epoch, Self.successorRound): proposeSuccessor(sender, in: epoch, &effects)
         case .confirmed(let epoch, let round):
             guard epoch == owner?.epoch else { return }
             handleConfirmation(round, from: sender, &effects)

@@ -9,7 +9,7 @@ package enum ReplicaMessage: Hashable, Sendable {
     /// The sender's log does not contain `Append.previous`. `end` and `epochs` (in ascending order) describe
     /// the sender's log, so that the owner can find where the two logs diverge.
     case mismatch(epoch: Epoch, probe: UInt64, end: LogPosition, epochs: [EpochStart])
-    /// The sender's log is corrupt or conflicts with the owner's, and needs a snapshot.
+    /// The sender's data is corrupt or conflicts with the owner's log, and needs a snapshot.
     case damaged(epoch: Epoch)
     /// The sender has adopted a higher epoch, so the receiver is no longer the owner.
     case rejected(epoch: Epoch, promised: Epoch)
@@ -79,6 +79,8 @@ package enum ReplicaEvent: Sendable {
     /// Requests confirmation that this process still owns the partition, for a linearizable read. The value
     /// is a read ID, which is returned in `readConfirmed` or `readLost`.
     case confirmRead(UInt64)
+    /// The local state store is corrupt or missing. Contains the reason.
+    case stateStoreDamaged(String)
     /// Checks the timeouts.
     case tick
     /// Ends a round of events. The owner sends the records that have accumulated.
@@ -106,8 +108,8 @@ package enum ReplicaEffect: Hashable, Sendable {
     /// This process no longer owns the epoch. Its uncommitted records have an unknown outcome.
     case standDown(Epoch)
     case propose(MembershipRequest)
-    /// Propose transferring ownership to an in-sync replica whose log is ahead of this one (R20). The
-    /// proposal applies only if the partition is still at `revision`.
+    /// Propose transferring ownership to an in-sync replica whose log is ahead of this one (R20), or that is
+    /// intact while this one is damaged. The proposal applies only if the partition is still at `revision`.
     case handOver(to: NodeIncarnation, revision: UInt64)
     case readLog(for: ReplicaID, after: LogPosition, bytesMax: Int)
     case sendSnapshot(to: ReplicaID)

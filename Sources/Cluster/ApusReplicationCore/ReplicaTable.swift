@@ -20,6 +20,11 @@ package struct ReplicaTable: Sendable {
         return index < slots.count ? slots[index]?.owner?.epoch : nil
     }
 
+    package func isDamaged(_ partition: PartitionID) -> Bool {
+        let index = Int(partition.rawValue)
+        return index < slots.count && slots[index]?.isDamaged == true
+    }
+
     var partitions: [PartitionID] { slots.indices.filter { slots[$0] != nil }.map { PartitionID($0) } }
 
     mutating func add(_ replica: Replica) {

@@ -42,6 +42,10 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var partitionsOffline: Int?
     /// The number of partitions that reject new data because a replica is low on disk space, if any.
     package var partitionsLowOnDisk: Int?
+    /// The number of damaged replicas on the running nodes, if any.
+    package var replicasDamaged: Int?
+    /// The number of damaged replicas that the running nodes have replaced since they started, if any.
+    package var replicasRepaired: Int?
     /// The cluster's active format version, which determines the formats that nodes store and send.
     package var formatVersion: Int?
     package var releases: [NodeRelease]?

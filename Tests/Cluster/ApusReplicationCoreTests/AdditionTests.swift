@@ -98,6 +98,37 @@ import Testing
         #expect(pair.owner.commitPosition == pair.end.position)
     }
 
+    @Test("A damaged owner stops serving, but adds a learner and transfers ownership to it (D101)")
+    func damagedOwnerPromotesLearner() {
+        var pair = Pair()
+        let learner: NodeIncarnation = Pair.instance(2, 1)
+        let epoch: Epoch = pair.configuration.epoch
+        pair.handle(.stateStoreDamaged("a test"))
+        #expect(pair.effects.contains(.standDown(epoch)))
+        #expect(!pair.owner.mayRelease(NodeID(rawValue: 3), in: epoch), "no other copy may be deleted")
+        pair.acknowledge(as: learner, pair.end.position)
+        #expect(pair.requests(after: 2_000).map(\.change) == [.add(learner)])
+        pair.configuration.revision = 2
+        pair.configuration.inSync.append(learner.replica)
+        pair.configuration.learners = []
+        pair.configuration.leavingReplicas = [learner.replica]
+        pair.handle(.configured(pair.configuration))
+        #expect(pair.requests(after: 1_000_000).isEmpty, "the intact replica is never removed")
+        #expect(pair.effects.contains(.send(.confirm(epoch: epoch, round: 0), to: learner.node)))
+        pair.handle(.received(.confirmed(epoch: epoch, round: 0), from: learner))
+        #expect(pair.effects.contains(.handOver(to: learner, revision: 2)) && pair.owner.servingEpoch == nil)
+    }
+
+    @Test("A learner's acknowledgements from before its snapshot do not let it join (R9)")
+    func snapshotDiscardsAcknowledgements() {
+        var pair = Pair()
+        let learner: NodeIncarnation = Pair.instance(2, 1)
+        pair.acknowledge(as: learner, pair.end.position)
+        pair.handle(.received(.damaged(epoch: pair.configuration.epoch), from: learner))
+        pair.handle(.snapshotEnded(learner.replica))
+        #expect(pair.requests(after: 2_000).isEmpty)
+    }
+
     /// If the owner kept waiting, a learner that crashed just after its addition was requested would block
     /// every commit.
     @Test("Rejecting the only incarnation ends the wait")

@@ -20,6 +20,19 @@ import Testing
         }
         if Self.selectedSeed == nil { #expect(commits > Int(Self.seedCount)) }
     }
+
+    @Test("A damaged replica is neither served nor copied, and is rebuilt without loss (D101)")
+    func damagedReplicaIsRebuilt() throws {
+        var settings = WorldSettings()
+        settings.isTracing = Self.selectedSeed != nil
+        settings.wipesMax = 0
+        settings.stepCount = 800
+        for seed in Self.selectedSeed.map({ $0..<$0 + 1 }) ?? 0..<Self.seedCount {
+            settings.damageStep = 200 + Int(seed * 37 % 590)
+            let world = try ReplicaWorld.run(seed: seed, settings: settings)
+            #expect(world.damageCount == 1 && !world.nodes.contains(where: \.disk.isDamaged), "seed \(seed)")
+        }
+    }
 }
 
 /// Disables each rule and expects a violation, which shows that the tests would catch a regression. R5, R9,

@@ -8,7 +8,10 @@ extension ReplicaWorld {
     ) throws -> ReplicaWorld {
         var world = ReplicaWorld(seed: seed, rules: rules, settings: settings)
         do {
-            for _ in 0..<settings.stepCount {
+            for number in 0..<settings.stepCount {
+                if let first = settings.damageStep, number >= first, world.damageCount == 0 {
+                    world.damage(number % settings.nodeCount)
+                }
                 world.step()
                 try world.checkInvariants()
             }

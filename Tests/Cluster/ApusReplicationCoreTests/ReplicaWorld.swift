@@ -18,6 +18,7 @@ struct ReplicaWorld {
         var baseEpochs: [EpochStart] = []
         var records: [LogRecord] = []
         var appliedPosition = LogPosition.zero
+        var isDamaged: Bool = false
 
         var tail: LogTail {
             var tail = LogTail(base: base, epochs: baseEpochs)
@@ -32,6 +33,7 @@ struct ReplicaWorld {
             case .log(_, .append(let new)): records += new
             case .snapshot(let mark, let epochs, _):
                 (base, baseEpochs, records, appliedPosition) = (mark, epochs, [], mark.position)
+                isDamaged = false
             }
         }
 
@@ -92,6 +94,7 @@ struct ReplicaWorld {
     var crashesLeft: Int
     var wipesLeft: Int
     var commitCount = 0
+    var damageCount: Int = 0
 
     init(seed: UInt64, rules: ReplicationRules, settings: WorldSettings) {
         random = SplitMix64(seed: seed)
@@ -177,6 +180,7 @@ struct ReplicaWorld {
         replica.rules = rules
         nodes[index].process = Process(replica: replica, instance: instance, mapAtStart: maps.count - 1)
         addTrace("\(instance) starts, log ends at \(disk.tail.end), promised \(disk.promisedEpoch.rawValue)")
+        if disk.isDamaged { perform(.stateStoreDamaged("at the start"), at: index) }
     }
 
     mutating func crash(_ index: Int) {
@@ -212,6 +216,20 @@ struct ReplicaWorld {
         let incarnation = nodes[index].disk.incarnation
         nodes[index].disk = Disk(store: freshStore(), incarnation: incarnation)
         addTrace("node \(index + 1) gets an empty disk")
+    }
+
+    /// Damages a state store, if an intact in-sync replica remains.
+    mutating func damage(_ index: Int) {
+        guard canLoseDisk(index), nodes[index].process?.replica.isInstalling != true else { return }
+        damageCount += 1
+        nodes[index].disk.isDamaged = true
+        // The mesh delivers no earlier acknowledgement after the report, and no snapshot after its transfer.
+        network.removeAll { receiver, packet in
+            guard case .message(_, let sender) = packet else { return receiver == index }
+            return sender.node == Self.id(index)
+        }
+        addTrace("the state store of node \(index + 1) is damaged")
+        perform(.stateStoreDamaged("while running"), at: index)
     }
 
     mutating func linksChanged(_ node: NodeID) {
@@ -278,7 +296,8 @@ struct ReplicaWorld {
             nodes[index].process?.pendingWrites.append(snapshot)
         case .discardSnapshot: nodes[index].process?.receivedSnapshot = nil
         case .readConfirmed, .readLost: break
-        case .damaged(let reason): failures.append("\(process.instance) is damaged: \(reason)")
+        case .damaged(let reason):
+            if !nodes[index].disk.isDamaged { failures.append("\(process.instance) is damaged: \(reason)") }
         }
     }
 
@@ -294,8 +313,11 @@ struct ReplicaWorld {
 
     private mutating func sendSnapshot(from index: Int, to replica: ReplicaID) {
         guard let process = nodes[index].process, let epoch = process.replica.owner?.epoch else { return }
-        let committed = min(process.replica.commitPosition, process.replica.durablePosition)
-        if let mark = process.replica.log.mark(at: committed) {
+        if nodes[index].disk.isDamaged { failures.append("\(process.instance) copies damaged data") }
+        var committed = min(process.replica.commitPosition, process.replica.durablePosition)
+        // A state store lags behind the commits, so a snapshot may end before a damaged replica's log.
+        if damageCount > 0 { committed = nodes[index].disk.base.position }
+        if let mark = process.replica.log.mark(at: committed) ?? nodes[index].disk.tail.mark(at: committed) {
             let epochs = process.replica.log.epochs.filter { $0.firstPosition <= committed }
             network.append((Self.index(replica.node), .snapshot(mark, epochs, epoch)))
             addTrace("\(process.instance) sends a snapshot up to \(mark) to \(replica)")
@@ -377,6 +399,7 @@ struct ReplicaWorld {
         var servers: Set<Epoch> = []
         for node in nodes {
             guard let epoch = node.process?.servingEpoch else { continue }
+            guard !node.disk.isDamaged else { throw Violation(description: "a damaged replica serves") }
             guard servers.insert(epoch).inserted else {
                 throw Violation(description: "two nodes serve epoch \(epoch.rawValue)")
             }
@@ -390,6 +413,8 @@ struct WorldSettings {
     var stepCount = 400
     var crashesMax = 4
     var wipesMax = 1
+    /// The step from which one state store is damaged, if any.
+    var damageStep: Int?
     var epochsMax = 8
     var valuesMax = 40
     var packetsMax = 24

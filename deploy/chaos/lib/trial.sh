@@ -59,7 +59,7 @@ run_fault() {
         note "$fault" inject "$node" "$(declare -F describe > /dev/null && describe)"
         inject "$node"
         # The node keeps serving while the Docker command runs, so also record when the command ended.
-        if [[ $CHAOS_IN == containers && $fault =~ ^(kill|pause|restart|lost-volume)$ ]]; then
+        if [[ $CHAOS_IN == containers && $fault =~ ^(kill|pause|restart|lost-volume|damaged-data)$ ]]; then
             note "$fault" struck "$node"
         fi
         ;;
@@ -177,6 +177,7 @@ is_whole() {
     # Query every node, because a node that was isolated may still have the map from before the fault.
     for node in $(node_names); do
         description=$(in_client apus cluster show --json --node "$(node_url "$node")" 2> /dev/null) || return 1
+        [[ $description != *replicasDamaged* ]] || return 1
         for name in partitionsAtRisk partitionsWithoutOwner partitionsOffline; do
             [[ $(json_number "$name" <<< "$description") == 0 ]] || return 1
         done

@@ -16,7 +16,7 @@ extension Shard {
             return request.reply(.failure(.deadlineExceeded))
         }
         if isStopping { return request.reply(.failure(.stoppingBeforeStart)) }
-        guard let partition = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
+        guard let partition = partitions[request.partition] else { return request.reject(unservedBy: store) }
         request.begin(in: partition)
         let slot = partition.actors.slot(at: address)
         if !hasWaited { partition.countRequest(to: slot) }
@@ -37,7 +37,7 @@ extension Shard {
 
     /// Starts a subscription. It does not count as a request, and does not wait for a turn in progress.
     private func subscribe(_ request: ShardRequest, hasWaited: Bool) {
-        guard let partition = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
+        guard let partition = partitions[request.partition] else { return request.reject(unservedBy: store) }
         request.begin(in: partition)
         guard hasWaited || !partition.dispatcher.enqueueIfBlocked(request) else { return }
         partition.subscriptions.start(request)

@@ -17,6 +17,10 @@ package struct NodeReport: Hashable, Sendable {
     package var rejectedPartitions: [PartitionID] = []
     /// The running nodes that the node cannot reach.
     package var lostPeers: [NodeID] = []
+    /// The number of partitions whose state store is damaged on the node.
+    package var damagedCount: Int = 0
+    /// The number of damaged state stores that were replaced since the node started.
+    package var repairedCount: Int = 0
 
     package init() {}
 }
@@ -28,11 +32,14 @@ extension NodeReport: WireValue {
         spareBytes = try reader.count("spare size", limit: Self.bytesMax)
         rejectedPartitions = try reader.values("rejected partitions", limit: Self.rejectionsMax)
         lostPeers = try reader.values("lost peers", limit: ClusterMap.nodesMax)
+        damagedCount = try reader.count("damaged replicas", limit: 65_536)
+        repairedCount = try reader.count("repaired replicas", limit: Self.bytesMax)
     }
 
     package func encode(into writer: inout ByteWriter) {
         for number in [replicaCount, dataBytes, spareBytes] { writer.varint(number) }
         writer.values(rejectedPartitions)
         writer.values(lostPeers)
+        for number in [damagedCount, repairedCount] { writer.varint(number) }
     }
 }

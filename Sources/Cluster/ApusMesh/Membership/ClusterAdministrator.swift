@@ -184,6 +184,7 @@ package final class ClusterAdministrator: ClusterAdministration {
                 document.message = "disk space is low on \(low); free or add space"
             }
             document.reportRepairProblems(map, reports: upgrade.reports(in: map))
+            document.reportDamage(upgrade.reports(in: map))
         }
         if let time = await control.timeWithoutMajority() {
             document.isOutdated = true

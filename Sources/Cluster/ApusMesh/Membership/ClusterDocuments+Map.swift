@@ -47,6 +47,22 @@ extension ClusterDocument {
         if !messages.isEmpty { message = messages.joined(separator: "; ") }
     }
 
+    /// Reports damaged replicas and their repairs.
+    mutating func reportDamage(_ reports: [NodeID: NodeReport]) {
+        let repairedCount: Int = reports.values.reduce(0) { $0 + $1.repairedCount }
+        if repairedCount > 0 { replicasRepaired = repairedCount }
+        let affected: [NodeID: NodeReport] = reports.filter { $0.value.damagedCount > 0 }
+        guard !affected.isEmpty else { return }
+        replicasDamaged = affected.values.reduce(0) { $0 + $1.damagedCount }
+        survivesNodeLoss = false
+        let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
+        let advice: String = """
+            data is damaged on \(names); a partition is rebuilt if it has an intact replica, and otherwise \
+            needs `apus backup restore`
+            """
+        message = message.map { "\(advice); \($0)" } ?? advice
+    }
+
     /// Lists the slow nodes if they are the majority, which the cluster does not mark in the map (D45).
     mutating func reportSlowMajority(_ map: ClusterMap, scores: [NodeID: UInt8]) {
         let running: [NodeID] = map.nodes.filter(\.isUp).map(\.id)

@@ -30,7 +30,7 @@ package final class ScratchFile: Sendable {
         connection.withLock { connection in
             // Open the connection before unlinking, because SQLite needs a path. It reads the file size now
             // and the pages later.
-            connection = try? Connection(unchanging: path)
+            connection = try? Connection(unchanging: path, verifiesPages: true)
             if connection != nil { unlink(path) }
         }
     }

@@ -26,8 +26,10 @@ extension PartitionStore {
     package func containsVersion2Data() throws(StoreError) -> Bool {
         for index in 0..<applier.storeSet.count {
             defer { applier.storeSet.closeIdle() }
-            let found = try applier.storeSet[index].read { (file) throws(StoreError) -> Bool? in
-                try file.containsVersion2Data()
+            let found: Bool? = try unlessDamaged { () throws(StoreError) in
+                try applier.storeSet[index].read { (file) throws(StoreError) in
+                    try file.containsVersion2Data()
+                } ?? false
             }
             if found == true { return true }
         }

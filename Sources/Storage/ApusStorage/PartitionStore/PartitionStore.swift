@@ -10,8 +10,8 @@ import Synchronization
 /// 3. The caller declares it committed with `commit`.
 /// 4. The applier thread writes it to the state store, where reads can see it.
 ///
-/// The store can be used from any thread. After the first journal or state store error, it acknowledges
-/// nothing more (R14).
+/// The store can be used from any thread. After the first journal error or failed write, it acknowledges
+/// nothing more (R14). A damaged state store affects only its own partition (D100).
 package final class PartitionStore: Sendable {
     let directory: String
     let currentIdentity: Mutex<StoreIdentity>
@@ -59,6 +59,9 @@ package final class PartitionStore: Sendable {
     /// The directory's identity, including the last recorded incarnation.
     package var identity: StoreIdentity { currentIdentity.withLock { $0 } }
 
+    /// The partitions that cannot be read on this node.
+    package var damage: DamageRegistry { applier.storeSet.damage }
+
     /// Opens a data directory: locks it, and verifies the journal. An unreplicated store also applies the
     /// records that the state stores lack. A single node increments its incarnation, and formats the
     /// directory if it is new.
@@ -66,7 +69,7 @@ package final class PartitionStore: Sendable {
     /// Pass `lock` if you already hold the directory lock. The store releases the lock when it is closed or
     /// deallocated.
     /// - Throws: `.locked`, `.readOnly`, `.full`, `.newerFormat`, `.configuration`, `.io`, or `.damaged` if
-    ///   an acknowledged record is missing or corrupt.
+    ///   the journal is incomplete or corrupt.
     package static func open(
         _ configuration: StoreConfiguration, holding lock: DirectoryLock? = nil
     ) throws(StoreError) -> PartitionStore {

@@ -133,7 +133,7 @@ package struct StagedBackup {
     /// Resets a restored file's epoch, which is meaningful only in the cluster that wrote it.
     private static func resetEpoch(_ path: String, restartsRetention: Bool) throws(StoreError) {
         do {
-            let connection = try Connection(path: path, create: false)
+            let connection = try Connection(verifying: path)
             try connection.execute("UPDATE meta SET appliedEpoch = 0")
             let owner = ActorID.partition.rawValue
             let space = ItemSpace.retention.rawValue

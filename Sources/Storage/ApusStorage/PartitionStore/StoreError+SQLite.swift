@@ -7,6 +7,8 @@ extension StoreError {
             self = .readOnly(path: path)
         } else if error.isBusy {
             self = .locked(directory: path)
+        } else if error.isDamagedPage {
+            self = .damaged(what: what, detail: "a page is unreadable or has a wrong checksum")
         } else if error.isIOError || error.isOpenFailure || error.isOutOfMemory {
             self = .io(operation: error.operation, path: path, reason: error.message)
         } else {

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A storage failure. Each description includes a remedy.
 package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Another process, or another store of this process, has the directory open.
@@ -8,6 +10,8 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     case full(path: String)
     /// Stored data is corrupt or missing (D15, R13).
     case damaged(what: String, detail: String)
+    /// One partition's state store is corrupt, missing or outdated. The other partitions work (D100).
+    case partitionDamaged(PartitionID, detail: String)
     /// A newer version of this program wrote the directory.
     case newerFormat(what: String, found: Int, newest: Int)
     /// The data has a valid checksum, but contains a record type or an operation from a newer release.
@@ -32,6 +36,11 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
             \(what) is damaged (\(detail)); do not use this data directory: restore the node from a \
             replica or a backup
             """
+        case .partitionDamaged(let partition, let detail):
+            """
+            the state store of partition \(partition.rawValue) is damaged (\(detail)); if it has no intact \
+            replica, restore a backup with `apus backup restore`
+            """
         case .newerFormat(let what, let found, let newest):
             """
             \(what) has format \(found), but this program supports formats up to \(newest); run the newer \
@@ -48,11 +57,11 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// Whether a failed read may succeed later, for example because another program had locked the file or
-    /// the process ran out of file descriptors.
+    /// Whether a failed read may succeed later, for example because another program had locked the file, the
+    /// process ran out of file descriptors, or another replica will take over.
     package var isTransient: Bool {
         switch self {
-        case .locked, .io, .full: true
+        case .locked, .io, .full, .partitionDamaged: true
         default: false
         }
     }

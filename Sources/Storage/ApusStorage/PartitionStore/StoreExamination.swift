@@ -11,6 +11,10 @@ package struct StoreExamination: Sendable {
     package private(set) var stateStoreCount = 0
     package private(set) var stateStoreBytes = 0
     package private(set) var actorCount = 0
+    /// The number of state stores without page checksums.
+    package private(set) var uncheckedStoreCount: Int = 0
+    /// The partitions whose state store is damaged. Each has one entry in `faults`.
+    package private(set) var damagedPartitions: [PartitionID] = []
     /// Whether a restored backup is staged, waiting for a node to bootstrap from it.
     package private(set) var hasStagedRestore = false
     /// Whether a snapshot installation was interrupted. The next start resumes it.
@@ -74,8 +78,20 @@ package struct StoreExamination: Sendable {
     }
 
     private mutating func add(_ partition: PartitionID, at path: String) throws(StoreError) {
-        let applied = try examine(partition, at: path) ?? .empty
-        replicas[partition] = OfflineReplica(path: path, applied: applied, version: identity?.markedVersion)
+        do throws(StoreError) {
+            let applied = try examine(partition, at: path) ?? .empty
+            replicas[partition] = OfflineReplica(
+                path: path, applied: applied, version: identity?.markedVersion)
+        } catch {
+            guard case .damaged(_, let detail) = error else { throw error }
+            recordDamage(of: partition, detail)
+        }
+    }
+
+    private mutating func recordDamage(of partition: PartitionID, _ detail: String) {
+        replicas[partition] = nil
+        damagedPartitions.append(partition)
+        faults.append("the state store of partition \(partition.rawValue) is damaged (\(detail))")
     }
 
     /// Runs a check, and records any problem with the data in `faults`. Rethrows errors that prevent the
@@ -88,7 +104,7 @@ package struct StoreExamination: Sendable {
             switch error {
             case .io, .full, .readOnly, .closed, .locked: throw error
             case .newerFormat, .unknownFormat: hasNewerFormat = true
-            case .damaged, .configuration: break
+            case .damaged, .partitionDamaged, .configuration: break
             }
             // Report the original path, not that of the temporary copy.
             faults.append(
@@ -107,31 +123,16 @@ package struct StoreExamination: Sendable {
         if hasLog { for suffix in ["", "-wal"] { try self.copy(path + suffix, to: copy + suffix) } }
         defer { for suffix in ["", "-wal", "-shm"] { try? StoreFile.remove(copy + suffix) } }
         let what = "partition \(partition.rawValue) (\(path))"
-        do {
-            let file = hasLog ? try Connection(path: copy, create: false) : try Connection(unchanging: path)
-            if let problem = try file.integrityProblem() {
-                throw StoreError.damaged(what: what, detail: problem)
-            }
-            _ = try StateFile.version(of: file, what: what)
-            let rows = try file.statement(
-                """
-                SELECT appliedEpoch, appliedPosition, appliedHash, appliedTime, (SELECT count(*) FROM actor) \
-                FROM meta
-                """)
-            defer { rows.reset() }
-            guard try rows.step() else {
-                throw StoreError.damaged(what: what, detail: "its applied log position is missing")
-            }
-            actorCount += Int(rows.integer(at: 4))
-            return LogEnd(
-                epoch: Epoch(rawValue: UInt64(bitPattern: rows.integer(at: 0))),
-                position: LogPosition(rawValue: UInt64(bitPattern: rows.integer(at: 1))),
-                hash: UInt64(bitPattern: rows.integer(at: 2)), time: UInt64(bitPattern: rows.integer(at: 3)))
-        } catch let error as SQLiteError {
-            throw StoreError(error, what: what, path: path)
-        } catch let error as StoreError { throw error } catch {
-            throw .damaged(what: what, detail: "\(error)")
+        if DamageMarker.torn.exists(in: StoreFile.parent(of: path)) {
+            throw .damaged(what: what, detail: DamageMarker.tornDetail)
         }
+        let file = try StateFile(path: hasLog ? copy : path, what: what, isImmutable: !hasLog)
+        try file.checkIntegrity()
+        actorCount += try file.mappingErrors { () throws(SQLiteError) in
+            Int(try file.connection.integer("SELECT count(*) FROM actor") ?? 0)
+        }
+        if try !file.hasChecksums() { uncheckedStoreCount += 1 }
+        return file.appliedEnd
     }
 
     private mutating func examineJournal(
@@ -150,6 +151,10 @@ package struct StoreExamination: Sendable {
         let journal = try RecoveredJournal.read(
             directory: scratchDirectory, configuration: configuration, applied: applied.map { $0 ?? .empty },
             skipping: skipped)
+        for number in journal.outdatedPartitions {
+            recordDamage(
+                of: PartitionID(number), ChainVerifier.lossDetail(after: applied[number]?.position ?? .zero))
+        }
         for number in applied.indices where !skipped.contains(number) {
             unappliedCount += journal.unappliedRecords[number].count
             replicas[PartitionID(number)]?.unappliedRecords = journal.unappliedRecords[number]

@@ -32,20 +32,19 @@ struct StoreOpener {
         try incoming.removeIncompleteFiles()
         Ballast(configuration: configuration).adjust()
         try StagedBackup(directory: directory).remove()
-        let template = try StateFile.template(scratch: partitionsPath + "/template")
         let tables = StateStoreSet(
             partitionCount: configuration.partitionCount, parts: partitionsPath,
             openMax: configuration.openStateStoresMax)
         tables.markedVersion = identity.markedVersion
+        let templates = try StateTemplates(for: tables, scratch: partitionsPath + "/template")
         try incoming.recover { () throws(StoreError) in
             try RecoveredJournal.open(directory: journalDirectory, configuration: configuration)
         }
         let disk = DiskGauge(configuration)
         let applied = try openStateStores(tables)
-        let recovered = try RecoveredJournal.read(
-            directory: journalDirectory, configuration: configuration, applied: applied)
+        let recovered = try readJournal(tables, applied: applied)
         if !configuration.isReplicated {
-            try replay(recovered.unappliedRecords, into: tables, template: template, disk: disk)
+            try replay(recovered.unappliedRecords, into: tables, template: templates.current, disk: disk)
         }
         let reclaimer = SpaceReclaimer(
             partitionCount: tables.count, unfinished: try prepareReclaiming(tables, disk: disk))
@@ -62,7 +61,7 @@ struct StoreOpener {
         let positions = ends.map(\.position)
         let applier = Applier(
             tables: tables, applied: configuration.isReplicated ? applied.map(\.position) : positions,
-            template: template, incoming: incoming, disk: disk, reclaimer: reclaimer,
+            templates: templates, incoming: incoming, disk: disk, reclaimer: reclaimer,
             configuration: configuration, failureLatch: failureLatch, lock: lock)
         if configuration.isReplicated { applier.enqueueRecovered(recovered.unappliedRecords) }
         let pins = JournalPins()
@@ -90,10 +89,24 @@ struct StoreOpener {
             guard 0..<tables.count ~= index else {
                 throw .damaged(what: partitionsPath, detail: "partition \(name) does not exist")
             }
-            applied[index] = try tables[index].openIfPresent()
+            applied[index] =
+                try unlessDamaged { () throws(StoreError) in try tables[index].openIfPresent() } ?? .empty
             tables.closeIdle()
         }
         return applied
+    }
+
+    /// Reads the journal, and marks the state stores that it cannot bring up to date as damaged.
+    private func readJournal(
+        _ tables: StateStoreSet, applied: [LogEnd]
+    ) throws(StoreError) -> sending RecoveredJournal {
+        let recovered = try RecoveredJournal.read(
+            directory: journalDirectory, configuration: configuration, applied: applied,
+            skipping: Set(tables.damage.reasons.keys.map { Int($0.rawValue) }))
+        for index in recovered.outdatedPartitions {
+            tables[index].markDamaged(ChainVerifier.lossDetail(after: applied[index].position))
+        }
+        return recovered
     }
 
     /// Prepares each state store for space reclamation, and returns the partitions that have reclaimable
@@ -101,7 +114,9 @@ struct StoreOpener {
     private func prepareReclaiming(_ tables: StateStoreSet, disk: DiskGauge) throws(StoreError) -> [Int] {
         var unfinished: [Int] = []
         for index in 0..<tables.count {
-            if try tables[index].prepareReclaiming(disk) { unfinished.append(index) }
+            try unlessDamaged { () throws(StoreError) in
+                if try tables[index].prepareReclaiming(disk) { unfinished.append(index) }
+            }
             tables.closeIdle()
         }
         return unfinished
@@ -113,13 +128,15 @@ struct StoreOpener {
         let recordsMax = min(configuration.applyRecordsMax, disk.isLow() ? Applier.lowDiskRecordsMax : .max)
         for (index, records) in unapplied.enumerated() where !records.isEmpty {
             var start = 0
-            while start < records.count {
-                let end = min(records.count, start + recordsMax)
-                let logBytes = try tables[index].apply(Array(records[start..<end]), template: template)
-                if disk.isLow(), logBytes > configuration.stateLogBytesMax {
-                    _ = try tables[index].checkpoint(heldLogBytesMax: 0)
+            try unlessDamaged { () throws(StoreError) in
+                while start < records.count {
+                    let end = min(records.count, start + recordsMax)
+                    let logBytes = try tables[index].apply(Array(records[start..<end]), template: template)
+                    if disk.isLow(), logBytes > configuration.stateLogBytesMax {
+                        _ = try tables[index].checkpoint(heldLogBytesMax: 0)
+                    }
+                    start = end
                 }
-                start = end
             }
             tables.closeIdle()
         }

@@ -30,9 +30,21 @@ package final class Connection {
         try pragma("synchronous=FULL")
     }
 
+    /// Opens an existing file exclusively, and maintains and verifies its page checksums, if it has any.
+    /// Commits are not synced.
+    package convenience init(verifying path: String) throws(SQLiteError) {
+        try self.init(path: path, name: path, flags: SQLITE_OPEN_READWRITE, vfs: apus_verify_vfs())
+        try keepLogOnClose()
+        // Keep per-connection memory small, because hundreds of state stores can be open at once.
+        try setLookaside(slotBytes: 256, slots: 64)
+        // The verifying VFS requires both settings.
+        try pragma("locking_mode=EXCLUSIVE")
+        try pragma("synchronous=NORMAL")
+    }
+
     /// Opens an immutable file, which may be in a read-only directory. It takes no locks and ignores any
     /// write-ahead log.
-    package convenience init(unchanging path: String) throws(SQLiteError) {
+    package convenience init(unchanging path: String, verifiesPages: Bool = false) throws(SQLiteError) {
         let safe = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~/".utf8)
         // Build a `file:` URI. Absolute paths get `file://`, so that a leading `//` is not parsed as a host
         // name.
@@ -44,7 +56,9 @@ package final class Connection {
                 name += (byte < 16 ? "%0" : "%") + String(byte, radix: 16)
             }
         }
-        try self.init(path: path, name: name + "?immutable=1", flags: SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)
+        try self.init(
+            path: path, name: name + "?immutable=1", flags: SQLITE_OPEN_READONLY | SQLITE_OPEN_URI,
+            vfs: verifiesPages ? apus_verify_vfs() : nil)
     }
 
     /// Opens an existing file for reading, with SQLite's usual locking.
@@ -163,6 +177,27 @@ package final class Connection {
         return inLog == copied
     }
 
+    /// Overwrites the header of a completely checkpointed write-ahead log, which is cheaper than truncating
+    /// it. The next commit restarts the log with a new header. The connection must be the file's only one.
+    func invalidateLog() throws(SQLiteError) {
+        let log = try file(SQLITE_FCNTL_JOURNAL_POINTER)
+        guard let methods = log.pointee.pMethods?.pointee else { return }
+        let zeros = [UInt8](repeating: 0, count: 32)
+        var bytes: sqlite3_int64 = 0
+        var code: Int32 = methods.xFileSize(log, &bytes)
+        if code == SQLITE_OK, bytes > 0 { code = methods.xWrite(log, zeros, Int32(zeros.count), 0) }
+        guard code == SQLITE_OK else { throw SQLiteError(code, on: nil, operation: "write \(path)-wal") }
+    }
+
+    /// Reserves room for checksums in the pages of a new, empty database.
+    func reserveChecksums() throws(SQLiteError) {
+        var bytes = Int32(apus_page_trailer_bytes)
+        let code: Int32 = sqlite3_file_control(handle, "main", SQLITE_FCNTL_RESERVE_BYTES, &bytes)
+        guard code == SQLITE_OK else { throw SQLiteError(code, on: handle, operation: "reserve \(path)") }
+    }
+
+    var isReadOnly: Bool { sqlite3_db_readonly(handle, "main") == 1 }
+
     /// Prevents SQLite from checkpointing and deleting the write-ahead log when the connection closes.
     package func keepLogOnClose() throws(SQLiteError) {
         var on: Int32 = 1
@@ -201,9 +236,11 @@ package final class Connection {
         return bytes
     }
 
-    private func file() throws(SQLiteError) -> UnsafeMutablePointer<sqlite3_file> {
+    private func file(
+        _ kind: Int32 = SQLITE_FCNTL_FILE_POINTER
+    ) throws(SQLiteError) -> UnsafeMutablePointer<sqlite3_file> {
         var file: UnsafeMutablePointer<sqlite3_file>?
-        let code = sqlite3_file_control(handle, "main", SQLITE_FCNTL_FILE_POINTER, &file)
+        let code = sqlite3_file_control(handle, "main", kind, &file)
         guard code == SQLITE_OK, let file else {
             throw SQLiteError(code, on: handle, operation: "the file of \(path)")
         }

@@ -63,6 +63,17 @@ package final class Statement {
         try check(sqlite3_bind_blob64(handle, index, base, UInt64(bytes.count), nil))
     }
 
+    /// Binds copies of all columns of another statement's current row, and returns the size of its blobs.
+    func bind(rowOf other: Statement) throws(SQLiteError) -> Int {
+        var bytes: Int = 0
+        for column in 0..<Int32(other.columnCount) {
+            try check(sqlite3_bind_value(handle, column + 1, sqlite3_column_value(other.handle, column)))
+            guard sqlite3_column_type(other.handle, column) == SQLITE_BLOB else { continue }
+            bytes += Int(sqlite3_column_bytes(other.handle, column))
+        }
+        return bytes
+    }
+
     // MARK: Running
 
     /// Advances to the next row.
@@ -92,6 +103,8 @@ package final class Statement {
     }
 
     // MARK: Columns of the current row
+
+    var columnCount: Int { Int(sqlite3_column_count(handle)) }
 
     package func integer(at column: Int32) -> Int64 { sqlite3_column_int64(handle, column) }
 

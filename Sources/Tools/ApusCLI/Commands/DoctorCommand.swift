@@ -54,11 +54,18 @@ struct DoctorCommand: AsyncParsableCommand {
             """,
             "actors      \(found.actorCount)",
         ]
+        if found.uncheckedStoreCount > 0 {
+            lines.append("checksums   not yet added to \(found.uncheckedStoreCount) state stores")
+        }
         if found.hasInterruptedInstall {
             lines.append("snapshots   transfers were interrupted and will resume at the next start")
         }
         guard !found.faults.isEmpty else { return lines + ["No problems found. You can start the node."] }
         lines += found.faults.map { "ERROR       \($0)" }
+        if found.faults.count == found.damagedPartitions.count {
+            lines.append("You can start the node, but it will not serve the damaged partitions.")
+            if isMember { return lines + ["The cluster rebuilds each one that has an intact replica."] }
+        }
         return lines + [
             isMember
                 ? """

@@ -28,6 +28,7 @@ package enum ClusterText {
         line("slow nodes", cluster.slowNodes.map { style(.yellow, spaceSeparated($0)) })
         line("replicas", cluster.replicationFactor.map { "\($0) per partition" })
         if let count = cluster.partitions { line("partitions", "\(count)\(problems(of: cluster, style))") }
+        line("repaired", cluster.replicasRepaired.map { "\($0) damaged \($0 == 1 ? "replica" : "replicas")" })
         line("map", cluster.mapVersion.map { "version \($0)" })
         line("format", cluster.formatVersion.map { "version \($0)" })
         for (index, node) in (cluster.releases ?? []).enumerated() {
@@ -62,6 +63,9 @@ package enum ClusterText {
     private static func problems(of cluster: ClusterDocument, _ style: Style) -> String {
         guard cluster.isOutdated != true else { return ", " + style(.yellow, "state unknown") }
         var parts: [String] = []
+        if let count = cluster.replicasDamaged {
+            parts.append(style(.red, "\(count) damaged \(count == 1 ? "replica" : "replicas")"))
+        }
         if let count = cluster.partitionsLowOnDisk, count > 0 {
             parts.append(style(.red, "\(count) rejecting new data"))
         }

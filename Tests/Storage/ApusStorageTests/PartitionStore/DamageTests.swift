@@ -223,12 +223,10 @@ import Testing
         }
         // Remove the write-ahead log, whose intact copies of the pages would hide the damage.
         try FileManager.default.removeItem(atPath: scratch.subpath("crash/parts/0002/state.db-wal"))
-        do {
-            _ = try PartitionStore.open(.test(scratch.subpath("crash"), partitions: 4))
-            Issue.record("opened")
-        } catch {
-            guard case .damaged(let what, _) = error else { throw error }
-            #expect(what.contains("partition 2 "))
-        }
+        let reopened = try PartitionStore.open(.test(scratch.subpath("crash"), partitions: 4))
+        let error = try #require(throws: StoreError.self) { try reopened.wakeTimes(in: log.partition) }
+        #expect(
+            error.description.contains("partition 2 ") && error.description.contains("apus backup restore"))
+        try reopened.close()
     }
 }

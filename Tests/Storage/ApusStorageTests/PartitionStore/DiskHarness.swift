@@ -217,6 +217,7 @@ final class DiskHarness {
         }
         store = opened
         callbacks = CallbackRecorder()
+        guard opened.damage.isEmpty else { throw makeViolation("false damage: \(opened.damage.reasons)") }
         try verifyRecovery(opened)
         opened.start(
             onCommit: { [callbacks] in callbacks.commit($0) },
@@ -271,6 +272,7 @@ final class DiskHarness {
         case ..<97: try exportSnapshot(from: store)
         default: try checkStateStores(store)
         }
+        guard store.damage.isEmpty else { throw makeViolation("false damage: \(store.damage.reasons)") }
         try processEvents()
         if let failure = callbacks.failure {
             recordEvent("stopped: \(failure)".replacing(disk.root, with: ""))

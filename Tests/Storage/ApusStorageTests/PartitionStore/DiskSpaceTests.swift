@@ -19,13 +19,21 @@ private final class SteppedStore {
     var path: String { scratch.subpath("data/parts/0000/state.db") }
     var bytes: Int { size(path) + size(path + "-wal") }
 
-    init() throws { store = try Self.open(scratch, freeSpace) }
+    private let version: FormatVersion
 
-    func open() throws { store = try Self.open(scratch, freeSpace) }
+    init(version: FormatVersion = .current) throws {
+        self.version = version
+        store = try Self.open(scratch, freeSpace, version)
+    }
 
-    private static func open(_ scratch: Scratch, _ free: FreeSpace) throws -> PartitionStore {
+    func open() throws { store = try Self.open(scratch, freeSpace, version) }
+
+    private static func open(
+        _ scratch: Scratch, _ free: FreeSpace, _ version: FormatVersion
+    ) throws -> PartitionStore {
         var configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 1)
         configuration.isStepped = true
+        configuration.formatVersion = version
         configuration.clock = { .zero }
         configuration.diskSpace = { _ in
             DiskSpace(freeBytes: free.bytes.load(ordering: .relaxed), totalBytes: 1 << 41)
@@ -158,7 +166,7 @@ struct DiskSpaceTests {
 
     @Test("A file of an earlier release is rebuilt once the disk has room")
     func aFileOfAnEarlierReleaseIsRebuiltOnceTheDiskHasRoom() throws {
-        let node = try SteppedStore()
+        let node = try SteppedStore(version: .v5)
         let large = node.createDatabase("large", pages: 1_000, byte: 1)
         let small = node.createDatabase("small", pages: 100, byte: 2)
         try node.store.close()

@@ -144,7 +144,8 @@ struct FormatVersionTests {
     func tablesWithNewerSchemaAreReportedAsNewerFormat() throws {
         try append(creationBody("a"))
         try open().close()
-        try Connection(path: stateStorePath, create: false).execute("DROP TABLE meta; PRAGMA user_version=6")
+        try Connection(verifying: stateStorePath).execute("DROP TABLE meta; PRAGMA user_version=6")
+        try Connection(verifying: stateStorePath).checkpoint()
         let what = "partition 0 (\(stateStorePath))"
         let expected = StoreError.newerFormat(what: what, found: 7, newest: 6)
         #expect(throws: expected) { try open() }

@@ -250,8 +250,8 @@ import Testing
         try again.close()
     }
 
-    @Test("A record that cannot be applied stops the store and names the partition (R14)")
-    func recordThatCannotBeAppliedStopsStoreAndNamesPartition() throws {
+    @Test("A record that cannot be applied takes only its partition out of service (D100)")
+    func recordThatCannotBeAppliedStopsOnlyItsPartition() throws {
         let scratch = Scratch()
         let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
@@ -264,16 +264,11 @@ import Testing
         store.append(records)
         listener.waitUntilDurable(records[1])
         store.commit([records[1].mark])
-        store.requestApply([log.partition])
-        listener.waitForFailure()
-        #expect(listener.failures.count == 1)
-        guard case .damaged(let what, _) = listener.failures.first else {
-            Issue.record("\(listener.failures)")
-            return
-        }
-        #expect(what.contains("partition 3 "))
-        #expect(try store.actor(ActorID(rawValue: 1), in: log.partition) == nil, "all or nothing")
-        #expect(throws: StoreError.self) { try store.close() }
+        try store.close()
+        #expect(Array(store.damage.reasons.keys) == [log.partition])
+        #expect(listener.failures.isEmpty && store.backlogBytes == 0)
+        let file = try StateFile(path: scratch.subpath("data/parts/0003/state.db"), what: "the test")
+        #expect(try file.actor(ActorID(rawValue: 1)) == nil, "all or nothing")
     }
 
     @Test("A WAL scan distinguishes a torn tail from lost commits (D15)")

@@ -144,12 +144,16 @@ import Testing
         expectDamage(renamed, "in place, and nothing decided")
         let missing = scratch.copy("decided", to: "missing")
         try FileManager.default.removeItem(atPath: missing + "/incoming")
-        expectDamage(missing, "decided, and the file gone")
+        #expect(
+            try PartitionStore.open(.snapshots(missing)).damage.contains(partition),
+            "decided, and the file gone")
         // Combining the state store from before the snapshot with the log from after it must be reported as
         // damage.
         let mixed = scratch.copy("done", to: "mixed")
         try move("/parts", from: crashes.whole, to: mixed)
-        expectDamage(mixed, "the old tables under the new log")
+        #expect(
+            try PartitionStore.open(.snapshots(mixed)).damage.contains(partition),
+            "the old tables under the new log")
         try owner.store.close()
     }
 

@@ -28,6 +28,7 @@ extension Simulation {
             checker.fail("I17: m\(index) cannot open a disk that is sound: \(error)")
             return false
         }
+        if !store.damage.isEmpty { checker.fail("I17: m\(index) reports damage: \(store.damage.reasons)") }
         let logs = (0..<settings.partitionCount).map { store.recoveredLog(of: PartitionID($0)) }
         verifyRecoveredLogs(logs, at: index, files)
         files.appliedPositions = logs.map(\.appliedPosition)

@@ -1,4 +1,5 @@
 import ApusCLI
+import Foundation
 
 /// Crashes, graceful restarts and failover. The reference run skips them.
 struct Crashes: Feature {
@@ -6,7 +7,7 @@ struct Crashes: Feature {
         case crashAll
         case restartGracefully(node: Int)
         /// Crashes a node and leaves it down until the next crash or restart operation. A single-node
-        /// deployment restarts immediately.
+        /// deployment restarts immediately. The state stores of a cluster's last node are also damaged.
         case failOver(node: Int)
         case crashDuringNextRequest(afterMicroseconds: Int)
     }
@@ -37,6 +38,7 @@ struct Crashes: Feature {
             try await deployment.start(deployment.nodes)
             try await deployment.awaitReplicas()
             await deployment.crash([node])
+            if node == deployment.nodes.last { try damageStateStores(in: deployment.directories[node]) }
         case .crashAll, .failOver:
             try await deployment.crashAndRestart()
         case .restartGracefully(let node):
@@ -45,6 +47,14 @@ struct Crashes: Feature {
             try await deployment.stop(node % deployment.nodes.count)
             try await deployment.start(deployment.nodes)
         case .crashDuringNextRequest(let delay): actor.world.crashDelay = .microseconds(delay)
+        }
+    }
+
+    /// Empties the files, which the node notices at its start and at every format version.
+    private func damageStateStores(in directory: String) throws {
+        for file in try FileManager.default.subpathsOfDirectory(atPath: directory)
+        where file.hasSuffix("state.db") {
+            try Data().write(to: URL(fileURLWithPath: directory + "/" + file))
         }
     }
 

@@ -118,6 +118,20 @@ struct ChainVerifier {
         return index
     }
 
+    /// The partitions whose state store lacks records that the journal has already deleted.
+    var outdatedPartitions: [Int] {
+        chains.indices.filter { index in
+            let chain: Chain = chains[index]
+            guard let firstRetained = chain.records.first?.position ?? chain.end?.next else { return false }
+            return firstRetained > chain.appliedEnd.position.next
+        }
+    }
+
+    static func lossDetail(after position: LogPosition) -> String {
+        position == .zero
+            ? "it is missing or empty" : "it has lost the changes after record \(position.rawValue)"
+    }
+
     /// Checks that no rows are missing at either end of the journal, and that each partition's log matches
     /// its state store. Partitions in `skipped` are not checked. Call this after the last row.
     func finish(witness: Witness, skipping skipped: Set<Int> = []) throws(StoreError) {

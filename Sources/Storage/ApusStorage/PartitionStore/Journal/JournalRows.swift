@@ -110,7 +110,8 @@ struct JournalRows {
         let targetBytes = max(target, retention.bytes - 2 * builder.row.count - 1)
         breakPins()
         let oldestPinned = pins.oldestPinned
-        let gone = applier.withSyncedPositions { synced in
+        // The records of a damaged partition are retained like pinned ones, in case its file is put back.
+        let gone = applier.withSyncedPositions(abandonsDamaged: exceedsPinLimit) { synced in
             Self.trim(&retention, to: targetBytes) { min(synced($0), oldestPinned[$0] ?? synced($0)) }
         }
         if retention.bytes <= target { isTrimming = false }
@@ -159,11 +160,14 @@ struct JournalRows {
         }
     }
 
+    private var exceedsPinLimit: Bool {
+        retention.bytes > configuration.journalBytesMax + configuration.pinnedJournalBytesMax
+    }
+
     /// Revokes the `JournalPin`s that retain the oldest rows if the journal exceeds `journalBytesMax` by more
     /// than `pinnedJournalBytesMax`.
     private func breakPins() {
-        let limit = configuration.journalBytesMax + configuration.pinnedJournalBytesMax
-        guard retention.bytes > limit, let oldest = retention.groups.first else { return }
+        guard exceedsPinLimit, let oldest = retention.groups.first else { return }
         pins.breakPins(keeping: oldest.endPositions)
     }
 

@@ -3,7 +3,7 @@ import ApusReplicationCore
 
 /// An in-memory index of the journal: the rows that contain each partition's records, and its epochs.
 ///
-/// Rows are deleted from the front. Epoch information that exists only in deleted rows is carried forward
+/// Rows are deleted from the front. Epochs and log ends that exist only in deleted rows are carried forward
 /// into the row that is committed with the deletion.
 struct LogIndex {
     /// The range of one partition's log positions that the journal row `sequence` contains.
@@ -27,6 +27,8 @@ struct LogIndex {
         /// The sequence number of the newest journal row that records `promisedEpoch`.
         var promiseSequence: UInt64 = 0
         var end = LogPosition.zero
+        /// The sequence number of the newest journal row that records `end`.
+        var endSequence: UInt64 = 0
     }
 
     /// The number of recent epochs retained per partition. Replicas use at most this many to compare their
@@ -54,6 +56,7 @@ struct LogIndex {
     ) {
         let index = Int(partition.rawValue)
         slots[index].end = position
+        slots[index].endSequence = sequence
         if keepsSpans { slots[index].extendSpans(position, sequence: sequence) }
         guard epoch > slots[index].lastEpoch else { return }
         slots[index].add(EpochStart(epoch: epoch, first: position), sequence: sequence)
@@ -62,6 +65,7 @@ struct LogIndex {
 
     mutating func add(_ control: ControlEntry, sequence: UInt64) {
         let index = Int(control.partition.rawValue)
+        if control.end != nil { slots[index].endSequence = sequence }
         switch control.kind {
         case .adopt(let epoch): slots[index].promise(epoch, sequence: sequence)
         case .truncate(let position): slots[index].truncate(after: position)
@@ -73,7 +77,7 @@ struct LogIndex {
     /// Sets the end of a partition's log, and raises its `promisedEpoch` to at least `applied`. Recovery
     /// calls this last, because the journal rows that recorded these values may have been deleted.
     mutating func finishRecovery(_ partition: Int, end: LogPosition, applied: Epoch) {
-        slots[partition].end = end
+        if slots[partition].endSequence == 0 { slots[partition].end = end }
         if applied > slots[partition].promisedEpoch { slots[partition].promisedEpoch = applied }
     }
 
@@ -96,6 +100,11 @@ struct LogIndex {
                 slots[index].epochStarts[place].sequence = sequence
                 let start = slots[index].epochStarts[place].start
                 carried.append(ControlEntry(partition: partition, kind: .epochStart(start)))
+            }
+            if slots[index].endSequence <= last, slots[index].end > .zero {
+                // This truncation removes nothing, but lets recovery detect an outdated state store (D102).
+                slots[index].endSequence = sequence
+                carried.append(ControlEntry(partition: partition, kind: .truncate(after: slots[index].end)))
             }
             guard slots[index].promiseSequence <= last, slots[index].promisedEpoch.rawValue > 0 else {
                 continue

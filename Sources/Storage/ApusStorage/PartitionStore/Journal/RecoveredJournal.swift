@@ -14,6 +14,8 @@ struct RecoveredJournal {
     let index: LogIndex
     /// The initial log of each partition's replica. Empty unless the store is replicated.
     let logs: [RecoveredLog]
+    /// The partitions whose state store is missing, or too old to be updated from the journal (D102).
+    let outdatedPartitions: [Int]
 
     /// Opens the journal in `directory`. Throws if it is corrupt or SQLite's recovery would drop synced
     /// commits.
@@ -59,7 +61,10 @@ struct RecoveredJournal {
             }
         }
         let verifier = reading.verifier
-        try verifier.finish(witness: witness, skipping: skipped)
+        let outdated: [Int] = verifier.outdatedPartitions.filter { !skipped.contains($0) }
+        let unusable: Set<Int> = skipped.union(outdated)
+        try verifier.finish(witness: witness, skipping: unusable)
+        for partition in unusable { reading.unappliedRecords[partition] = [] }
         for partition in applied.indices {
             reading.index.finishRecovery(
                 partition, end: verifier.end(of: partition).position, applied: applied[partition].epoch)
@@ -69,7 +74,8 @@ struct RecoveredJournal {
             oldestSequence: verifier.oldestSequence, retention: reading.retention,
             logEnds: applied.indices.map { verifier.end(of: $0) }, unappliedRecords: reading.unappliedRecords,
             index: reading.index,
-            logs: configuration.isReplicated && skipped.isEmpty ? reading.logs(applied: applied) : [])
+            logs: configuration.isReplicated ? reading.logs(applied: applied, emptying: unusable) : [],
+            outdatedPartitions: outdated)
     }
 
     /// The state accumulated while reading the rows in order.
@@ -137,9 +143,14 @@ struct RecoveredJournal {
             index.add(control, sequence: key)
         }
 
-        func logs(applied: [LogEnd]) -> [RecoveredLog] {
+        func logs(applied: [LogEnd], emptying unusable: Set<Int>) -> [RecoveredLog] {
             applied.indices.map { number in
                 let partition = PartitionID(number)
+                guard !unusable.contains(number) else {
+                    return RecoveredLog(
+                        applied: .empty, records: [], previousHash: 0, epochs: [],
+                        promised: index.promisedEpoch(partition))
+                }
                 let (records, previousHash) = verifier.records(of: number)
                 return RecoveredLog(
                     applied: applied[number], records: records, previousHash: previousHash,

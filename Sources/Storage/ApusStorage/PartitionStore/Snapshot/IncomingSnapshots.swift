@@ -136,6 +136,7 @@ final class IncomingSnapshots: Sendable {
             // Durably delete the old write-ahead log before the rename, or SQLite would apply it to the new
             // file.
             for suffix in ["-wal", "-shm"] { try StoreFile.remove(home + "/state.db" + suffix) }
+            try DamageMarker.removeAll(in: home)
             try StoreFile.syncDirectory(home)
         } else {
             try StoreFile.createDirectory(home, syncName: false)

@@ -38,6 +38,7 @@ extension PartitionStore {
             held = try tables.holdImage(template: applier.template, pins: snapshots.pins)
         } catch {
             if case .locked = error { throw .store(error) }
+            if case .partitionDamaged = error { throw .store(error) }
             // Stop the store: a failed sync may lose data even if the next sync succeeds (D16, R14).
             if error != .closed { failureLatch.fail(error) }
             throw .store(error)

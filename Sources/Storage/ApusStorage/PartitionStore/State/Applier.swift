@@ -5,8 +5,9 @@ import DequeModule
 import Foundation
 import Synchronization
 
-/// Runs the applier thread, which applies committed records to the state stores, checkpoints them and
-/// reclaims disk space. The journal thread supplies durable records, and any thread may report commits.
+/// Runs the applier thread, which applies committed records to the state stores, checkpoints and verifies
+/// them, and reclaims disk space. The journal thread supplies durable records, and any thread may report
+/// commits.
 ///
 /// Most records are applied in rounds, which run every `applyInterval`. Urgent partitions are applied
 /// immediately.
@@ -43,7 +44,9 @@ final class Applier: Sendable {
     /// Keeps the data directory locked while the applier thread or the journal thread runs, even if the store
     /// is never closed.
     private let lock: DirectoryLock
-    let template: [UInt8]
+    private let templates: StateTemplates
+    private let scan: Mutex<DamageScan> = Mutex(DamageScan())
+    private let migrations: Mutex<MigrationSchedule> = Mutex(MigrationSchedule())
     private let incoming: IncomingSnapshots
     private let interval: Duration
     private let recordsMax: Int
@@ -51,7 +54,7 @@ final class Applier: Sendable {
     private let heldLogBytesMax: Int
 
     init(
-        tables: StateStoreSet, applied: [LogPosition], template: [UInt8], incoming: IncomingSnapshots,
+        tables: StateStoreSet, applied: [LogPosition], templates: StateTemplates, incoming: IncomingSnapshots,
         disk: DiskGauge, reclaimer: SpaceReclaimer, configuration: StoreConfiguration,
         failureLatch: FailureLatch,
         lock: DirectoryLock
@@ -60,7 +63,7 @@ final class Applier: Sendable {
         self.reclaimer = Mutex(reclaimer)
         self.lock = lock
         self.storeSet = tables
-        self.template = template
+        self.templates = templates
         self.incoming = incoming
         self.failureLatch = failureLatch
         clock = configuration.clock
@@ -74,6 +77,8 @@ final class Applier: Sendable {
     }
 
     // MARK: Any thread
+
+    var template: [UInt8] { templates.current }
 
     /// The total size of the records that are appended but not yet applied.
     var backlogBytes: Int { backlog.load(ordering: .relaxed) }
@@ -126,11 +131,16 @@ final class Applier: Sendable {
     }
 
     /// Calls `body` with a function that returns a partition's checkpointed position.
-    func withSyncedPositions<Result: Sendable>(_ body: ((PartitionID) -> LogPosition) -> Result) -> Result {
+    /// - Parameter abandonsDamaged: Whether a damaged partition counts as completely checkpointed.
+    func withSyncedPositions<Result: Sendable>(
+        abandonsDamaged: Bool = false, _ body: ((PartitionID) -> LogPosition) -> Result
+    ) -> Result {
         progress.withLock { progress in
             body {
                 let index = Int($0.rawValue)
-                return progress.resettingPartitions.contains(index) ? .zero : progress.syncedPositions[index]
+                if progress.resettingPartitions.contains(index) { return .zero }
+                if abandonsDamaged, storeSet.damage.contains($0) { return LogPosition(rawValue: .max) }
+                return progress.syncedPositions[index]
             }
         }
     }
@@ -175,7 +185,9 @@ final class Applier: Sendable {
             switch step(selection, yieldsUntil: selection == .none ? nil : now + yieldDurationMax) {
             case .worked: continue
             case .idle:
-                let next = min(nextRound, reclaimer.withLock { $0.nextStepTime } ?? nextRound)
+                let next = min(
+                    nextRound, reclaimer.withLock { $0.nextStepTime } ?? nextRound,
+                    migrations.withLock { $0.nextStepTime } ?? nextRound)
                 wakeSignal.wait(atMost: max(.zero, next - clock()))
             case .ended: return
             }
@@ -200,7 +212,11 @@ final class Applier: Sendable {
         if isRound { disk.measure() }
         do {
             try runRound(apply: &apply, sync: due.sync, yieldsUntil: yieldsUntil)
-            if !isClosing { try reclaim(isRound: isRound) }
+            if !isClosing {
+                try reclaim(isRound: isRound)
+                try addChecksums(isRound: isRound)
+                if isRound { try scan.withLock { (scan) throws(StoreError) in try scan.advance(storeSet) } }
+            }
         } catch {
             failureLatch.fail(error)
             return .ended
@@ -225,30 +241,17 @@ final class Applier: Sendable {
         let sync = Set(sync)
         var marks: [DurableMark] = try installSnapshots(of: apply)
         for index in apply {
-            var logBytes = 0
-            // Postpone the partition if another program, such as `sqlite3`, has locked its file. Its records
-            // stay in the journal.
-            guard try storeSet[index].tryLockFile() else {
-                queue.withLock { $0.postpone(index) }
-                apply.removeAll { $0 == index }
-                continue
-            }
-            let limit = disk.isLow() ? min(recordsMax, Self.lowDiskRecordsMax) : recordsMax
-            while true {
-                let records = queue.withLock { $0.take(index, recordsMax: limit) }
-                guard let last = records.last else { break }
-                if limit < recordsMax, logBytes > logBytesMax {
-                    _ = try storeSet[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
+            do throws(StoreError) {
+                let isApplied: Bool = try applyRecords(of: index, mustSync: sync.contains(index), &marks)
+                guard isApplied else {
+                    queue.withLock { $0.postpone(index) }
+                    apply.removeAll { $0 == index }
+                    continue
                 }
-                logBytes = try storeSet[index].apply(Array(records), template: template)
-                progress.withLock { $0.appliedPositions[index] = last.position }
-                backlog.subtract(records.reduce(0) { $0 + $1.bytes.count }, ordering: .relaxed)
-                marks.append(DurableMark(partition: PartitionID(index), position: last.position))
-            }
-            if logBytes > logBytesMax || sync.contains(index) {
-                let synced = try storeSet[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
-                progress.withLock { $0.syncedPositions[index] = synced }
-                disk.measure()
+            } catch {
+                guard case .partitionDamaged = error else { throw error }
+                // The records stay in the journal, but must not slow down the other partitions.
+                removeBacklog(queue.withLock { $0.take(index, recordsMax: .max) })
             }
             reclaimer.withLock { $0.recordChange(of: index) }
             storeSet.closeIdle()
@@ -258,6 +261,51 @@ final class Applier: Sendable {
         progress.withLock { $0.onApplied }?(marks)
     }
 
+    /// Applies one partition's committed records, and appends the new positions to `marks`.
+    /// - Returns: false if another program, such as `sqlite3`, has locked the file.
+    private func applyRecords(
+        of index: Int, mustSync: Bool, _ marks: inout [DurableMark]
+    ) throws(StoreError) -> Bool {
+        guard try storeSet[index].tryLockFile() else { return false }
+        var logBytes = 0
+        let limit = disk.isLow() ? min(recordsMax, Self.lowDiskRecordsMax) : recordsMax
+        while true {
+            let records = queue.withLock { $0.take(index, recordsMax: limit) }
+            guard let last = records.last else { break }
+            defer { removeBacklog(records) }
+            if limit < recordsMax, logBytes > logBytesMax {
+                _ = try storeSet[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
+            }
+            logBytes = try storeSet[index].apply(Array(records), template: template)
+            progress.withLock { $0.appliedPositions[index] = last.position }
+            marks.append(DurableMark(partition: PartitionID(index), position: last.position))
+        }
+        if logBytes > logBytesMax || mustSync {
+            let synced = try storeSet[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
+            progress.withLock { $0.syncedPositions[index] = synced }
+            disk.measure()
+        }
+        return true
+    }
+
+    private func removeBacklog(_ records: ArraySlice<SealedRecord>) {
+        backlog.subtract(records.reduce(0) { $0 + $1.bytes.count }, ordering: .relaxed)
+    }
+
+    /// Performs one migration step in the next state store without page checksums.
+    private func addChecksums(isRound: Bool) throws(StoreError) {
+        guard storeSet.usesChecksums else { return }
+        try migrations.withLock { (schedule) throws(StoreError) in
+            if isRound { schedule.beginRound(partitionCount: storeSet.count) }
+            try schedule.advance(clock: clock) { (index) throws(StoreError) in
+                defer { storeSet.closeIdle() }
+                return try unlessDamaged { () throws(StoreError) in
+                    try storeSet[index].addChecksums(template: template, disk)
+                } ?? false
+            }
+        }
+    }
+
     /// Performs one reclamation step in the next partition with reclaimable space.
     private func reclaim(isRound: Bool) throws(StoreError) {
         try reclaimer.withLock { (reclaimer) throws(StoreError) in
@@ -265,10 +313,12 @@ final class Applier: Sendable {
             guard let due = reclaimer.nextStepTime, due <= clock() else { return }
             while let index = reclaimer.next() {
                 let start = clock()
-                let result = try storeSet[index].reclaim(disk, logBytesMax: logBytesMax)
+                let result = try unlessDamaged { () throws(StoreError) in
+                    try storeSet[index].reclaim(disk, logBytesMax: logBytesMax)
+                }
                 storeSet.closeIdle()
                 switch result {
-                case .finished: continue
+                case .finished, nil: continue
                 case .postponed: reclaimer.recordChange(of: index)
                 case .worked:
                     disk.measure()

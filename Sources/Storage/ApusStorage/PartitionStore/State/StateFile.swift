@@ -1,4 +1,5 @@
 import ApusBase
+import CApusVFS
 
 /// The open SQLite file of a partition's state store, which holds the result of its committed records.
 /// `StateStore` serializes access to it.
@@ -13,6 +14,8 @@ final class StateFile {
     private(set) var appliedEnd: LogEnd
     /// Whether the `database` and `page` tables are known to exist.
     var hasDatabaseTables = false
+    /// Whether a checkpoint has failed, possibly after it copied some pages.
+    private(set) var isPartlyCheckpointed: Bool = false
     /// Whether the file has a search index, or nil if this has not been checked yet.
     private var isIndexed: Bool?
 
@@ -40,17 +43,19 @@ final class StateFile {
     /// Returns the file contents of an empty state store. Copying these bytes is much faster than creating
     /// the tables in each new file.
     /// - Parameter scratch: The path for a temporary file. Any existing file at this path is deleted.
-    static func template(scratch: String) throws(StoreError) -> [UInt8] {
+    static func template(scratch: String, hasChecksums: Bool = false) throws(StoreError) -> [UInt8] {
         try StoreFile.remove(scratch)
         do {
             let connection = try Connection(path: scratch, create: true)
             // The template needs no sync, because each copy of it is synced.
             try connection.pragma("synchronous=OFF")
             try connection.pragma("page_size=4096")
+            if hasChecksums { try connection.reserveChecksums() }
             // Enable incremental vacuum so that the file can shrink. This must be set before any table is
             // created.
             try connection.pragma("auto_vacuum=INCREMENTAL")
             try connection.execute(schema)
+            if hasChecksums { try connection.pragma("application_id=\(apus_page_application_id)") }
             try connection.pragma("user_version=\(firstVersion)")
             try connection.pragma("journal_mode=WAL")
         } catch {
@@ -60,7 +65,7 @@ final class StateFile {
         guard let bytes = try StoreFile.read(scratch) else {
             throw .io(operation: "reading", path: scratch, reason: "the file no longer exists")
         }
-        return bytes
+        return sealing(bytes)
     }
 
     /// Returns the template with its format version raised, so that a new file needs no transaction to set
@@ -69,7 +74,7 @@ final class StateFile {
         var bytes = template
         // SQLite's file header stores `user_version` as a big-endian integer in bytes 60 to 63.
         bytes[63] = max(bytes[63], version)
-        return bytes
+        return sealing(bytes)
     }
 
     /// Opens an existing file. `what` names the file in error messages. Set `isImmutable` to open a backup or
@@ -83,7 +88,8 @@ final class StateFile {
                 connection = opened
             } else {
                 connection =
-                    try isImmutable ? Connection(unchanging: path) : Connection(path: path, create: false)
+                    try isImmutable
+                    ? Connection(unchanging: path, verifiesPages: true) : Connection(verifying: path)
             }
             if !isImmutable { try Self.configure(connection) }
             version = try Self.version(of: connection, what: what)
@@ -127,10 +133,6 @@ final class StateFile {
     }
 
     private static func configure(_ connection: Connection) throws(SQLiteError) {
-        // Keep per-connection memory small, because hundreds of state stores can be open at once.
-        try connection.setLookaside(slotBytes: 256, slots: 64)
-        try connection.pragma("locking_mode=EXCLUSIVE")
-        try connection.pragma("synchronous=NORMAL")
         try connection.pragma("cache_size=-\(cacheKibibytes)")
         // Allow a transaction to keep about 1 MB of changed pages in memory until it commits. If a page
         // spills to the write-ahead log and changes again, SQLite rereads and rewrites the later frames.
@@ -141,7 +143,6 @@ final class StateFile {
         // Truncate the write-ahead log to 4 MiB when it is reset, because it can grow large during a
         // snapshot.
         try connection.pragma("journal_size_limit=4194304")
-        try connection.keepLogOnClose()
     }
 
     /// Runs `body`, and converts `SQLiteError` to `StoreError`.
@@ -154,13 +155,14 @@ final class StateFile {
     /// - Returns: whether the whole write-ahead log was copied to the database file.
     @discardableResult
     func checkpoint(emptying: Bool = false) throws(StoreError) -> Bool {
-        try mappingErrors { () throws(SQLiteError) in try connection.checkpoint(emptying: emptying) }
-    }
-
-    /// Verifies the file's structure, which takes about 1 ms per MiB.
-    func checkIntegrity() throws(StoreError) {
-        let problem = try mappingErrors { () throws(SQLiteError) in try connection.integrityProblem() }
-        if let problem { throw .damaged(what: errorSubject, detail: problem) }
+        try mappingErrors { () throws(SQLiteError) in
+            isPartlyCheckpointed = true
+            let isWhole: Bool = try connection.checkpoint(emptying: emptying)
+            isPartlyCheckpointed = false
+            // If a copied log were damaged later, SQLite would lay its first frames over newer pages (D102).
+            if isWhole { try connection.invalidateLog() }
+            return isWhole
+        }
     }
 
     /// The bytes in the write-ahead log that may not be checkpointed yet.

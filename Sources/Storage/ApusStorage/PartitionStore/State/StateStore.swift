@@ -24,6 +24,16 @@ final class StateStore: Sendable {
         /// Whether `reclaim` has started shrinking the file. It then continues until no free pages remain.
         var isShrinking = false
         var hasFailedToRebuild = false
+        /// The last applied record when the file was closed. The reopened file must still include it.
+        var closedPosition: LogPosition = .zero
+        /// The last applied record when `DamageScan` last began to verify the file.
+        var scannedPosition: LogPosition?
+        /// Whether the file is known to have page checksums.
+        var hasChecksums: Bool = false
+        var migration: ChecksumMigration?
+
+        /// Whether checkpoints are suspended.
+        var isFrozen: Bool { image?.isHeld == true || migration != nil }
     }
 
     let partition: PartitionID
@@ -48,12 +58,20 @@ final class StateStore: Sendable {
 
     /// Opens the file if it exists, and returns its last applied record.
     func openIfPresent() throws(StoreError) -> LogEnd {
-        try contents.withLock { (contents) throws(StoreError) in
+        try access { (contents) throws(StoreError) in
             guard StoreFile.exists(path) else { return .empty }
             // The previous process may not have synced the directory entry.
             contents.needsDirectorySync = true
             contents.isPresent = true
-            return try ensureOpen(&contents)?.appliedEnd ?? .empty
+            if DamageMarker.torn.exists(in: directory) { throw damage(DamageMarker.tornDetail) }
+            guard let file = try ensureOpen(&contents) else { return .empty }
+            if DamageMarker.damaged.exists(in: directory) {
+                try file.checkIntegrity()
+                try DamageMarker.removeAll(in: directory)
+            }
+            contents.hasChecksums = try file.hasChecksums()
+            if !contents.hasChecksums { ChecksumMigration.removeTarget(for: path) }
+            return file.appliedEnd
         }
     }
 
@@ -61,7 +79,7 @@ final class StateStore: Sendable {
     func read<Result: Sendable>(
         _ body: (StateFile) throws(StoreError) -> Result?
     ) throws(StoreError) -> Result? {
-        try contents.withLock { (contents) throws(StoreError) in
+        try access { (contents) throws(StoreError) in
             guard let file = try ensureOpen(&contents) else { return nil }
             return try body(file)
         }
@@ -70,7 +88,7 @@ final class StateStore: Sendable {
     /// Returns the search index's actor counts and the index entries of `actors`, or nil if the file has no
     /// index.
     func indexCounts(with actors: [ActorID]) throws(StoreError) -> (IndexCounts, [IndexEntry])? {
-        try contents.withLock { (contents) throws(StoreError) in
+        try access { (contents) throws(StoreError) in
             if let counts = contents.counts, actors.isEmpty, !contents.isShutDown { return (counts, []) }
             guard let file = try ensureOpen(&contents), let table = try file.searchTable() else { return nil }
             let result = try file.mappingErrors { [known = contents.counts] () throws(SQLiteError) in
@@ -95,12 +113,13 @@ final class StateStore: Sendable {
     /// Applies the next records, creating the file from `template` if necessary.
     /// - Returns: the size of the write-ahead log.
     func apply(_ records: [SealedRecord], template: [UInt8]) throws(StoreError) -> Int {
-        try contents.withLock { (contents) throws(StoreError) in
+        try access { (contents) throws(StoreError) in
             try create(template, &contents)
             guard let file = try ensureOpen(&contents) else { return 0 }
             try file.raiseVersion(to: Int(sharedUsage.markedVersion.load(ordering: .acquiring)))
             let change = try file.apply(records)
             contents.counts?.add(change)
+            contents.migration?.add(records)
             try file.prepareLoadStatements()
             return file.walBytes
         }
@@ -108,11 +127,15 @@ final class StateStore: Sendable {
 
     /// Makes all applied records durable, and returns the last durable position.
     ///
-    /// The checkpoint is skipped while a snapshot is reading the file. If the write-ahead log exceeds
-    /// `heldLogBytesMax`, the snapshot is invalidated instead and the checkpoint proceeds.
+    /// The checkpoint is skipped while a snapshot or a migration is reading the file. If the write-ahead log
+    /// exceeds `heldLogBytesMax`, that reader is cancelled instead and the checkpoint proceeds.
     func checkpoint(heldLogBytesMax: Int) throws(StoreError) -> LogPosition {
-        try contents.withLock { (contents) throws(StoreError) in
+        try access { (contents) throws(StoreError) in
             guard let file = try ensureOpen(&contents) else { return .zero }
+            if let migration = contents.migration {
+                guard file.walBytes + migration.pendingBytes > heldLogBytesMax else { return migration.start }
+                cancelMigration(&contents)
+            }
             if let image = contents.image {
                 guard !image.isHeld || file.walBytes > heldLogBytesMax else { return image.end.position }
                 image.invalidate()
@@ -155,7 +178,7 @@ final class StateStore: Sendable {
     /// Returns whether `reclaim` has work in this partition. Call it only at startup, because it may first
     /// rebuild a large file.
     func prepareReclaiming(_ disk: DiskGauge) throws(StoreError) -> Bool {
-        try contents.withLock { (contents) throws(StoreError) in
+        try access { (contents) throws(StoreError) in
             guard let file = try ensureOpen(&contents) else { return false }
             let usage = try file.usage()
             if !usage.isIncremental, usage.usedBytes > Self.onlineRebuildBytesMax {
@@ -169,11 +192,11 @@ final class StateStore: Sendable {
     /// Takes one bounded step towards returning the space of deleted data to the file system.
     func reclaim(_ disk: DiskGauge, logBytesMax: Int) throws(StoreError) -> Reclamation {
         do throws(StoreError) {
-            return try contents.withLock { (contents) throws(StoreError) -> Reclamation in
+            return try access { (contents) throws(StoreError) -> Reclamation in
                 guard let file = try ensureOpen(&contents) else { return .finished }
                 // Wait for the snapshot to close. It suspends checkpoints, so reclaiming would only grow the
                 // write-ahead log.
-                guard contents.image?.isHeld != true else { return .postponed }
+                guard !contents.isFrozen else { return .postponed }
                 return try reclaim(file, disk, logBytesMax, &contents)
             }
         } catch {
@@ -241,9 +264,10 @@ final class StateStore: Sendable {
     /// image.
     /// - Returns: The image, or nil if the checkpoint was incomplete.
     func holdImage(template: [UInt8], pins: JournalPins) throws(StoreError) -> StateImage? {
-        try contents.withLock { (contents) throws(StoreError) in
+        try access { (contents) throws(StoreError) in
             guard !contents.isShutDown else { throw .closed }
             if let image = contents.image, image.addReader() { return image }
+            cancelMigration(&contents)
             try create(template, &contents)
             guard let file = try ensureOpen(&contents), try checkpointAndSync(file, &contents) else {
                 return nil
@@ -264,7 +288,7 @@ final class StateStore: Sendable {
                 guard let file = try ensureOpen(&contents) else { throw .closed }
                 return try file.readFile(range)
             } catch {
-                throw .store(error)
+                throw .store(isolate(error, &contents))
             }
         }
     }
@@ -273,21 +297,135 @@ final class StateStore: Sendable {
     /// then call `IncomingSnapshots.syncMoves`.
     func replace(from incoming: IncomingSnapshots, image: UInt64, isEmpty: Bool) throws(StoreError) {
         try contents.withLock { (contents) throws(StoreError) in
-            contents.image?.invalidate()
-            contents.image = nil
-            contents.counts = nil
-            close(&contents)
+            release(&contents)
             try incoming.moveIntoPlace(partition, image: image)
             if isEmpty { try StoreFile.remove(path) }
-            contents.isPresent = !isEmpty
-            contents.needsDirectorySync = false
+            contents = Contents(isPresent: !isEmpty, isShutDown: contents.isShutDown)
+            sharedUsage.damage.recordReplacement(of: partition)
         }
+    }
+
+    // MARK: Damage
+
+    /// Runs `body` under the lock. If it finds damage, this and all later calls throw `.partitionDamaged`.
+    private func access<Result: Sendable>(
+        _ body: (inout Contents) throws(StoreError) -> Result
+    ) throws(StoreError) -> Result {
+        try contents.withLock { (contents) throws(StoreError) in
+            if let reason = sharedUsage.damage.reason(for: partition) {
+                throw .partitionDamaged(partition, detail: reason)
+            }
+            do throws(StoreError) { return try body(&contents) } catch { throw isolate(error, &contents) }
+        }
+    }
+
+    func markDamaged(_ detail: String) { contents.withLock { _ = isolate(damage(detail), &$0) } }
+
+    /// Takes the state store out of service if `error` reports damage, and returns the error for the caller.
+    private func isolate(_ error: StoreError, _ contents: inout Contents) -> StoreError {
+        guard case .damaged(_, let detail) = error else { return error }
+        sharedUsage.damage.add(partition, reason: detail)
+        let marker: DamageMarker = contents.file?.isPartlyCheckpointed == true ? .torn : .damaged
+        // The write may fail, because the disk is faulty or the directory is missing.
+        try? StoreFile.replace(marker.path(in: directory), with: [])
+        release(&contents)
+        return .partitionDamaged(partition, detail: detail)
+    }
+
+    private func damage(_ detail: String) -> StoreError { .damaged(what: errorSubject, detail: detail) }
+
+    /// Throws if the file is missing or empty. SQLite would delete the write-ahead log of an empty file.
+    private func requireFile() throws(StoreError) {
+        var status = stat()
+        let isLost: Bool = stat(path, &status) == 0 ? status.st_size == 0 : errno == ENOENT
+        if isLost { throw damage("its file is missing or empty") }
+    }
+
+    /// Verifies some pages, and returns the file's number of pages, or 0 if it cannot be read now.
+    func scan(_ pages: Range<Int>) throws(StoreError) -> Int {
+        try access { (contents) throws(StoreError) in
+            guard contents.isPresent, !contents.isFrozen else { return 0 }
+            try requireFile()
+            let wasClosed: Bool = contents.file == nil
+            let wasLocked: Bool = contents.lock != nil
+            defer {
+                if wasClosed, contents.file?.isPartlyCheckpointed != true {
+                    close(&contents, staysLocked: wasLocked)
+                }
+            }
+            if pages.lowerBound == 0 {
+                // Reopen an idle file to verify its write-ahead log. Checkpoints verify that of a busy one.
+                let position: LogPosition? = contents.file?.appliedEnd.position
+                if position == contents.scannedPosition { close(&contents) }
+                contents.scannedPosition = position
+            }
+            do throws(StoreError) {
+                return try ensureOpen(&contents)?.verifyPages(pages) ?? 0
+            } catch {
+                if error.isTransient { return 0 }
+                guard let file = contents.file else { throw error }
+                try file.checkpoint()
+                return try file.verifyPages(pages)
+            }
+        }
+    }
+
+    /// Takes one step towards giving the file page checksums. Returns false if it has them or must wait.
+    func addChecksums(template: [UInt8], _ disk: DiskGauge) throws(StoreError) -> Bool {
+        try access { (contents) throws(StoreError) in
+            guard !contents.hasChecksums, contents.image?.isHeld != true else { return false }
+            do throws(StoreError) {
+                if contents.migration == nil { try beginMigration(template, disk, &contents) }
+                if disk.isLow() { cancelMigration(&contents) }
+                guard let isComplete = try contents.migration?.step() else { return false }
+                guard isComplete else { return true }
+            } catch {
+                contents.migration = nil
+                ChecksumMigration.removeTarget(for: path)
+                // Only a failed checkpoint affects the original (D16).
+                guard error.isTransient, contents.file?.isPartlyCheckpointed != true else { throw error }
+                return false
+            }
+            contents.migration = nil
+            close(&contents)
+            try ChecksumMigration.replaceOriginal(at: path)
+            return true
+        }
+    }
+
+    private func beginMigration(
+        _ template: [UInt8], _ disk: DiskGauge, _ contents: inout Contents
+    ) throws(StoreError) {
+        guard let file = try ensureOpen(&contents) else { return }
+        contents.hasChecksums = try file.hasChecksums()
+        guard !contents.hasChecksums else { return }
+        guard try file.usage().usedBytes * 3 / 2 < disk.freeBytes - disk.reserveBytes else { return }
+        guard try checkpointAndSync(file, &contents) else { return }
+        let version: UInt8 = sharedUsage.markedVersion.load(ordering: .acquiring)
+        contents.migration = try ChecksumMigration(
+            of: file, template: StateFile.marking(template, with: version))
+    }
+
+    private func cancelMigration(_ contents: inout Contents) {
+        guard contents.migration != nil else { return }
+        contents.migration = nil
+        ChecksumMigration.removeTarget(for: path)
+    }
+
+    // MARK: Opening and closing
+
+    private func release(_ contents: inout Contents) {
+        contents.image?.invalidate()
+        contents.image = nil
+        cancelMigration(&contents)
+        close(&contents)
     }
 
     /// Closes the state store permanently.
     func shutDown() {
         contents.withLock { contents in
             contents.isShutDown = true
+            cancelMigration(&contents)
             close(&contents)
         }
     }
@@ -296,7 +434,9 @@ final class StateStore: Sendable {
     /// - Parameter staysLocked: Whether to keep the file locked against other programs, which uses a file
     ///   descriptor.
     func closeIfIdle(staysLocked: Bool = false) {
-        _ = contents.withLockIfAvailable { close(&$0, staysLocked: staysLocked) }
+        _ = contents.withLockIfAvailable { contents in
+            if contents.migration == nil { close(&contents, staysLocked: staysLocked) }
+        }
     }
 
     /// The logical time of the last use, or nil if the file is closed.
@@ -307,7 +447,8 @@ final class StateStore: Sendable {
 
     private func close(_ contents: inout Contents, staysLocked: Bool = false) {
         if !staysLocked { contents.lock = nil }
-        guard contents.file != nil else { return }
+        guard let position = contents.file?.appliedEnd.position else { return }
+        contents.closedPosition = position
         contents.file = nil
         if staysLocked { contents.lock = ClosedFileLock(path: path) }
         lastUse.store(0, ordering: .relaxed)
@@ -319,7 +460,12 @@ final class StateStore: Sendable {
         guard contents.isPresent else { return nil }
         if contents.file == nil {
             contents.lock = nil
-            contents.file = try StateFile(path: path, what: errorSubject)
+            try requireFile()
+            let file = try StateFile(path: path, what: errorSubject)
+            guard file.appliedEnd.position >= contents.closedPosition else {
+                throw damage(ChainVerifier.lossDetail(after: file.appliedEnd.position))
+            }
+            contents.file = file
             sharedUsage.openCount.add(1, ordering: .relaxed)
         }
         lastUse.store(sharedUsage.clock.add(1, ordering: .relaxed).newValue, ordering: .relaxed)

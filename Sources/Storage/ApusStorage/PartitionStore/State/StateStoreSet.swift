@@ -10,6 +10,7 @@ final class StateStoreUsage: Sendable {
     let clock = Atomic<UInt64>(0)
     /// The raw value of the data directory's format version, or 0 if the directory predates version 3.
     let markedVersion = Atomic<UInt8>(0)
+    let damage: DamageRegistry = DamageRegistry()
 }
 
 /// The state stores of all partitions. It limits the number of open ones, because each uses memory and two
@@ -29,6 +30,7 @@ struct StateStoreSet: Sendable {
 
     subscript(index: Int) -> StateStore { stores[index] }
     var count: Int { stores.count }
+    var damage: DamageRegistry { sharedUsage.damage }
 
     /// The directory's format version. Each state store is raised to this version on its next write.
     var markedVersion: FormatVersion? {
@@ -38,6 +40,9 @@ struct StateStoreSet: Sendable {
         }
         nonmutating set { sharedUsage.markedVersion.store(newValue?.rawValue ?? 0, ordering: .releasing) }
     }
+
+    /// Whether the directory's format version includes page checksums.
+    var usesChecksums: Bool { markedVersion.map { $0 >= .v6 } ?? false }
 
     var openCount: Int { sharedUsage.openCount.load(ordering: .relaxed) }
 
@@ -77,5 +82,8 @@ struct StateStoreSet: Sendable {
     /// Longer than a sweep of the applier, so that a partition under steady load is never reopened.
     var intervalsUntilClosed: Int { ApplyQueue.sweepRoundsMax(partitionCount: count) + 1 }
 
-    func shutDown() { for tables in stores { tables.shutDown() } }
+    func shutDown() {
+        for tables in stores { tables.shutDown() }
+        damage.removeObservers()
+    }
 }

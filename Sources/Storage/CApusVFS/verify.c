@@ -1,0 +1,252 @@
+#include "verify.h"
+#include "checksum.h"
+#include <pthread.h>
+#include <sqlite3.h>
+#include <stdlib.h>
+#include <string.h>
+
+#if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
+#error "The page trailer needs a little-endian processor"
+#endif
+
+// These values are from https://sqlite.org/fileformat2.html.
+enum {
+    page_bytes = 4096,
+    header_bytes = 100,
+    reserved_offset = 20,
+    application_id_offset = 68,
+    log_header_bytes = 32,
+    frame_header_bytes = 24,
+    /// SQLite never writes the page at 1 GiB, whose bytes it uses for locks.
+    lock_page = (1 << 30) / page_bytes + 1,
+};
+
+typedef struct {
+    uint32_t number;
+    /// The CRC32C of all earlier bytes of the page, including `number`.
+    uint32_t checksum;
+    /// Cancels the effect of the other fields on SQLite's own checksum of a log frame.
+    uint32_t balance[2];
+} page_trailer;
+
+enum { trailer_offset = page_bytes - apus_page_trailer_bytes };
+
+static uint32_t crc_table[256];
+
+__attribute__((constructor)) static void fill_crc_table(void) {
+    for (uint32_t byte = 0; byte < 256; byte += 1) {
+        uint32_t crc = byte;
+        for (int bit = 0; bit < 8; bit += 1) crc = crc >> 1 ^ (crc & 1 ? 0x82F63B78 : 0);
+        crc_table[byte] = crc;
+    }
+}
+
+static uint32_t checksum_of(const unsigned char *page) {
+    size_t count = trailer_offset + offsetof(page_trailer, checksum);
+    uint32_t crc = UINT32_MAX;
+    if (apus_has_crc32c()) return ~apus_crc32c(crc, page, count);
+    for (size_t index = 0; index < count; index += 1) crc = crc >> 8 ^ crc_table[(crc ^ page[index]) & 255];
+    return ~crc;
+}
+
+static page_trailer trailer_of(const unsigned char *page) {
+    page_trailer trailer;
+    memcpy(&trailer, page + trailer_offset, sizeof trailer);
+    return trailer;
+}
+
+// SQLite sums a log frame before the VFS receives its page: for each pair of words, `s0 += x0 + s1` and then
+// `s1 += x1 + s0`. The sums are linear, so the last pair can undo a change of the pair before it. The log
+// therefore stays valid, also for a program such as `sqlite3`, whose checkpoint copies the trailers.
+void apus_seal_page(unsigned char *page, uint32_t number) {
+    page_trailer old = trailer_of(page);
+    memcpy(page + trailer_offset, &number, sizeof number);
+    page_trailer sealed = {.number = number, .checksum = checksum_of(page)};
+    uint32_t first_change = sealed.number - old.number;
+    uint32_t second_change = sealed.checksum - old.checksum + first_change;
+    sealed.balance[0] = old.balance[0] - first_change - second_change;
+    sealed.balance[1] = old.balance[1] - second_change;
+    memcpy(page + trailer_offset, &sealed, sizeof sealed);
+}
+
+static uint32_t big_endian(const unsigned char *bytes) {
+    return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];
+}
+
+typedef struct verified_file {
+    sqlite3_file base;
+    sqlite3_file *real;
+    /// The database itself, the database of a write-ahead log, or NULL for any other file.
+    struct verified_file *database;
+    int has_checksums;
+    /// The offset and the number of the page whose frame header was written last.
+    sqlite3_int64 next_page_offset;
+    uint32_t next_page_number;
+} verified_file;
+
+static verified_file *of(sqlite3_file *file) { return (verified_file *)file; }
+static sqlite3_file *real(sqlite3_file *file) { return of(file)->real; }
+static const sqlite3_io_methods *calls(sqlite3_file *file) { return real(file)->pMethods; }
+static int is_log(sqlite3_file *file) { return of(file)->database != of(file); }
+static int has_checksums(sqlite3_file *file) {
+    return of(file)->database && of(file)->database->has_checksums;
+}
+
+static int is_log_page(int count, sqlite3_int64 offset) {
+    sqlite3_int64 offset_in_frame = (offset - log_header_bytes) % (frame_header_bytes + page_bytes);
+    return count == page_bytes && offset_in_frame == frame_header_bytes;
+}
+
+/// SQLite reads the header before any other page, either from the database or from the log.
+static void inspect_header(sqlite3_file *file, const unsigned char *bytes, int count, sqlite3_int64 offset) {
+    int may_be_header = is_log(file) ? is_log_page(count, offset) : offset == 0 && count >= header_bytes;
+    if (!of(file)->database || !may_be_header || memcmp(bytes, "SQLite format 3", 16) != 0) return;
+    of(file)->database->has_checksums = bytes[reserved_offset] == apus_page_trailer_bytes
+        || big_endian(bytes + application_id_offset) == apus_page_application_id;
+}
+
+/// Verifies the pages that overlap a range of the database. Snapshots and newer versions of SQLite read parts
+/// of pages, which are read again as a whole.
+static int verify_range(sqlite3_file *file, const unsigned char *bytes, int count, sqlite3_int64 offset) {
+    for (sqlite3_int64 start = offset - offset % page_bytes; start < offset + count; start += page_bytes) {
+        uint32_t number = (uint32_t)(start / page_bytes + 1);
+        if (number == lock_page) continue;
+        unsigned char whole[page_bytes];
+        const unsigned char *page = whole;
+        if (start >= offset && start + page_bytes <= offset + count) {
+            page = bytes + (start - offset);
+        } else {
+            int code = calls(file)->xRead(real(file), whole, page_bytes, start);
+            if (code != SQLITE_OK) return code == SQLITE_IOERR_SHORT_READ ? SQLITE_IOERR_DATA : code;
+        }
+        page_trailer trailer = trailer_of(page);
+        if (trailer.number != number || trailer.checksum != checksum_of(page)) return SQLITE_IOERR_DATA;
+    }
+    return SQLITE_OK;
+}
+
+static int file_read(sqlite3_file *file, void *into, int count, sqlite3_int64 offset) {
+    int code = calls(file)->xRead(real(file), into, count, offset);
+    if (code != SQLITE_OK && code != SQLITE_IOERR_SHORT_READ) return code;
+    if (!has_checksums(file)) inspect_header(file, into, count, offset);
+    // Skip reads of the header alone. They precede recovery, which may replace a torn first page.
+    int has_pages = is_log(file) ? is_log_page(count, offset) : offset + count > header_bytes;
+    if (!has_checksums(file) || !has_pages) return code;
+    if (code == SQLITE_IOERR_SHORT_READ) return SQLITE_IOERR_DATA;
+    if (!is_log(file)) return verify_range(file, into, count, offset);
+    return trailer_of(into).checksum == checksum_of(into) ? SQLITE_OK : SQLITE_IOERR_DATA;
+}
+
+/// Seals a page in SQLite's own buffer, whose reserved bytes belong to the VFS.
+static int seal_log_page(sqlite3_file *file, unsigned char *page, sqlite3_int64 offset) {
+    uint32_t number = of(file)->next_page_number;
+    if (offset != of(file)->next_page_offset) {
+        // A transaction is overwriting one of its earlier frames, without writing the frame header again.
+        unsigned char stored[4];
+        int code = calls(file)->xRead(real(file), stored, sizeof stored, offset - frame_header_bytes);
+        if (code != SQLITE_OK) return code;
+        number = big_endian(stored);
+    }
+    apus_seal_page(page, number);
+    return SQLITE_OK;
+}
+
+static int file_write(sqlite3_file *file, const void *from, int count, sqlite3_int64 offset) {
+    // Only checkpoints write to the database, and they copy sealed pages from the log.
+    if (has_checksums(file) && is_log(file)) {
+        if (count == frame_header_bytes) {
+            of(file)->next_page_offset = offset + frame_header_bytes;
+            of(file)->next_page_number = big_endian(from);
+        } else if (is_log_page(count, offset)) {
+            int code = seal_log_page(file, (unsigned char *)from, offset);
+            if (code != SQLITE_OK) return code;
+        }
+    }
+    return calls(file)->xWrite(real(file), from, count, offset);
+}
+
+static int file_close(sqlite3_file *file) {
+    int code = calls(file)->xClose(real(file));
+    free(real(file));
+    return code;
+}
+
+static int file_truncate(sqlite3_file *file, sqlite3_int64 size) {
+    return calls(file)->xTruncate(real(file), size);
+}
+static int file_sync(sqlite3_file *file, int flags) { return calls(file)->xSync(real(file), flags); }
+static int file_size(sqlite3_file *file, sqlite3_int64 *size) {
+    return calls(file)->xFileSize(real(file), size);
+}
+static int file_lock(sqlite3_file *file, int level) { return calls(file)->xLock(real(file), level); }
+static int file_unlock(sqlite3_file *file, int level) { return calls(file)->xUnlock(real(file), level); }
+static int file_check_lock(sqlite3_file *file, int *is_locked) {
+    return calls(file)->xCheckReservedLock(real(file), is_locked);
+}
+static int file_control(sqlite3_file *file, int operation, void *argument) {
+    return calls(file)->xFileControl(real(file), operation, argument);
+}
+static int file_sector_size(sqlite3_file *file) { return calls(file)->xSectorSize(real(file)); }
+static int file_traits(sqlite3_file *file) { return calls(file)->xDeviceCharacteristics(real(file)); }
+
+static const sqlite3_io_methods methods = {
+    .iVersion = 1,
+    .xClose = file_close,
+    .xRead = file_read,
+    .xWrite = file_write,
+    .xTruncate = file_truncate,
+    .xSync = file_sync,
+    .xFileSize = file_size,
+    .xLock = file_lock,
+    .xUnlock = file_unlock,
+    .xCheckReservedLock = file_check_lock,
+    .xFileControl = file_control,
+    .xSectorSize = file_sector_size,
+    .xDeviceCharacteristics = file_traits,
+};
+
+/// Looked up at each use, because a program may register another one later.
+static sqlite3_vfs *below(void) { return sqlite3_vfs_find(NULL); }
+
+static int vfs_open(sqlite3_vfs *self, const char *path, sqlite3_file *file, int flags, int *flags_out) {
+    (void)self;
+    sqlite3_vfs *vfs = below();
+    *of(file) = (verified_file){.real = calloc(1, (size_t)vfs->szOsFile)};
+    if (!real(file)) return SQLITE_NOMEM;
+    if (flags & SQLITE_OPEN_MAIN_DB) of(file)->database = of(file);
+    if (flags & SQLITE_OPEN_WAL) of(file)->database = of(sqlite3_database_file_object(path));
+    int code = vfs->xOpen(vfs, path, real(file), flags, flags_out);
+    if (code == SQLITE_OK) {
+        file->pMethods = &methods;
+        return code;
+    }
+    // SQLite requires closing a file whose methods are set, even if opening it failed.
+    if (calls(file)) calls(file)->xClose(real(file));
+    free(real(file));
+    return code;
+}
+
+static int vfs_delete(sqlite3_vfs *self, const char *path, int syncs_directory) {
+    (void)self;
+    sqlite3_vfs *vfs = below();
+    return vfs->xDelete(vfs, path, syncs_directory);
+}
+
+static sqlite3_vfs verifying;
+
+static void install(void) {
+    if (!below()) return;
+    verifying = *below();
+    verifying.zName = "apus-verify";
+    verifying.pNext = NULL;
+    verifying.szOsFile = sizeof(verified_file);
+    verifying.xOpen = vfs_open;
+    verifying.xDelete = vfs_delete;
+    sqlite3_vfs_register(&verifying, 0);
+}
+
+const char *apus_verify_vfs(void) {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, install);
+    return "apus-verify";
+}

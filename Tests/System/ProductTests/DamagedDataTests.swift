@@ -1,0 +1,125 @@
+import ApusBase
+import ApusProtocol
+import ApusTransport
+import FaultyDisk
+import Foundation
+import NIOHTTP1
+import Testing
+
+@Suite("Nodes with damaged files", .serialized, .timeLimit(.minutes(10)))
+struct DamagedDataTests {
+    /// Actors whose count is their number.
+    private struct Counters {
+        static let numbers: ClosedRange<Int> = 1...16
+        let deployment: Deployment
+
+        init(nodes: Int) throws {
+            deployment = try Deployment(nodes: nodes, idleTimeout: .seconds(600))
+            deployment.registry = Workshop()
+        }
+
+        func send(
+            _ method: HTTPMethod, _ path: String, _ body: String = ""
+        ) async throws -> (status: Int, text: String) {
+            let caller = HTTPCaller(
+                host: "127.0.0.1", port: deployment.ports[0], token: Deployment.operatorToken)
+            let reply = try await caller.send(
+                method, path, body: Array(body.utf8), timeout: Deployment.timeout)
+            return (reply.status, String(decoding: reply.body, as: UTF8.self))
+        }
+
+        func create() async throws {
+            try await deployment.bootstrap()
+            try await deployment.settle()
+            for number in Self.numbers {
+                try #require(
+                    await send(.POST, "/actors/piece/\(number)/actions/add", "\(number)").status == 200)
+            }
+        }
+
+        /// Reads every actor, and returns the retryable errors. Any other wrong response fails the test.
+        func readAll(_ comment: Comment) async throws -> [String] {
+            var errors: [String] = []
+            for number in Self.numbers {
+                let reply = try await send(.GET, "/actors/piece/\(number)")
+                if reply.status == 503 {
+                    errors.append(reply.text)
+                } else {
+                    try #require(reply.text.contains(#""state":{"count":\#(number)}"#), comment)
+                }
+            }
+            return errors
+        }
+
+        /// Reads all actors repeatedly, until all respond and the cluster's status meets the condition.
+        func readUntil(_ comment: Comment, _ condition: (ClusterDocument) -> Bool) async throws {
+            while true {
+                let errors: [String] = try await readAll(comment)
+                let status = Data(try await send(.GET, "/cluster").text.utf8)
+                if errors.isEmpty, condition(try JSONDecoder().decode(ClusterDocument.self, from: status)) {
+                    return
+                }
+                try await Task.sleep(for: .milliseconds(200))
+            }
+        }
+
+        /// Returns the paths of a stopped node's state stores. It deletes their write-ahead logs, which could
+        /// hide a damaged page.
+        func exposeStateStores(of node: Int) throws -> [String] {
+            let parts: String = deployment.directories[node] + "/parts/"
+            let paths: [String] = try FileDamage.targets(in: parts).map { parts + $0 }
+            for path in paths where path.hasSuffix("-wal") {
+                try FileManager.default.removeItem(atPath: path)
+            }
+            return paths.filter { $0.hasSuffix("state.db") }
+        }
+    }
+
+    @Test("A cluster rebuilds the damaged replicas of each node in turn, and returns no wrong value (D101)")
+    func clusterRepairsItself() async throws {
+        let counters = try Counters(nodes: 3)
+        let deployment: Deployment = counters.deployment
+        var random = SplitMix64(seed: 1)
+        do {
+            try await counters.create()
+            for (node, damage) in zip(deployment.nodes, [FileDamage.flippedBit, .zeroedPage, .truncation]) {
+                // Stop all nodes, so that the damaged replicas stay in their in-sync sets.
+                await deployment.crash(deployment.nodes)
+                let paths: [String] = try counters.exposeStateStores(of: node)
+                for path in paths { try damage.apply(to: path, using: &random) }
+                try await deployment.start(deployment.nodes)
+                try await counters.readUntil("\(damage)") { status in
+                    status.replicasRepaired == paths.count && status.partitionsAtRisk == 0
+                }
+                #expect(deployment.failure == nil)
+            }
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
+    @Test("A single node refuses a damaged partition, keeps its file, and serves the others (D100)")
+    func singleNodeServesIntactPartitions() async throws {
+        let counters = try Counters(nodes: 1)
+        let deployment: Deployment = counters.deployment
+        do {
+            try await counters.create()
+            try await deployment.stop(0)
+            let file = URL(fileURLWithPath: try #require(counters.exposeStateStores(of: 0).first))
+            let intact = try Data(contentsOf: file)
+            try intact.prefix(8_192).write(to: file)
+            try await deployment.start([0])
+            let errors: [String] = try await counters.readAll("with damage")
+            #expect((1..<Counters.numbers.count).contains(errors.count))
+            #expect(errors.allSatisfy { $0.contains("apus backup restore") })
+            #expect(
+                try await counters.send(.GET, "/actors?kind=piece").status == 503, "a list omits no actor")
+            #expect(try await counters.send(.GET, "/metrics").text.contains("\napus_replicas_damaged 1"))
+            try await deployment.stop(0)
+            #expect(try Data(contentsOf: file) == intact.prefix(8_192))
+            try intact.write(to: file)
+            try await deployment.start([0])
+            #expect(try await counters.readAll("after the file is put back").isEmpty)
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+}
