@@ -31,6 +31,9 @@ package protocol HostStore: AnyObject, Sendable {
     /// - Parameter reply: called once, on any thread, possibly before this method returns.
     func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void)
     func appliedPosition(of partition: PartitionID) -> LogPosition
+    /// Like `appliedPosition`, but may include later records that change no data. A new owner then need not
+    /// wait for the creation or the first sync of a state store (D120).
+    func readablePosition(of partition: PartitionID) -> LogPosition
     func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void)
     func requestApply(_ partitions: [PartitionID])
     func actor(at address: ActorAddress, in partition: PartitionID) throws(StoreError) -> StoredActor?
@@ -84,6 +87,7 @@ extension StoredItem {
 
 extension HostStore {
     package func finishBackup() {}
+    package func readablePosition(of partition: PartitionID) -> LogPosition { appliedPosition(of: partition) }
 
     /// Reads the history of an actor's run.
     /// - Parameter isPrevious: whether to read the retained history of the previous run instead.

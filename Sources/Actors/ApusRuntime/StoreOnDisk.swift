@@ -13,6 +13,9 @@ extension StoreOnDisk {
     package func appliedPosition(of partition: PartitionID) -> LogPosition {
         base.appliedPosition(of: partition)
     }
+    package func readablePosition(of partition: PartitionID) -> LogPosition {
+        base.readablePosition(of: partition)
+    }
     package func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void) {
         base.setOnApplied(handler)
     }

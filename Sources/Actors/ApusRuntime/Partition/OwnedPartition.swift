@@ -229,10 +229,10 @@ final class OwnedPartition: @unchecked Sendable {
         catchUp()
     }
 
-    /// Starts serving once the state store has applied all earlier records, so that turns read current data.
+    /// Starts serving once the state store has applied all earlier changes, so that turns read current data.
     func catchUp() {
         guard phase == .catchingUp else { return }
-        guard shard.store.appliedPosition(of: id) >= startPosition else { return requestApply() }
+        guard shard.store.readablePosition(of: id) >= startPosition else { return requestApply() }
         // Check that the store is readable, and retry after a transient error. Timers and messages are loaded
         // only once per epoch, so a failed load would lose them.
         do {

@@ -153,6 +153,11 @@ package final class PartitionStore: Sendable {
         applier.appliedPosition(partition)
     }
 
+    /// Returns the position up to which the state store contains all changes (D120).
+    package func readablePosition(of partition: PartitionID) -> LogPosition {
+        applier.readablePosition(partition)
+    }
+
     /// Sets a callback that receives the newly applied positions on the applier thread.
     package func setOnApplied(_ notify: @escaping @Sendable ([DurableMark]) -> Void) {
         applier.setOnApplied(notify)

@@ -9,6 +9,7 @@ extension SealedRecord {
     package var time: UInt64 { bytes.headerField(at: 24) }
     /// The hash of the previous record.
     package var previousHash: UInt64 { bytes.headerField(at: 32) }
+    var startsEpoch: Bool { bytes[1] == JournalRecord.Kind.epochStart.rawValue }
 
     package init(_ record: LogRecord, in partition: PartitionID) {
         self.init(

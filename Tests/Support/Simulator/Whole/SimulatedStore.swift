@@ -79,6 +79,10 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
         isDead ? PartitionRows() : machine.disk.partitions[Int(partition.rawValue)].rows ?? PartitionRows()
     }
 
+    func readablePosition(of partition: PartitionID) -> LogPosition {
+        base?.readablePosition(of: partition) ?? appliedPosition(of: partition)
+    }
+
     func appliedPosition(of partition: PartitionID) -> LogPosition {
         base?.appliedPosition(of: partition)
             ?? machine.disk.partitions[Int(partition.rawValue)].appliedPosition

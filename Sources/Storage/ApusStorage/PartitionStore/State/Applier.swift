@@ -22,6 +22,8 @@ final class Applier: Sendable {
     }
 
     private static let closesPerHeapTrim = 16
+    /// How often a long round reports its progress, so that no partition waits for the syncs of later ones.
+    private static let reportInterval: Duration = .milliseconds(5)
     /// A round normally applies only some partitions. If the unapplied records exceed this size, it
     /// applies all partitions, which bounds memory use and failover time.
     private static let deferredBytesMax = 16 << 20
@@ -124,6 +126,11 @@ final class Applier: Sendable {
 
     func appliedPosition(_ partition: PartitionID) -> LogPosition {
         progress.withLock { $0.appliedPositions[Int(partition.rawValue)] }
+    }
+
+    func readablePosition(_ partition: PartitionID) -> LogPosition {
+        let applied = appliedPosition(partition)
+        return queue.withLock { $0.readablePosition(Int(partition.rawValue), applied: applied) }
     }
 
     func committedPosition(_ partition: PartitionID) -> LogPosition {
@@ -238,6 +245,7 @@ final class Applier: Sendable {
 
     /// Applies and checkpoints partitions. Postponed partitions are removed from `apply`.
     private func runRound(apply: inout [Int], sync: [Int], yieldsUntil: Duration?) throws(StoreError) {
+        var reportTime = clock() + Self.reportInterval
         let sync = Set(sync)
         var marks: [DurableMark] = try installSnapshots(of: apply)
         for index in apply {
@@ -255,6 +263,10 @@ final class Applier: Sendable {
             }
             reclaimer.withLock { $0.recordChange(of: index) }
             storeSet.closeIdle()
+            if !marks.isEmpty, clock() >= reportTime {
+                progress.withLock { $0.onApplied }?(exchange(&marks, with: []))
+                reportTime = clock() + Self.reportInterval
+            }
             yieldCPU(until: yieldsUntil)
         }
         guard !marks.isEmpty else { return }

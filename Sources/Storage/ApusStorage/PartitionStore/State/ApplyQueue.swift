@@ -199,6 +199,19 @@ struct ApplyQueue {
 
     func committedPosition(_ index: Int) -> LogPosition { slots[index].commitPosition }
 
+    /// Extends an applied position over the committed records that directly follow it and only start epochs.
+    func readablePosition(_ index: Int, applied: LogPosition) -> LogPosition {
+        let slot = slots[index]
+        guard slot.pendingReset == nil else { return applied }
+        var position = applied
+        for record in slot.records[slot.head...] {
+            guard record.position == position.next, record.position <= slot.applyLimit, record.startsEpoch
+            else { break }
+            position = record.position
+        }
+        return position
+    }
+
     /// Returns the snapshot that must be installed before more records are applied, if any.
     func pendingReset(_ index: Int) -> LogReset? { slots[index].pendingReset }
 
