@@ -25,7 +25,7 @@ FAST_TESTS = ^Apus(\w+Core|Base|Protocol|Transport)Tests\.
 # All debug goals share one folder and one set of flags, so each module is compiled once. The flags shorten the
 # build, and the separate folder keeps them from invalidating the output of a plain `swift build`.
 TEST_FOLDER ?= .build-test
-TEST_BUILD = --scratch-path $(TEST_FOLDER) -debug-info-format none -Xswiftc -index-ignore-system-modules \
+TEST_BUILD = --scratch-path $(TEST_FOLDER) --enable-all-traits -debug-info-format none -Xswiftc -index-ignore-system-modules \
 	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld 2> /dev/null)),-Xswiftc -use-ld=lld) \
 	-Xswiftc -driver-batch-size-limit -Xswiftc 100 -Xcxx -index-ignore-system-symbols
 # SwiftPM passes the traits to the compiler in hash order, and a different order recompiles every module. Tests

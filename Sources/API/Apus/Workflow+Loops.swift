@@ -10,17 +10,30 @@ extension LoopStep where Result == NoOutput {
 }
 
 // A replay skips finished iterations, and so loses their changes to captured variables. `@Sendable` makes the
-// compiler report such a capture. For released programs, `@preconcurrency` reduces that error to a warning,
-// and `@_inheritActorContext` keeps the body's isolation.
+// compiler report such a capture, and `@preconcurrency` makes the report a warning. A capture in a nested
+// closure remains an error, even if it only reads. That would break released programs, hence the trait.
 extension Workflow {
+    #if CheckedLoops
+    /// The body of a loop without state.
+    public typealias LoopBody<Result> = @Sendable (inout Workflow<Definition>) async throws -> Result
+    /// The body of a loop that records a state after each iteration.
+    public typealias StatefulLoopBody<LoopState, Result> =
+        @Sendable (inout Workflow<Definition>, inout LoopState) async throws -> Result
+    #else
+    /// The body of a loop without state.
+    public typealias LoopBody<Result> = (inout Workflow<Definition>) async throws -> Result
+    /// The body of a loop that records a state after each iteration.
+    public typealias StatefulLoopBody<LoopState, Result> = (inout Workflow<Definition>, inout LoopState)
+        async throws -> Result
+    #endif
+
     /// Repeats the body until it throws.
     ///
     /// Each iteration is a separate scope. Old iterations are pruned from the history, and replay resumes in
     /// the current iteration.
     @preconcurrency
     public mutating func loop(
-        _ name: String,
-        @_inheritActorContext _ body: @Sendable (inout Workflow<Definition>) async throws -> Void
+        _ name: String, _ body: LoopBody<Void>
     ) async throws -> Never {
         var place = try await driver.enterLoop(name, in: scope, state: [])
         while true {
@@ -39,9 +52,7 @@ extension Workflow {
     @discardableResult
     @preconcurrency
     public mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
-        _ name: String, state: LoopState,
-        @_inheritActorContext _ body:
-            @Sendable (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
+        _ name: String, state: LoopState, _ body: StatefulLoopBody<LoopState, LoopStep<Result>>
     ) async throws -> Result {
         try await loop(name, state: state, keepsIterations: true, body)
     }
@@ -53,9 +64,7 @@ extension Workflow {
     @discardableResult
     @preconcurrency
     public mutating func loop<LoopState: Codable & Sendable>(
-        _ name: String, state: LoopState,
-        @_inheritActorContext _ body:
-            @Sendable (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<NoOutput>
+        _ name: String, state: LoopState, _ body: StatefulLoopBody<LoopState, LoopStep<NoOutput>>
     ) async throws -> NoOutput {
         try await loop(name, state: state, keepsIterations: true, body)
     }
@@ -110,8 +119,7 @@ extension Workflow {
     @discardableResult
     @preconcurrency
     public mutating func loop<Result: Codable & Sendable>(
-        _ name: String,
-        @_inheritActorContext _ body: @Sendable (inout Workflow<Definition>) async throws -> LoopStep<Result>
+        _ name: String, _ body: LoopBody<LoopStep<Result>>
     ) async throws -> Result {
         try await loop(name, state: NoInput(), keepsIterations: true) { loop, _ in try await body(&loop) }
     }
