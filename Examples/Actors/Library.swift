@@ -42,7 +42,11 @@ struct Library: DurableActor {
 
     private func index(_ loop: inout Workflow<Self>) async throws {
         let upload = try await loop.next("wait", from: \.documents)
-        let file = upload.body
+        guard let file = try? loop.blobs.own(upload.body) else {
+            // Never index the file of another library.
+            try await upload.complete(0)
+            return
+        }
         let name = upload.body.name ?? upload.body.id
         let count = file.size / 8_192 + 1
         try await loop.turn("replace") { try $0.db.execute("DELETE FROM passages WHERE document = \(name)") }

@@ -33,7 +33,11 @@ extension FuzzTarget {
         let sent = SentMessage(target: "order/a", partition: 255, number: 1 << 40)
         var signed = taken
         signed.sender = [0, 2]
+        var job = attempt
+        job.job = FailedJob(task: "t", worker: "w", traceback: "line 1")
+        let origin = JobOrigin(task: "t", inputHash: 9, isSingleAttempt: false, worker: "w")
         let operations: [HistoryOperation] = [
+            .step(.started, attempts: 2, log: AttemptLog(failures: [job], origin: origin), startedAt: 5),
             .next(deadline: nil, taken: [signed, taken]),
             .step(.started, attempts: 1, log: AttemptLog(), startedAt: 5),
             .step(

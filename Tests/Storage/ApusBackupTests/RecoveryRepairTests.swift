@@ -39,7 +39,16 @@ private struct Parent: DurableActor {
     }
 }
 
+private struct Employer: DurableActor {
+    let task: RemoteTask<Int, Int> = RemoteTask("count")
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Int {
+        try await workflow.step("work", on: task, input: 0, retry: .never)
+    }
+}
+
 private struct Family: Registry {
+    let employer: Employer = Employer()
     let parent = Parent()
     let child = Child()
 }
@@ -53,6 +62,42 @@ struct RecoveryRepairTests {
             Family(), configuration: configuration,
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
         ) { Issue.record("the journal failed: \($0)") }
+    }
+
+    @Test("W120: a restore interrupts the jobs that were running")
+    func restoreEndsLeases() async throws {
+        let directory = NSTemporaryDirectory() + "apus-repair-\(UUID())"
+        try StoreFile.createDirectory(directory)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let folder = BackupFolder(path: directory + "/backups")
+        var node = try await start(directory + "/first", shippingTo: folder)
+        var client = try Client(Family.self, node: "http://127.0.0.1:\(node.port)")
+        let (starts, started) = AsyncStream<Void>.makeStream()
+        var worker = try RemoteWorker(nodes: ["http://127.0.0.1:\(node.port)"])
+        worker.drainTimeout = .zero
+        worker.handle(Employer().task) { _, _ in
+            started.finish()
+            try await Task.sleep(for: .seconds(600))
+            return 0
+        }
+        let working = Task { [worker] in try await worker.run(handlesSignals: false) }
+        defer { working.cancel() }
+        try await client.employer("a").create()
+        for await _ in starts {}
+        await node.backup?.flush(within: .seconds(60))
+        let point: RestorePoint? = try await folder.restorePoint(at: nil, of: nil)
+        _ = try await #require(point).restore(into: directory + "/second")
+        working.cancel()
+        try await working.value
+        await client.close()
+        await node.simulateCrash()
+
+        node = try await start(directory + "/second")
+        client = try Client(Family.self, node: "http://127.0.0.1:\(node.port)")
+        let failure = await #expect(throws: RunFailure.self) { try await client.employer("a").awaitRun() }
+        #expect(failure?.message.contains("restored") == true)
+        await client.close()
+        await node.simulateCrash()
     }
 
     @Test("D70: exactly the lost calls fail, and all other runs continue")

@@ -35,6 +35,8 @@ struct EventQueue {
         case exitAfterTrap(machine: Int, process: Int)
         /// A call to the mock service completes, or its response is lost.
         case world(call: Int)
+        /// The workers handle their responses, and send their next requests.
+        case workers
 
         /// The machine whose process handles the event, or nil for other events, such as those of the
         /// operator, faults and clients.

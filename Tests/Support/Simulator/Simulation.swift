@@ -56,6 +56,7 @@ package final class Simulation {
             let error = plan.clockErrorMicros
             let clocks = machines.map { _ in SimulatedClock.start - error + draw(0...2 * error) }
             wholeRun = WholeRun(plan, cluster: cluster, ring: ring, clocks: clocks)
+            if plan.hasWorkers { events.schedule(.workers, at: 1_000_000) }
         }
         for machine in machines { events.schedule(.start(machine: machine.index), at: draw(1...100_000)) }
         for index in 0..<settings.clientCount {
@@ -231,6 +232,7 @@ package final class Simulation {
         case .apply(let machine, let number): applyCommitted(machine, number, event)
         case .exitAfterTrap(let machine, let number):
             if let node = processOrDefer(machine, number, event)?.node { exitAfterTrap(machine, node) }
+        case .workers: wholeRun?.workshop?.tick(in: self)
         case .world(let call): completeServiceCall(call)
         case .clientTurn(let index):
             if wholeRun == nil { startNextCall(index) } else { startNextRequest(index) }

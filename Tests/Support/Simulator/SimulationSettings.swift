@@ -162,6 +162,8 @@ package struct SimulationReport: Hashable, Sendable {
     /// The time of the last map in which an owned partition lacked a replica, if `measuresHealth` is set.
     package var lastUnderReplicatedAt: UInt64 = 0
     package var lateEffects = 0
+    /// The number of jobs that workers have started.
+    package var jobs: Int = 0
     package var records = 0
     /// The number of traps in actor code.
     package var traps = 0

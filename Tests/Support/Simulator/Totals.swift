@@ -8,6 +8,7 @@ package struct Totals: Sendable {
     package private(set) var handovers = 0
     package private(set) var nodeDownCount = 0
     package private(set) var effects = 0
+    package private(set) var jobs: Int = 0
     package private(set) var records = 0
     package private(set) var redirects = 0
     package private(set) var timeoutCount = 0
@@ -27,6 +28,7 @@ package struct Totals: Sendable {
         handovers += report.handovers
         nodeDownCount += report.nodeDownCount
         effects += report.effects
+        jobs += report.jobs
         records += report.records
         redirects += report.redirects
         timeoutCount += report.timeoutCount

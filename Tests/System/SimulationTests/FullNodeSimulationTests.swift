@@ -27,6 +27,15 @@ import Testing
         #expect(totals.redirects > 0 && totals.timeoutCount > 0)
     }
 
+    @Test("W121: limits hold, and every waiting step is eventually offered to a worker")
+    func everyStepIsOffered() async {
+        let first = WholePlan.firstWorkerSeed + SeedBudget.firstSeed
+        let seeds = first..<first + max(1, Self.seedCount / 2)
+        let (totals, failures) = await SeedBudget.run(seeds) { SimulationSettings.whole(seed: $0) }
+        for failure in failures.prefix(3) { Issue.record("\(failure)") }
+        #expect(totals.jobs > totals.runs * 5)
+    }
+
     /// The seed determines the whole run, including user code. Nothing runs on other threads or depends on
     /// dictionary order.
     @Test("The same seed produces the same run")

@@ -53,6 +53,20 @@ struct RunTextTests {
             ])
     }
 
+    @Test("A remote step shows the task, worker and traceback of its attempts")
+    func remoteStepShowsItsAttempts() throws {
+        let entry = #"""
+            {"sequence":1,"path":"encode","kind":"step","at":"2026-11-23T03:43:26.417Z","status":"running",
+            "task":"t","worker":"b",
+            "failures":[{"type":"E","message":"no","task":"t","worker":"a","traceback":"one\n two\n"}]}
+            """#
+        let lines = try Self.runText(run: Self.waitingRun, entries: entry).lines(now: Self.now, .plain)
+        #expect(
+            lines.suffix(4) == [
+                "    task t, worker b", "    task t, worker a: E: no", "      one", "       two",
+            ])
+    }
+
     @Test("W60: sends and calls show their target actors") func sendsShowTargets() throws {
         let runText = try Self.runText(
             run: Self.waitingRun,

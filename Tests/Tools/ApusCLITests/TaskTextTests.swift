@@ -18,6 +18,7 @@ struct TaskTextTests {
             $0.workers = [
                 TaskDocument.Worker {
                     $0.name = "w-1"
+                    $0.consecutiveFailures = 4
                     $0.running = 1
                     $0.slots = 2
                 }
@@ -26,7 +27,8 @@ struct TaskTextTests {
         let lines = TaskDocument.table(of: [unserved, served], listsWorkers: true)
         let expected = [
             "TASK WAITING OLDEST WAIT RUNNING SLOTS WORKERS", "embed 3 12.0 s 0 0 none",
-            "transcode 0 - 1 2 1", "", "WORKER RUNNING SLOTS", "w-1 1 2",
+            "transcode 0 - 1 2 1", "", "WORKER RUNNING SLOTS", "w-1 1 2", "",
+            "worker w-1 has failed its last 4 jobs of task transcode",
         ]
         #expect(lines.map { $0.split(separator: " ").joined(separator: " ") } == expected)
     }

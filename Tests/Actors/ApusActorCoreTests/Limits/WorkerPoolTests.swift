@@ -88,6 +88,56 @@ struct WorkerPoolTests {
         }
     }
 
+    /// Runs 24 steps with four attempts each. The workers whose names begin with `broken` fail at once.
+    private func runBacklog(on workers: [String], seed: UInt64) throws -> (failed: Int, named: [String]) {
+        var random = SplitMix64(seed: seed)
+        var queue = LimitQueue(key: Self.key)
+        var attempts: [String: Int] = [:]
+        var ends: [(time: UInt64, job: LimitEntry, end: JobEnd)] = []
+        var number: UInt64 = 0
+        var failedCount = 0
+        func enqueue(_ step: String) throws {
+            number += 1
+            attempts[step, default: 0] += 1
+            var entry = try Self.entry(number)
+            entry.step = step
+            try queue.acquire(entry, declaring: LimitRule())
+        }
+        for worker in workers.shuffled(using: &random) {
+            queue.connectWorker(worker, slots: Int.random(in: 1...3, using: &random), offerMicros: 10_000_000)
+        }
+        for step in 0..<24 { try enqueue("\(step)") }
+        var now: UInt64 = 5
+        for _ in 0..<2_000 where queue.holderCount + queue.waitingCount > 0 {
+            for (time, job, end) in ends where time <= now {
+                try queue.endJob(job.id, as: end, at: now)
+                guard end == .failed else { continue }
+                if attempts[job.step] == 4 { failedCount += 1 } else { try enqueue(job.step) }
+            }
+            ends.removeAll { $0.time <= now }
+            let progress = queue.advance(at: now) { _ in true }
+            queue.assertInvariants()
+            for case (let worker, .offer(let job)) in progress.workerEvents {
+                queue.startJob(job.id, on: worker, at: now)
+                let isBroken = worker.hasPrefix("broken")
+                let micros = isBroken ? 1_000 : UInt64.random(in: 1_000_000...10_000_000, using: &random)
+                ends.append((now + micros, job, isBroken ? .failed : .finished))
+            }
+            now = (ends.map(\.time) + [progress.deadline].compactMap { $0 }).min() ?? now
+        }
+        #expect(queue.holderCount + queue.waitingCount == 0, "every step is offered")
+        let named = queue.task(at: now)?.workers.filter { $0.consecutiveFailures != nil }.map(\.name)
+        return (failedCount, named ?? [])
+    }
+
+    @Test("W122: broken workers do not use up retries, and never block a step", arguments: UInt64(1)...10)
+    func brokenWorkersDoNotFailTheBacklog(seed: UInt64) throws {
+        for broken in [["broken"], ["broken-1", "broken-2"]] {
+            #expect(try runBacklog(on: broken + ["a", "b"], seed: seed) == (0, broken))
+            #expect(try runBacklog(on: broken, seed: seed) == (24, broken))
+        }
+    }
+
     @Test("Free workers receive offers in turn")
     func workersTakeTurns() throws {
         var queue = LimitQueue(key: Self.key)
@@ -97,7 +147,7 @@ struct WorkerPoolTests {
         #expect(progress.workerEvents.map(\.worker).joined() == "abcabc" && progress.grants.isEmpty)
     }
 
-    @Test("The encodings of format version 5 match the golden bytes")
+    @Test("The encodings of jobs match the golden bytes")
     func goldenBytesOfVersion5() throws {
         let demand: [UInt8] = [0, 0, 0, 0, 0, 0]
         let address: [UInt8] = [3, 106, 111, 98, 1, 1, 97]
@@ -105,6 +155,7 @@ struct WorkerPoolTests {
             (.queueJob(step: "s", LimitDemand(), secret: "x"), [1, 7, 1, 115] + demand + [1, 120]),
             (.startJob(number: 9, worker: "w"), [1, 8, 9, 1, 119]),
             (.endJob(number: 9, .workerLost), [1, 9, 9, 1]), (.endJob(number: 9, .timedOut), [1, 9, 9, 2]),
+            (.endJob(number: 9, .failed), [1, 9, 9, 4]), (.endJob(number: 9, .declined), [1, 9, 9, 5]),
         ]
         for (message, bytes) in messages {
             #expect(try message.encoded() == bytes && LimitMessage.decode(bytes) == message)

@@ -51,7 +51,9 @@ struct RemoteStepTests {
                 try await node.send("beat", job, #""values":[\#(index),\#(index + 1)],"offset":\#(index)"#)
                 if disruption == "crash" { node.crash() }
                 if disruption == "restart" { try await node.restart(after: .hours(1)) }
-                try await node.advance(seconds: 20)
+                // A new epoch wakes the run once, to compare its code with the job.
+                try await node.advance(seconds: 2)
+                try await node.advance(seconds: 18)
                 #expect(try await node.send("beat", job).text == "{}")
                 let description = try await node.describe("lab", "a")
                 #expect(

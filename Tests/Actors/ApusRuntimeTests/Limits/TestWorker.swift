@@ -13,7 +13,7 @@ struct TestJob: Hashable {
     let key: String
 }
 
-/// The `work` stream of one worker of the task `render`.
+/// The `work` stream of one worker.
 final class TestWorker: Sendable {
     private final class Log: Sendable {
         let events = Mutex<[Payload]>([])
@@ -23,12 +23,12 @@ final class TestWorker: Sendable {
     private let log = Log()
     private let channel: ReplyChannel
 
-    init(_ name: String, slots: Int = 1, at node: HarnessNode<Lab>) async throws {
+    init(_ name: String, task: String = "render", slots: Int = 1, at node: HarnessNode<Lab>) async throws {
         channel = ReplyChannel(StreamStart(credit: 1 << 30)) { [log] part in
             if case .value(let event, _) = part { log.events.withLock { $0.append(event) } }
         }
         var request = ActorRequest(
-            target: try #require(ActorAddress(task: "render")),
+            target: try #require(ActorAddress(task: task)),
             operation: .job(.work(worker: name, slots: slots)))
         request.stream = channel
         try await node.idle()
@@ -54,7 +54,7 @@ final class TestWorker: Sendable {
 
 extension HarnessNode where R == Lab {
     /// Waits until all work that needs no time to pass is done.
-    func idle() async throws {
+    func idle(exceptAttempts blockedCount: () -> Int? = { 0 }) async throws {
         var progress = HostActivity().progressCount
         var rounds = 0
         var activity = HostActivity()
@@ -62,8 +62,8 @@ extension HarnessNode where R == Lab {
             // This also updates `hasMessagesInFlight`.
             host.retryMessages(to: PartitionID(0))
             activity = await host.activity()
-            let isIdle =
-                !host.isStarting && activity.isQuiescent(exceptAttempts: 0) && !activity.hasMessagesInFlight
+            let isQuiescent = blockedCount().map(activity.isQuiescent) == true
+            let isIdle = !host.isStarting && isQuiescent && !activity.hasMessagesInFlight
             rounds = isIdle && activity.progressCount == progress ? rounds + 1 : 0
             progress = activity.progressCount
             return rounds >= 3

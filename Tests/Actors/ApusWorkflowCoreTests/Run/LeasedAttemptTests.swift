@@ -55,6 +55,22 @@ struct LeasedAttemptTests {
         }
     }
 
+    @Test("The origin of a job and the details of its failure have golden bytes")
+    func originHasGoldenBytes() throws {
+        var run = RunCoreTests.run()
+        let ticket = try open(in: &run)
+        let origin = JobOrigin(task: "t", inputHash: 9, isSingleAttempt: false, worker: "w")
+        let originBytes: [UInt8] = [1, 1, 116, 9, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 119]
+        _ = run.lease(ticket, to: "w", origin: origin, at: Timestamp(rawValue: 3))
+        try expectEntry(of: run, version: 14, endsWith: Self.leaseBytes, [0, 0], originBytes, [1, 3, 1])
+        run.endLease(ticket, isSuccess: false)
+        _ = run.fail(
+            ticket, with: Self.failure, after: .zero, traceback: "b", chance: { 0 },
+            at: Timestamp(rawValue: 5))
+        let jobBytes: [UInt8] = [1, 1, 116, 1, 119, 1, 1, 98]
+        try expectEntry(of: run, version: 14, endsWith: [1, 109, 0], jobBytes, originBytes, [1, 5, 0])
+    }
+
     @Test("A checkpoint survives a deploy that ends its lease without a failed attempt")
     func checkpointSurvivesWithoutFailures() throws {
         let log = AttemptLog(failures: [], checkpoint: [55])

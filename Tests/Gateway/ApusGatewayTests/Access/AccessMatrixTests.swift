@@ -206,6 +206,19 @@ struct AccessMatrixTests {
         #expect(cases.count > 20 && cases.filter { !covered.contains($0) } == [])
     }
 
+    @Test("Every restriction of a stored worker token applies", arguments: [AccessScopes.call, .operate])
+    func storedWorkerTokensAreRestricted(other: AccessScopes) throws {
+        var grant = AccessGrant(
+            digest: [], name: "", scopes: [.work, other], createdAt: Timestamp(rawValue: 0))
+        grant.tasks = ["mine"]
+        #expect(Caller(grant).mayWork(on: "mine") && !Caller(grant).mayWork(on: "other"))
+        grant.kinds = ["counter"]
+        #expect(!Caller(grant).mayWork(on: "mine"))
+        grant.kinds = []
+        grant.keys = try #require(KeyPattern.parse("acme/*"))
+        #expect(!Caller(grant).mayWork(on: "mine"))
+    }
+
     @Test("The work scope needs task names, and a restricted operator cannot work")
     func workScopeNeedsTasks() async throws {
         try await Self.withGateway { running, make in
@@ -213,6 +226,7 @@ struct AccessMatrixTests {
             for body in [
                 #"{"may":"work"}"#, #"{"may":"call","tasks":["a"]}"#, #"{"may":"work","tasks":["a b"]}"#,
                 #"{"may":"work","tasks":["a"],"kinds":["counter"]}"#,
+                #"{"may":["work","call"],"tasks":["a"],"keys":["acme/*"]}"#,
             ] {
                 let response = try await http.request(
                     "POST", "/access", body, headers: [Self.bearer(Self.operatorToken)])

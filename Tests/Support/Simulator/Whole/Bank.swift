@@ -10,6 +10,7 @@ struct Bank: Registry {
     let errand: Errand
     let scratch = Scratch()
     let poison = Poison()
+    let batch: Batch = Batch()
 
     init() { self.init(port: MockServicePort(machine: 0, process: 0)) }
 

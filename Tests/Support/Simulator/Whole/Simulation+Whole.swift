@@ -23,6 +23,7 @@ extension Simulation {
             idleOverride: .microseconds(Int64(clamping: wholeRun.plan.idleMicros)),
             blockedStreamTimeout: .seconds(1_000_000))
         hosting.steppedSeed = draw(1...UInt64(UInt32.max))
+        hosting.leasePeriod = .seconds(2)
         hosting.rules = settings.disabledRule?.host ?? .all
         let traps = TrapPort(seed: hosting.steppedSeed ?? 0)
         hosting.steppedTraps = makeSteppedTraps(traps)

@@ -31,6 +31,12 @@ package struct WholePlan: Hashable, Sendable {
     /// The longest pause of a client between a response and its next call.
     package var pauseMicrosMax: UInt64 = 60_000
 
+    /// Whether `Batch` runs use limits and workers.
+    package var hasWorkers: Bool = false
+
+    /// The seeds from this one on have workers.
+    package static let firstWorkerSeed: UInt64 = 1_000_000
+
     package init() {}
 
     var timeErrorMicros: UInt64 { clockErrorMicros + driftMicros }
@@ -73,6 +79,7 @@ extension SimulationSettings {
             settings.faults.setBack = 0
         }
         plan.hasPoison = pick(false, false, false, false, false, false, false, true)
+        plan.hasWorkers = seed >= WholePlan.firstWorkerSeed
         settings.whole = plan
         return settings
     }

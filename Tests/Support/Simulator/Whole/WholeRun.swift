@@ -17,6 +17,7 @@ struct WholeRun {
     /// The thread for host rounds, if the plan includes traps.
     let steppingThread: SteppingThread?
     var faultingActor = FaultingActor()
+    let workshop: Workshop?
     var callers: [WholeCaller] = []
     /// The ID of the next `Errand` job.
     var nextJob = 1
@@ -28,6 +29,7 @@ struct WholeRun {
         self.plan = plan
         self.ring = ring
         self.clocks = clocks.map { SimulatedClock(start: $0) }
+        workshop = plan.hasWorkers ? Workshop() : nil
         steppingThread = plan.hasPoison ? SteppingThread() : nil
         committedState = CommittedState(
             StoreIdentity(
@@ -48,7 +50,7 @@ struct WholeRun {
 
     // MARK: Final checks
 
-    private func states<State: Decodable>(
+    func states<State: Decodable>(
         _ kind: String, _ type: State.Type
     ) -> [(address: ActorAddress, State)] {
         committedState.partitions.flatMap { partition in
@@ -66,6 +68,7 @@ struct WholeRun {
         for caller in callers {
             if let call = caller.call { return "client \(caller.index) waits for \(call.target)" }
         }
+        if let blocker = workshop?.convergenceBlocker(in: self) { return blocker }
         for (number, partition) in committedState.partitions.enumerated() {
             if partition.rows.items(of: .partition, .outbox).keys.contains(where: {
                 $0.suffix(8).contains { $0 != 0 }
@@ -156,6 +159,7 @@ struct WholeRun {
         let done = states("errand", Errand.State.self).flatMap(\.1.done).sorted()
         let jobs = callers.flatMap(\.jobs).sorted()
         if done != jobs { return "I15: the jobs \(done) are done, \(jobs) were asked for" }
+        if let breach = workshop?.finalViolation(in: self) { return breach }
         if let breach = trapViolation() { return breach }
         let scratches = states("scratch", Scratch.State.self)
         for caller in callers {

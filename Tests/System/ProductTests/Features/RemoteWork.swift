@@ -115,7 +115,8 @@ struct RemoteWork {
         guard isUsed else { return }
         let task = try await actor.world.get("/tasks/\(actor.key)").body
         let wait = actor.status == "waiting" ? actor.description?["run"]?["waitingFor"]?.string ?? "" : ""
-        let expected = ["a worker of task", "worker \""].map { wait.hasPrefix($0) ? 1 : 0 }
+        let isQueued = wait.hasPrefix("a worker of task") || wait.hasPrefix("a slot of limit \"jobs/")
+        let expected = [isQueued, wait.hasPrefix("worker \"")].map { $0 ? 1 : 0 }
         try verify(
             [task["waiting"]?.integer, task["running"]?.integer] == expected,
             "a task and its runs agree on their jobs",
@@ -125,6 +126,7 @@ struct RemoteWork {
     static func run(_ id: Int, _ workflow: inout Workflow<Subject>) async throws -> Int {
         try await workflow.step(
             "remote", on: RemoteTask<Int, Int>(workflow.key.parts[0]), input: id,
+            limit: id.isMultiple(of: 2) ? .concurrency("jobs/\(workflow.key.parts[0])", 1) : nil,
             commit: { $0.append($1, to: list) })
     }
 }

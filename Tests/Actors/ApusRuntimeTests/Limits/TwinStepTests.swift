@@ -1,0 +1,115 @@
+import Apus
+import ApusProtocol
+import ApusRuntime
+import TestTiers
+import Testing
+import WorkflowTrials
+
+@Suite("A remote step and its local twin", .timeLimit(.minutes(10)))
+struct TwinStepTests {
+    enum Event: CaseIterable {
+        case pause, park, cancel, rollBack, restart, rewind, rewindEarlier, previewRewind, retryNow, recover
+        case destroy, loseRace, failOver, restoreCluster, restoreActor
+        case changeTask, changeInput, makeLocal, removeStep, deployAndRevert, deployPaused
+    }
+
+    enum Stage: CaseIterable {
+        case waitingForLimit, waitingForWorker, running, failed, runningAgain, completed
+    }
+
+    /// The quick tier covers only a running job of a hibernated run.
+    private static let stages: [Stage] = TestTier.choose(quick: [.running], system: Stage.allCases)
+    private static let hibernations: [Bool] = TestTier.choose(quick: [true], system: [false, true])
+
+    @Test("W120: a remote step ends as a local step does", arguments: Event.allCases, stages)
+    func remoteStepEndsAsLocalStep(event: Event, stage: Stage) async throws {
+        for hibernates in Self.hibernations {
+            for retries in stage == .runningAgain ? [3] : [0, 3] {
+                var code = TwinCode(isRemote: false, retries: retries)
+                let local = try await observe(code, event, at: stage, hibernates: hibernates)
+                code.isRemote = true
+                let remote = try await observe(code, event, at: stage, hibernates: hibernates)
+                #expect(remote == local, "hibernates: \(hibernates), retries: \(retries)")
+            }
+        }
+    }
+
+    private func observe(
+        _ code: TwinCode, _ event: Event, at stage: Stage, hibernates: Bool
+    ) async throws -> [String] {
+        let attempts = TwinAttempts()
+        return try await runLive(code.script(attempts)) { node in
+            node.configure { $0.idleOverride = .seconds(1) }
+            node.crash()
+            let run = TwinRun(node, code: code, attempts: attempts)
+            try await reach(stage, in: run)
+            try await run.settle(seconds: hibernates ? 3 : 0)
+            if code.isRemote, hibernates { #expect(try await !node.describe("lab", "a").isAwake) }
+            try await apply(event, to: run)
+            try await run.finish()
+            return run.observations
+        }
+    }
+
+    private func reach(_ stage: Stage, in run: TwinRun) async throws {
+        // A local step needs no worker, so it waits for its limit instead.
+        let holdsLimit = stage == .waitingForWorker && run.code.isRemote
+        if !holdsLimit { try await run.node.override(#"{"concurrency":0}"#) }
+        try await run.node.create()
+        if stage == .waitingForLimit || stage == .waitingForWorker { return }
+        try await run.startAttempt()
+        if stage != .running { try await run.endAttempts(succeeding: stage == .completed) }
+        if stage == .runningAgain {
+            try await run.send(.retryNow)
+            try await run.settle(seconds: 1)
+            try await run.startAttempt()
+        }
+        // Hold back the next attempt of either twin until the event is over.
+        try await run.node.override(#"{"concurrency":0}"#)
+    }
+
+    private func apply(_ event: Event, to run: TwinRun) async throws {
+        let node = run.node
+        switch event {
+        case .pause: try await run.send(.pause(reason: ""), .resume)
+        case .park: try await run.send(.park(reason: ""), .release)
+        case .cancel: try await run.send(.cancel(rollback: false))
+        case .rollBack: try await run.send(.cancel(rollback: true))
+        case .restart: try await run.send(.restart())
+        case .rewind: try await run.send(.rewind(step: "work"))
+        case .rewindEarlier: try await run.send(.rewind(step: "before"))
+        case .previewRewind: try await run.send(.rewind(step: "before", isPreview: true))
+        case .retryNow: try await run.send(.retryNow)
+        case .recover: try await run.send(.recover)
+        case .destroy:
+            _ = try await node.perform("lab", "a", .destroy)
+            try await node.create()
+        case .loseRace: _ = try await node.errorCode("lab", "a", .send(queue: "numbers", body: Payload("1")))
+        // A job outlasts its node, so it ends like a local step that is not disturbed.
+        case .failOver: if run.code.isRemote { try await run.restart { node.crash() } }
+        case .restoreCluster: try await run.restore(node.store.reopened())
+        case .restoreActor: try await restoreActor(of: run)
+        case .changeTask: try await run.deploy { $0.task = "render-2" }
+        case .changeInput: try await run.deploy { $0.input = "large" }
+        case .makeLocal: try await run.deploy { $0.isRemote = false }
+        case .removeStep: try await run.deploy { $0.removesStep = true }
+        case .deployAndRevert:
+            try await run.deploy { $0.diverges = true }
+            try await run.deploy { $0.diverges = false }
+        case .deployPaused:
+            try await run.deploy(pausing: ["lab"]) { _ in }
+            _ = try await node.call("lab", "a", "add", "0")
+            try await run.send(.resume)
+        }
+    }
+
+    /// Saves the actor, starts another attempt, and returns to the saved image.
+    private func restoreActor(of run: TwinRun) async throws {
+        try await run.send(.park(reason: ""))
+        let reply = try await run.node.perform("lab", "a", .steer(Steering(.readImage(piece: 0))))
+        let image = try #require(SteeringOutcome(reply.blobOutput)).detail
+        try await run.send(.release)
+        try await run.startAttempt()
+        try await run.send(.park(reason: ""), .restore(piece: image, source: "test"), .release)
+    }
+}
