@@ -97,7 +97,7 @@ struct JobRuleTests {
         let blob = Blob(
             id: Blob.randomID(), kind: "lab", key: [owner], size: size, name: nil, contentType: nil)
         let status = try await runLive { workflow, _ in
-            _ = try workflow.blobs.own(["files": [blob]])
+            _ = try await workflow.blobs.own(workflow.step("list") { ["files": [blob]] })
         } _: { node in
             try await node.create("K")
             return try await node.settledStatus("K")

@@ -89,7 +89,10 @@ struct StepLimits: Feature {
             actor.description?["limits"]?.array?.contains { $0["key"]?.string?.hasPrefix(key) == true }
             == true
         try verify(isQueued == (waiting > 0), "a limit and its runs agree on who waits", detail)
-        if actor.status == "waiting", actor.runSummary.contains("a slot of limit") {
+        // `RemoteWork` checks the steps that wait for a task.
+        let awaitsSlot =
+            actor.runSummary.contains("a slot of limit") && !actor.runSummary.contains("apus:task")
+        if actor.status == "waiting", awaitsSlot {
             try verify(isQueued, "a run that waits for a slot is in the queue", detail)
         }
         if !actor.exists || actor.hasEnded || actor.isParked || actor.status == "paused" {
