@@ -63,6 +63,18 @@ struct DamagedDataTests {
             }
         }
 
+        /// Returns whether the node became healthy. Otherwise it has reported a failure, and is stopped.
+        func startFirstNode() async throws -> Bool {
+            deployment.forgetFailure()
+            do { try await deployment.start([0]) } catch { return false }
+            while deployment.failure == nil {
+                if try await send(.GET, "/healthz").status == 200 { return true }
+                try await Task.sleep(for: .milliseconds(50))
+            }
+            await deployment.crash([0])
+            return false
+        }
+
         /// Returns the paths of a stopped node's state stores. It deletes their write-ahead logs, which could
         /// hide a damaged page.
         func exposeStateStores(of node: Int) throws -> [String] {
@@ -93,6 +105,32 @@ struct DamagedDataTests {
                 }
                 #expect(deployment.failure == nil)
             }
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
+    @Test("A member with damage in any other file either refuses to start or returns no wrong value (R13)")
+    func damagedMemberReturnsNoWrongValue() async throws {
+        let counters = try Counters(nodes: 3)
+        let deployment: Deployment = counters.deployment
+        var random = SplitMix64(seed: 2)
+        do {
+            try await counters.create()
+            try await deployment.stop(0)
+            let directory: String = deployment.directories[0]
+            for file in try FileDamage.targets(in: directory) where !file.hasPrefix("parts/") {
+                let saved: String = deployment.newPath()
+                try FileManager.default.copyItem(atPath: directory, toPath: saved)
+                let damage: FileDamage = try #require(FileDamage.allCases.randomElement(using: &random))
+                try damage.apply(to: directory + "/" + file, using: &random)
+                let hasStarted: Bool = try await counters.startFirstNode()
+                try await counters.readUntil("\(damage) in \(file)") { _ in true }
+                try await deployment.stop(0)
+                guard !hasStarted else { continue }
+                try FileManager.default.removeItem(atPath: directory)
+                try FileManager.default.moveItem(atPath: saved, toPath: directory)
+            }
+            #expect(try await counters.startFirstNode())
         } catch { Issue.record(error) }
         await deployment.remove()
     }

@@ -127,11 +127,12 @@ package struct StoreExamination: Sendable {
             throw .damaged(what: what, detail: DamageMarker.tornDetail)
         }
         let file = try StateFile(path: hasLog ? copy : path, what: what, isImmutable: !hasLog)
+        try file.verifyLog(continues: StateFile.checkpointedPosition(at: path))
         try file.checkIntegrity()
         actorCount += try file.mappingErrors { () throws(SQLiteError) in
             Int(try file.connection.integer("SELECT count(*) FROM actor") ?? 0)
         }
-        if try !file.hasChecksums() { uncheckedStoreCount += 1 }
+        if !file.hasChecksums { uncheckedStoreCount += 1 }
         return file.appliedEnd
     }
 

@@ -189,6 +189,19 @@ package final class Connection {
         guard code == SQLITE_OK else { throw SQLiteError(code, on: nil, operation: "write \(path)-wal") }
     }
 
+    /// Whether the write-ahead log is empty or invalidated, so that the database file has all commits.
+    func isLogEmpty() throws(SQLiteError) -> Bool {
+        guard logPages == 0 else { return false }
+        let log = try file(SQLITE_FCNTL_JOURNAL_POINTER)
+        var magic: UInt32 = 0
+        let code: Int32 = log.pointee.pMethods?.pointee.xRead(log, &magic, 4, 0) ?? SQLITE_OK
+        let shortRead: Int32 = SQLITE_IOERR | 2 << 8
+        guard code == SQLITE_OK || code == shortRead else {
+            throw SQLiteError(code, on: nil, operation: "read \(path)-wal")
+        }
+        return magic == 0
+    }
+
     /// Reserves room for checksums in the pages of a new, empty database.
     func reserveChecksums() throws(SQLiteError) {
         var bytes = Int32(apus_page_trailer_bytes)

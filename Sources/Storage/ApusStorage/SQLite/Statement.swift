@@ -106,6 +106,10 @@ package final class Statement {
 
     var columnCount: Int { Int(sqlite3_column_count(handle)) }
 
+    var columnNames: [String] {
+        (0..<Int32(columnCount)).compactMap { sqlite3_column_name(handle, $0).map(String.init(cString:)) }
+    }
+
     package func integer(at column: Int32) -> Int64 { sqlite3_column_int64(handle, column) }
 
     package func isNull(at column: Int32) -> Bool { sqlite3_column_type(handle, column) == SQLITE_NULL }

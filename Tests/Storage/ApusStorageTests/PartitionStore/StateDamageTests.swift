@@ -156,6 +156,22 @@ import Testing
         #expect(journal.count < 400_000, "a damaged partition does not keep the journal from being trimmed")
     }
 
+    @Test(
+        "An older copy of only the database or its log is detected (D102)",
+        arguments: ["state.db", "state.db-wal"])
+    func olderFileIsDetected(name: String) throws {
+        scratch.copy("intact", to: "data")
+        do {
+            let node = try open()
+            try node.write("k0", in: 2)
+            node.checkpoint()
+        }
+        try open().write("k9", in: 2)
+        scratch.copy("intact/parts/0002/" + name, to: "data/parts/0002/" + name)
+        #expect(try StoreExamination(of: scratch.subpath("data")).damagedPartitions == [PartitionID(2)])
+        #expect(try open().store.damage.contains(PartitionID(2)))
+    }
+
     @Test("A checkpoint by a program without the checksum VFS keeps the checksums")
     func foreignCheckpointKeepsChecksums() throws {
         let path: String = scratch.copy("intact", to: "data") + "/parts/0002/state.db"

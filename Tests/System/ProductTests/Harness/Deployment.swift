@@ -102,6 +102,8 @@ final class Deployment {
     /// The first fatal error that a node has reported.
     var failure: String? { failures.first.withLock { $0 } }
 
+    func forgetFailure() { failures.first.withLock { $0 = nil } }
+
     var hosts: [ActorHost] {
         slots.compactMap { slot in
             switch slot.running?.process {

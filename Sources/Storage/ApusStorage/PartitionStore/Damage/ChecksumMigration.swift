@@ -94,7 +94,9 @@ final class ChecksumMigration {
             // The statement is cached, so it continues after the last row of the previous step.
             let rows: Statement = try source.connection.statement("SELECT * FROM \"\(table)\"")
             let parameters: String = repeatElement("?", count: rows.columnCount).joined(separator: ",")
-            let insert = try target.connection.statement("INSERT INTO \"\(table)\" VALUES(\(parameters))")
+            let columns: String = rows.columnNames.joined(separator: ",")
+            let insert = try target.connection.statement(
+                "INSERT INTO \"\(table)\"(\(columns)) VALUES(\(parameters))")
             while try rows.step() {
                 budget -= try insert.bind(rowOf: rows) + Self.entryOverheadBytes
                 try insert.run()

@@ -1,8 +1,13 @@
+import ApusBase
 import CApusVFS
 
 /// Verifies a state store (`docs/internals/decisions/0060-page-checksums.md`).
 extension StateFile {
     private static let pageBytes: Int = 4_096
+    static let checksumSchema: String = """
+        PRAGMA application_id=\(apus_page_application_id);
+        ALTER TABLE meta ADD COLUMN basePosition INTEGER NOT NULL DEFAULT 0;
+        """
 
     /// Returns the contents of a database file with valid checksums, if its pages have room for them.
     static func sealing(_ contents: [UInt8]) -> [UInt8] {
@@ -15,9 +20,28 @@ extension StateFile {
         }
     }
 
-    func hasChecksums() throws(StoreError) -> Bool {
-        try mappingErrors { () throws(SQLiteError) in
-            try connection.integer("PRAGMA application_id") == Int64(apus_page_application_id)
+    /// Stores the position of the database file, if the current transaction begins a write-ahead log.
+    func recordLogBase() throws(SQLiteError) {
+        guard hasChecksums, appliedEnd.position > .zero, try connection.isLogEmpty() else { return }
+        try connection.statement("UPDATE meta SET basePosition = appliedPosition").run()
+    }
+
+    /// Returns the last record in a closed database file without its write-ahead log, or nil if the file is
+    /// unreadable on its own, as after an interrupted checkpoint.
+    static func checkpointedPosition(at path: String) -> LogPosition? {
+        try? StateFile(path: path, what: path, isImmutable: true).appliedEnd.position
+    }
+
+    /// Throws if the database file or the write-ahead log was replaced by an older copy. Their pages would
+    /// have valid checksums, but would not belong together (D102).
+    func verifyLog(continues checkpointed: LogPosition?) throws(StoreError) {
+        guard hasChecksums, let checkpointed else { return }
+        let base: Int64 = try mappingErrors { () throws(SQLiteError) in
+            try connection.integer("SELECT basePosition FROM meta") ?? 0
+        }
+        guard base <= checkpointed.rawValue, checkpointed <= appliedEnd.position else {
+            throw .damaged(
+                what: errorSubject, detail: "its write-ahead log belongs to another version of the file")
         }
     }
 
@@ -25,7 +49,7 @@ extension StateFile {
     func checkIntegrity() throws(StoreError) {
         let problem = try mappingErrors { () throws(SQLiteError) in try connection.integrityProblem() }
         if let problem { throw .damaged(what: errorSubject, detail: problem) }
-        guard try hasChecksums() else { return }
+        guard hasChecksums else { return }
         if !connection.isReadOnly { try checkpoint() }
         var pages: Range<Int> = 0..<DamageScan.pagesPerRound
         while try verifyPages(pages) > pages.upperBound {

@@ -10,6 +10,7 @@ final class StateFile {
     let connection: Connection
     let path: String
     let errorSubject: String
+    let hasChecksums: Bool
     /// The last applied record.
     private(set) var appliedEnd: LogEnd
     /// Whether the `database` and `page` tables are known to exist.
@@ -55,7 +56,7 @@ final class StateFile {
             // created.
             try connection.pragma("auto_vacuum=INCREMENTAL")
             try connection.execute(schema)
-            if hasChecksums { try connection.pragma("application_id=\(apus_page_application_id)") }
+            if hasChecksums { try connection.execute(checksumSchema) }
             try connection.pragma("user_version=\(firstVersion)")
             try connection.pragma("journal_mode=WAL")
         } catch {
@@ -93,6 +94,7 @@ final class StateFile {
             }
             if !isImmutable { try Self.configure(connection) }
             version = try Self.version(of: connection, what: what)
+            hasChecksums = try connection.pragma("application_id") == String(apus_page_application_id)
             let meta = try connection.statement(
                 "SELECT appliedEpoch, appliedPosition, appliedHash, appliedTime FROM meta WHERE id = 1")
             guard version >= Self.firstVersion, try meta.step() else {
@@ -210,6 +212,7 @@ final class StateFile {
         var update = IndexUpdate(table)
         try mappingErrors { () throws(SQLiteError) in
             try connection.transaction { () throws(SQLiteError) in
+                try recordLogBase()
                 if wasIndexed { for change in changes { try update.add(change) } }
                 try write(changes)
                 if wasIndexed { try update.write() } else if isIndexed { try table.build() }

@@ -64,12 +64,14 @@ final class StateStore: Sendable {
             contents.needsDirectorySync = true
             contents.isPresent = true
             if DamageMarker.torn.exists(in: directory) { throw damage(DamageMarker.tornDetail) }
+            let checkpointed: LogPosition? = StateFile.checkpointedPosition(at: path)
             guard let file = try ensureOpen(&contents) else { return .empty }
+            try file.verifyLog(continues: checkpointed)
             if DamageMarker.damaged.exists(in: directory) {
                 try file.checkIntegrity()
                 try DamageMarker.removeAll(in: directory)
             }
-            contents.hasChecksums = try file.hasChecksums()
+            contents.hasChecksums = file.hasChecksums
             if !contents.hasChecksums { ChecksumMigration.removeTarget(for: path) }
             return file.appliedEnd
         }
@@ -397,7 +399,7 @@ final class StateStore: Sendable {
         _ template: [UInt8], _ disk: DiskGauge, _ contents: inout Contents
     ) throws(StoreError) {
         guard let file = try ensureOpen(&contents) else { return }
-        contents.hasChecksums = try file.hasChecksums()
+        contents.hasChecksums = file.hasChecksums
         guard !contents.hasChecksums else { return }
         guard try file.usage().usedBytes * 3 / 2 < disk.freeBytes - disk.reserveBytes else { return }
         guard try checkpointAndSync(file, &contents) else { return }
