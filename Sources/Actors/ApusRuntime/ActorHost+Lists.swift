@@ -12,29 +12,50 @@ extension ActorHost {
 
     package func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         let limit = min(max(1, limit), 1_000)
+        let partitions: [PartitionID] = await readablePartitions()
+        var page: ActorPage
         if let kind, kind == ActorAddress.limitKind || kind == ActorAddress.taskKind {
-            return try await listLimits(kind: kind, after: after, limit: limit)
+            page = try await listLimits(kind: kind, after: after, limit: limit)
+        } else {
+            page = try await listActors(in: partitions, kind: kind, after: after, limit: limit)
         }
+        guard await confirmReads(partitions) else { throw .moved }
+        page.coverage = ActorPage.Coverage(listed: partitions.count, total: ring.partitionCount)
+        return page.document
+    }
+
+    /// Returns the partitions that a list or a search reads, including those that are being handed over.
+    func readablePartitions() async -> [PartitionID] {
+        var owned: [PartitionID] = []
+        for shard in shards {
+            owned += await shard.executor.run { shard.partitions.values.filter(\.hasServed).map(\.id) }
+        }
+        return owned
+    }
+
+    private func listActors(
+        in partitions: [PartitionID], kind: String?, after: ActorAddress?, limit: Int
+    ) async throws(ActorError) -> ActorPage {
         var after = after
         while true {
-            let (page, hasMore) = try await addresses(kind: kind, after: after, limit: limit)
+            let (page, hasMore) = try await addresses(in: partitions, kind: kind, after: after, limit: limit)
             let described = try await describe(page)
-            let texts = described.compactMap { $0?.verbatim }
-            let isCut = described.count < page.count
+            var result = ActorPage()
+            result.actors = zip(page, described).compactMap { address, text in text.map { (address, $0) } }
+            result.hasMore = hasMore || described.count < page.count
             // Skip a page whose actors were all deleted: it would give the caller no cursor to continue from.
-            if texts.isEmpty, hasMore, let last = page.last {
+            if result.actors.isEmpty, hasMore, let last = page.last {
                 after = last
                 continue
             }
-            return .object(["actors": texts, "more": hasMore || isCut])
+            return result
         }
     }
 
     /// Returns the next page of addresses. It may include actors that were recently deleted.
     private func addresses(
-        kind: String?, after: ActorAddress?, limit: Int
+        in partitions: [PartitionID], kind: String?, after: ActorAddress?, limit: Int
     ) async throws(ActorError) -> (page: [ActorAddress], hasMore: Bool) {
-        let partitions = await servedPartitions()
         var found: Set<ActorAddress> = []
         // Read new actors from memory first, so that none is missed while it moves to the store.
         for shard in shards {
@@ -44,7 +65,6 @@ extension ActorHost {
             found.formUnion(
                 try await storedAddresses(in: partitions, kind: kind, count: limit + 1, after: after))
         } catch { throw listingError(error) }
-        guard await confirmReads(partitions) else { throw .moved }
         return (Array(found.sorted().prefix(limit)), found.count > limit)
     }
 
@@ -139,7 +159,7 @@ extension ActorHost {
 extension Shard {
     /// Returns the recently created actors whose creation is committed.
     fileprivate func recentlyCreated(kind: String?, after: ActorAddress?) -> [ActorAddress] {
-        partitions.values.filter(\.isServing).flatMap(\.actors.committedNewActors)
+        partitions.values.filter(\.hasServed).flatMap(\.actors.committedNewActors)
             .filter { $0.run.record.status != .destroyed }.map(\.address)
             .filter { address in kind.map { address.kind.name == $0 } ?? true }
             .filter { address in after.map { address > $0 } ?? true }
@@ -159,8 +179,13 @@ extension Shard {
                     isGone ? nil : ActorFilter.project(Payload(encoding: ActorDocument(actor)), to: fields)
             } else if !owned.actors.unreadableActors.isEmpty || !owned.actors.incompatibleActors.isEmpty {
                 // Describe a hibernated actor here, because only the shard knows whether it failed to load.
-                text = try? store.listing(
-                    of: address, in: owned.id, fields: fields, owned.actors.statusOverride)
+                do {
+                    text = try store.listing(
+                        of: address, in: owned.id, fields: fields, owned.actors.statusOverride)
+                } catch {
+                    // The caller reads the actor again, and reports the error.
+                    continue
+                }
             } else {
                 continue
             }
@@ -178,8 +203,17 @@ extension HostStore {
         _ problem: (ActorID) -> Parking? = { _ in nil }
     ) throws -> Payload? {
         guard let actor = try actor(at: address, in: partition), !actor.isTombstone else { return nil }
-        // An undecodable actor is omitted instead of failing the whole list.
-        let description = try? ActorDocument(actor, in: partition, self, parking: problem(actor.id))
-        return description.map { ActorFilter.project(Payload(encoding: $0), to: fields) }
+        let description: ActorDocument
+        do {
+            description = try ActorDocument(actor, in: partition, self, parking: problem(actor.id))
+        } catch is WireError {
+            // List an undecodable actor by its address, so that it neither disappears nor fails every list.
+            description = ActorDocument {
+                $0.kind = address.kind.name
+                $0.key = address.key.parts
+                $0.createdAt = actor.createdAt.instant
+            }
+        }
+        return ActorFilter.project(Payload(encoding: description), to: fields)
     }
 }

@@ -58,21 +58,43 @@ extension ClusterService {
         ]
     }
 
-    /// Lists actors across the cluster by merging the pages from all partition owners. Throws rather than
-    /// return an incomplete list: if a partition has no owner, an owner fails to respond, or ownership
-    /// changes during all three attempts.
     package func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         let limit = min(max(1, limit), PeerCall.listMax)
-        for _ in 0..<3 {
+        let page: ActorPage = try await gather(.list(kind: kind, after: after, limit: limit)) { documents in
+            ActorPage(merging: try documents.map { try ActorPage($0) }, limit: limit)
+        }
+        return page.document
+    }
+
+    /// Sends a request to all owners, and merges their responses. Throws instead of returning an incomplete
+    /// result: if a partition has no owner, an owner does not respond, or no attempt covers all partitions.
+    private func gather<Merged: GatheredResult>(
+        _ body: PeerCall.Body, merge: ([Payload]) throws -> Merged
+    ) async throws(ActorError) -> Merged {
+        for attempt in 0..<3 {
+            // Wait before retrying, because a new owner needs a moment after the map change before it serves
+            // the partition.
+            if attempt > 0 { try? await Task.sleep(for: .milliseconds(100 * attempt)) }
             let epochs = try ownership()
-            var pages: [ActorPage] = []
-            for node in Set(epochs.map(\.owner)).sorted() {
-                let body = PeerCall.Body.list(kind: kind, after: after, limit: limit)
-                pages.append(try ActorPage(await document(for: body, at: node)))
-            }
-            if try ownership() == epochs { return ActorPage(merging: pages, limit: limit).document }
+            do {
+                let result = try merge(await documents(for: body, at: epochs))
+                if result.isComplete, try ownership() == epochs { return result }
+            } catch let error as ActorError {
+                if error != .moved { throw error }
+            } catch { throw .internalError }
         }
         throw .moved
+    }
+
+    private func documents(for body: PeerCall.Body, at epochs: [Ownership]) async throws -> [Payload] {
+        try await withThrowingTaskGroup { group in
+            for node in Set(epochs.map(\.owner)) {
+                group.addTask { try await self.document(for: body, at: node) }
+            }
+            var documents: [Payload] = []
+            for try await document in group { documents.append(document) }
+            return documents
+        }
     }
 
     private struct Ownership: Hashable {
@@ -126,38 +148,13 @@ extension ClusterService: ActorSearching {
         (try? local.searchIndex.attributeSchemas) ?? [:]
     }
 
-    /// Searches all owners concurrently and merges their results. Throws if any partition cannot be searched,
-    /// so that results are never incomplete.
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
         guard maps.formatVersion >= .v3 else { throw .searchNeedsUpgrade }
         if let reason = try search.filter.attentionReason(), maps.formatVersion < reason.firstVersion {
             throw .needsUpgrade(reason)
         }
-        for attempt in 0..<3 {
-            // Wait before retrying, because a new owner needs a moment after the map change before it serves
-            // the partition.
-            if attempt > 0 { try? await Task.sleep(for: .milliseconds(100 * attempt)) }
-            let epochs = try ownership()
-            do {
-                let result = SearchResult(merging: try await results(of: search, at: epochs), for: search)
-                if result.isComplete, try ownership() == epochs { return result }
-            } catch let error as ActorError {
-                if error != .moved { throw error }
-            } catch { throw .internalError }
-        }
-        throw .moved
-    }
-
-    private func results(of search: ActorSearch, at epochs: [Ownership]) async throws -> [SearchResult] {
-        try await withThrowingTaskGroup { group in
-            for node in Set(epochs.map(\.owner)) {
-                group.addTask {
-                    try SearchResult.decode(await self.document(for: .search(search), at: node).bytes)
-                }
-            }
-            var results: [SearchResult] = []
-            for try await result in group { results.append(result) }
-            return results
+        return try await gather(.search(search)) { documents in
+            SearchResult(merging: try documents.map { try SearchResult.decode($0.bytes) }, for: search)
         }
     }
 }

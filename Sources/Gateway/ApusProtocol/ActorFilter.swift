@@ -141,16 +141,13 @@ public struct ActorFilter: Hashable, Sendable {
             : .object(description.members(["kind", "key"] + fieldNames.filter(fields.contains)))
     }
 
-    /// Filters the page in `document` by status and minimum age. Returns up to `limit` actors and the cursor
+    /// Filters a page by status and minimum age. Returns up to `limit` actors and the cursor
     /// for the next page. `now` is in microseconds since 1970.
-    package func selectMatches(
-        from document: Payload, limit: Int, now: UInt64
-    ) throws(ActorError) -> ActorPage {
+    package func selectMatches(from page: ActorPage, limit: Int, now: UInt64) -> ActorPage {
         // Format the cutoff time, so that it can be compared as text. Fixed-width times sort chronologically.
         let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
             (now - min(now / 1_000_000, $0) * 1_000_000).instant.text ?? ""
         }
-        let page = try ActorPage(document)
         var (found, rest) = (ActorPage(), page.actors[...])
         while found.actors.count < limit, let (address, description) = rest.popFirst() {
             found.nextCursor = SearchPosition(address: address)

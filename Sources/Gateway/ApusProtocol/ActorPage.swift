@@ -1,7 +1,20 @@
 import ApusBase
 
 /// One page of an actor list, sorted by address. Its JSON form is `{"actors": [...], "more": ...}`.
-package struct ActorPage {
+package struct ActorPage: Sendable {
+    /// The number of partitions that were read, and their total in the cluster.
+    package struct Coverage: Encodable, Sendable {
+        let listed: UInt32
+        let total: UInt32
+
+        package init(listed: some BinaryInteger, total: some BinaryInteger) {
+            self.listed = UInt32(clamping: listed)
+            self.total = UInt32(clamping: total)
+        }
+    }
+
+    /// It is nil in a response to a client, and if a node of an earlier release has contributed.
+    package var coverage: Coverage?
     package var actors: [(address: ActorAddress, description: Payload)] = []
     package var hasMore = false
     /// The cursor for the next page. It can point past the last returned actor if a filter excluded the
@@ -27,6 +40,10 @@ package struct ActorPage {
             throw .internalError
         }
         hasMore = more
+        let counts: Payload? = page?["coverage"]
+        if let listed = counts?["listed"]?.integer, let total = counts?["total"]?.integer {
+            coverage = Coverage(listed: listed, total: total)
+        }
         for description in descriptions {
             guard let members = description.members, let kind = members["kind"]?.string,
                 let key = members["key"]?.strings,
@@ -45,13 +62,17 @@ package struct ActorPage {
         if let horizon { all.removeAll { $0.address > horizon } }
         actors = Array(all.prefix(limit))
         hasMore = all.count > limit || pages.contains { $0.hasMore }
+        let parts: [Coverage] = pages.compactMap(\.coverage)
+        if parts.count == pages.count, let total = parts.first?.total {
+            coverage = Coverage(listed: parts.reduce(0) { $0 + Int($1.listed) }, total: total)
+        }
     }
 
     package var document: Payload {
         .object([
             "actors": actors.map(\.description.verbatim), "more": hasMore, "next": nextCursor?.description,
             "olderSeconds": olderSeconds, "indexed": isIndexed.nilIfFalse,
-            "unindexed": unindexedCount > 0 ? unindexedCount : nil,
+            "unindexed": unindexedCount > 0 ? unindexedCount : nil, "coverage": coverage,
         ])
     }
 }

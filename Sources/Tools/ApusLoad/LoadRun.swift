@@ -71,6 +71,7 @@ package final class LoadRun: Sendable {
             while (try? await Task.sleep(for: .seconds(1))) != nil { watch(progress(since: start)) }
         }
         defer { watcher.cancel() }
+        let lists = Task { await checkLists() }
         await withDiscardingTaskGroup { group in
             for task in 0..<settings.concurrency {
                 group.addTask { await self.generateLoad(task: task, since: start) }
@@ -84,6 +85,8 @@ package final class LoadRun: Sendable {
             }
         }
         let took = ContinuousClock.now - start
+        lists.cancel()
+        await checkList(through: httpClients[0])
         try await readBack(since: start)
         await connection.close()
         return LoadReport(settings: settings, took: took, model: model.withLock { $0 })

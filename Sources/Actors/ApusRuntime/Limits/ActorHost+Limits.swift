@@ -7,7 +7,7 @@ extension ActorHost {
     /// so that a cluster can merge the pages of its nodes.
     func listLimits(
         kind: String, after: ActorAddress?, limit countMax: Int
-    ) async throws(ActorError) -> Payload {
+    ) async throws(ActorError) -> ActorPage {
         var pages: [ActorPage] = []
         for shard in shards {
             let document: Payload? = await withUnsafeContinuation { continuation in
@@ -23,7 +23,7 @@ extension ActorHost {
             guard let document else { throw .moved }
             pages.append(try ActorPage(document))
         }
-        return ActorPage(merging: pages, limit: countMax).document
+        return ActorPage(merging: pages, limit: countMax)
     }
 
     /// Returns one shard's first `countMax` active queues of `kind` whose addresses follow `after`.

@@ -19,10 +19,7 @@ extension ActorHost: ActorSearching {
         if let reason = attention?.reason, store.formatVersion < reason.firstVersion {
             throw .needsUpgrade(reason)
         }
-        var owned: [PartitionID] = []
-        for shard in shards {
-            owned += await shard.executor.run { shard.partitions.values.filter(\.hasServed).map(\.id) }
-        }
+        let owned: [PartitionID] = await readablePartitions()
         let usesRuns = search.usesRuns
         let live = try await PartitionVisit.run(in: owned, of: shards) {
             usesRuns ? $0.liveEntries(compiled) : []

@@ -10,6 +10,7 @@ extension Shard {
         search.now = now
         // Search in a detached task, because the caller's executor stops running jobs if its code is
         // abandoned.
-        return try await Task.detached { [search] in try await service.searchIndex.search(search) }.value
+        let task = Task.detached { [search] in try await service.searchIndex.search(search) }
+        return try await task.value.requiringAllPartitions()
     }
 }

@@ -78,13 +78,21 @@ struct SearchAccess {
         let search = try await restricted(asked)
         // Read the actor list directly if the search has no filters and is ordered by key. The list is
         // already in that order, so the search index is not needed.
-        if search.isLegacyCompatible, !search.filter.leavesOut { return try await scan(search) }
+        let listed: ActorPage? =
+            search.isLegacyCompatible && !search.filter.leavesOut ? try await scan(search) : nil
+        // A node of an earlier release counts its partitions only in a search.
+        if let listed, listed.coverage != nil { return matches(of: search, in: listed) }
         do {
             return try await result(of: search).page(for: search)
         } catch  where error.is(.upgradePending) {
             guard search.isLegacyCompatible else { throw asked.isLegacyCompatible ? forbidden(scope) : error }
-            return try await scan(search)
+            if let listed { return matches(of: search, in: listed) }
+            return matches(of: search, in: try await scan(search))
         }
+    }
+
+    private func matches(of search: ActorSearch, in page: ActorPage) -> ActorPage {
+        search.filter.selectMatches(from: page, limit: search.limit, now: search.now)
     }
 
     func counts(_ asked: ActorSearch) async throws(ActorError) -> Payload {
@@ -93,12 +101,10 @@ struct SearchAccess {
     }
 
     private func result(of search: ActorSearch) async throws(ActorError) -> SearchResult {
-        let result = try await service.searchIndex.search(search)
-        guard result.isComplete else { throw .moved }
-        return result
+        try await service.searchIndex.search(search).requiringAllPartitions()
     }
 
-    /// Searches by reading and filtering one page of the actor list. This also works with nodes of older
+    /// Reads one page of the actor list. This also works with nodes of older
     /// releases, which have no search index.
     private func scan(_ search: ActorSearch) async throws(ActorError) -> ActorPage {
         let filter = search.filter
@@ -108,12 +114,13 @@ struct SearchAccess {
         if let kind = filter.kinds.first,
             (try? ActorKind(kind)) == nil || [ActorAddress.limitKind, ActorAddress.taskKind].contains(kind)
         {
-            return ActorPage()
+            var empty = ActorPage()
+            empty.coverage = ActorPage.Coverage(listed: 0, total: 0)
+            return empty
         }
-        let page = try await service.list(
+        return try await service.completePage(
             kind: filter.kinds.first, after: search.cursor?.address,
             limit: filter.leavesOut ? ActorFilter.lookedAtMax : limit)
-        return try filter.selectMatches(from: page, limit: limit, now: search.now)
     }
 
     /// The search attributes of the kinds that the caller may list.

@@ -131,7 +131,7 @@ struct TombstoneTests {
             try await rest()
             #expect(isStored())
             let list = try await node.host.list(kind: nil, after: nil, limit: 10)
-            #expect(list.text == #"{"actors":[],"more":false}"#)
+            #expect(list["actors"]?.text == "[]" && list["more"]?.boolean == false)
             node.clock.advance(by: .seconds(23 * 3_600))
             try await rest()
             #expect(isStored())
