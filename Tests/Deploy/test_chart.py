@@ -45,6 +45,13 @@ class ChartTests(Sandbox):
                 self.assertNotEqual(result.returncode, 0)
                 self.assertRegex(result.stderr, name)
 
+    def test_other_spellings_of_values_are_accepted(self) -> None:
+        found = self.containers(
+            "{x-size: &size 20971520Ki, storage: {size: *size}, replicas: '5', zones: 'true',"
+            " gracePeriodSeconds: '90', env: {A: {b: [1]}}}"
+        )
+        self.assertIn({"name": "A", "value": '{"b":[1]}'}, found["node"]["env"])
+
     def test_numbers_and_text_reach_the_containers_unchanged(self) -> None:
         words = """[2000000, 0.5, true, "a: 'b' \\"c\\" <d>"]"""
         expected = ["2000000", "0.5", "true", """a: 'b' "c" <d>"""]

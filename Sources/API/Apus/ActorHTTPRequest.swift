@@ -50,9 +50,7 @@ public struct ActorHTTPRequest: Sendable {
     /// is `payload`, in which case the value of that field is returned.
     private func bodyAsJSON() throws -> [UInt8] {
         guard isWebhook, isForm, body.contains(UInt8(ascii: "=")) else { return UserJSON.utf8(body) }
-        let fields: [(String, String)] = try formParts().filter { $0.fileName == nil }.map {
-            ($0.name, $0.text)
-        }
+        let fields: [(String, String)] = try formFields()
         if fields.count == 1, case ("payload", let payload) = fields[0] { return Array(payload.utf8) }
         return try PayloadCoding.encode(Dictionary(fields) { first, _ in first })
     }

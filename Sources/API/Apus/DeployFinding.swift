@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A difference between a stored value and the code, which a deploy check reports (W83).
 package struct DeployFinding: Hashable, Sendable {
     package enum Severity: Hashable, Sendable {
@@ -18,6 +20,21 @@ package struct DeployFinding: Hashable, Sendable {
     private var rollbackSeverity: Severity
     /// The stored property that the code does not read, if that is the finding.
     private var unreadPath: String?
+    /// The fact about the code that causes the finding, if it is the same for all actors of a kind.
+    private var cause: String?
+
+    /// Returns a text that is equal in two programs if the same fact causes this finding in both. Such a
+    /// finding is not the result of a deploy (W125). Returns nil for a problem that stops stored work.
+    package func identity(in actor: ActorAddress) -> String? {
+        if let cause { return "\(actor.kind.name) \(cause)" }
+        return severity == .problem ? nil : "\(actor) \(reason)"
+    }
+
+    package func identified(by cause: String) -> DeployFinding {
+        var finding: DeployFinding = self
+        finding.cause = cause
+        return finding
+    }
 
     /// The finding to report if the code is an earlier release, which the operator must not change.
     package var inRollback: DeployFinding {
@@ -82,11 +99,14 @@ package struct DeployFinding: Hashable, Sendable {
 
         let trace = try PayloadCoding.trace(type, in: json)
         var found = isResult ? absentOptionals(trace, subject: subject) : []
-        if roundTrips { return found }
-        found += try unreadProperties(in: json, decodedAs: value, trace, subject: subject, state: state)
-        found += changedValues(in: json, trace, subject: subject)
-        found += defaultedProperties(trace, subject: subject)
-        return found
+        if !roundTrips {
+            found += try unreadProperties(in: json, decodedAs: value, trace, subject: subject, state: state)
+            found += changedValues(in: json, trace, subject: subject)
+            found += defaultedProperties(trace, subject: subject)
+        }
+        // Operations in different scopes can have the same name, so distinguish their types by the members.
+        let members: [String] = trace.form == .plain ? JSONContainer(json)?.names?.sorted() ?? [] : []
+        return found.map { $0.identified(by: "\($0.cause ?? $0.reason) \(members)") }
     }
 
     /// Reports the optional properties without a stored value. A nil is not stored, so a rollback cannot tell
@@ -96,6 +116,7 @@ package struct DeployFinding: Hashable, Sendable {
         return Set(names).sorted().map { name in
             let reason = "\(subject) lacks \"\(name)\", which is nil or was removed by the later release"
             return Self(reason, .compatible(), inRollback: .undecided(name))
+                .identified(by: "\(reason) \(trace.paths(lacking: name).sorted())")
         }
     }
 
@@ -123,10 +144,17 @@ package struct DeployFinding: Hashable, Sendable {
     private static func changedValues(
         in json: [UInt8], _ trace: DecodingTrace, subject: String
     ) -> [DeployFinding] {
-        let paths = trace.changedPaths(in: json).map { $0.isEmpty ? "value" : $0.dotted }
-        return Set(paths).sorted().map { path in
+        let changes = Dictionary(grouping: trace.changedValues(in: json)) {
+            $0.path.isEmpty ? "value" : $0.path.dotted
+        }
+        return changes.sorted { $0.key < $1.key }.map { path, values in
             let reason = "the code may read \"\(path)\" in \(subject) as another value than was stored"
-            return Self(reason, .undecided(path))
+            let hashes: [UInt64] = values.map {
+                // Sort the bytes of an array, because a set has another order in each process.
+                XXH64.hash(
+                    $0.stored + ($0.encoded.first == UInt8(ascii: "[") ? $0.encoded.sorted() : $0.encoded))
+            }
+            return Self(reason, .undecided(path)).identified(by: "\(reason) \(hashes)")
         }
     }
 
@@ -137,6 +165,7 @@ package struct DeployFinding: Hashable, Sendable {
         return Set(names).sorted().map { name in
             let reason = "\(subject) lacks \"\(name)\", so the code reads its default"
             return Self(reason, .warning, inRollback: .undecided(name))
+                .identified(by: "\(reason) \(trace.paths(lacking: name).sorted())")
         }
     }
 
@@ -147,6 +176,7 @@ package struct DeployFinding: Hashable, Sendable {
         let doubt = ", and finds no \(missing.sorted()); if that is a rename, the code reads nil or a default"
         self = missing.isEmpty ? Self(text, .warning) : Self(text + doubt, .undecided(path))
         unreadPath = path
+        cause = text
     }
 
     /// Turns an unread property into a problem, because a state must declare its removals. A rollback cannot.

@@ -1,7 +1,6 @@
 import Apus
 import ApusBase
 import ApusRuntime
-import Foundation
 
 /// A stored run whose history is incompatible with a program.
 public struct IncompatibleRun: Hashable, Sendable, CustomStringConvertible {
@@ -47,39 +46,16 @@ extension ApusNode {
         }
     }
 
-    /// The error for a file of saved runs that cannot be read.
-    private struct UnreadableRunsFile: Error, CustomStringConvertible { var description: String }
-
     private static func checkSavedRuns(
         _ registry: some Registry, _ file: String
     ) async throws -> (count: Int, incompatible: [IncompatibleRun]) {
         let kinds = try RegistryReader.kinds(of: registry)
         var incompatible: [IncompatibleRun] = []
-        let text: String
-        do {
-            text = try String(contentsOf: URL(filePath: file), encoding: .utf8)
-        } catch {
-            throw UnreadableRunsFile(description: "cannot read \(file): \(error.localizedDescription)")
-        }
-        let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         var count = 0
-        var checkers: [ClusterID: ReplayChecker] = [:]
-        for (number, line) in lines.enumerated() where line.contains(where: { !$0.isWhitespace }) {
-            let run: SavedRun
-            do {
-                run = try SavedRun(line: String(line))
-            } catch {
-                throw UnreadableRunsFile(
-                    description: """
-                        line \(number + 1) of \(file) is not a saved run; create the file with `apus \
-                        runs save`
-                        """)
-            }
+        try await SavedRunFile(path: file).forEach(with: kinds) { run, checker in
             count += 1
-            let checker = try checkers[run.clusterID] ?? ReplayChecker(kinds, cluster: run.clusterID)
-            checkers = [try run.clusterID: checker]
             let reason = try await checker.problems(of: run).joined(separator: "; ")
-            guard !reason.isEmpty else { continue }
+            guard !reason.isEmpty else { return }
             incompatible.append(IncompatibleRun(actor: try run.address.description, reason: reason))
         }
         return (count, incompatible)

@@ -75,7 +75,7 @@ public enum ApusNode {
         configuration.backup = try command.backup.settings()
         configuration.gateway.origins = try command.origins
         configuration.mcpKinds = command.mcp
-        configuration.gateway.servesInspector = !command.noInspector
+        configuration.gateway.servesInspector = try command.servesInspector
         configuration.gateway.tlsListener = try command.secure.listener(
             isOnlyPort: command.listen.address == nil)
         configuration.gateway.access = try command.access.policy
@@ -84,7 +84,7 @@ public enum ApusNode {
         if let warning = hosts.lazy.compactMap(command.access.warning(listeningOn:)).first {
             logger.warning("\(warning)")
         }
-        if let seconds = command.idleSeconds { configuration.settings.idleOverride = .seconds(seconds) }
+        if let idle = try command.idleOverride { configuration.settings.idleOverride = idle }
         configuration.settings.pausedKinds = try pausedKinds(of: registry, command.pause)
         // Install the handlers before the node starts, so that an early signal is not lost.
         let signals = StopSignals()

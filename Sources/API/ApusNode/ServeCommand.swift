@@ -63,7 +63,9 @@ struct ServeCommand: ParsableCommand {
 
     @Option(
         name: .customLong("idle-seconds"),
-        help: ArgumentHelp("The idle time before an actor hibernates, for all kinds.", valueName: "seconds"),
+        help: ArgumentHelp(
+            "The idle time before an actor hibernates, for all kinds. Environment: APUS_IDLE_SECONDS.",
+            valueName: "seconds"),
         transform: Quantity.secondsOrDuration)
     var idleSeconds: Double?
 
@@ -105,7 +107,7 @@ struct ServeCommand: ParsableCommand {
     )
     var isDevelopment: Bool = false
 
-    @Flag(help: "Do not serve the inspector at /.")
+    @Flag(help: "Do not serve the inspector at /. Environment: APUS_NO_INSPECTOR.")
     var noInspector = false
 
     @Option(
@@ -131,12 +133,30 @@ struct ServeCommand: ParsableCommand {
             throw ValidationError(
                 "--dev requires a single node; in a cluster, use --log debug and `apus verify`")
         }
-        for flag in ["idle-seconds", "no-inspector", "no-polling"] {
-            let name: String = "APUS_" + flag.uppercased().replacing("-", with: "_")
-            // A manifest can define the variable only to pass its value to the flag.
-            if Self.environment(name) != nil, !CommandLine.arguments.contains(where: { $0.contains(flag) }) {
-                throw ValidationError("\(name) is not supported; pass --\(flag)")
+        _ = try servesInspector
+        _ = try idleOverride
+        _ = try Self.flag(threads.noPolling, "APUS_NO_POLLING")
+    }
+
+    var servesInspector: Bool { get throws { try !Self.flag(noInspector, "APUS_NO_INSPECTOR") } }
+
+    var idleOverride: Duration? {
+        get throws {
+            if let idleSeconds { return .seconds(idleSeconds) }
+            guard let text = Self.environment("APUS_IDLE_SECONDS") else { return nil }
+            do { return .seconds(try Quantity.secondsOrDuration(text)) } catch {
+                throw ValidationError("APUS_IDLE_SECONDS is \"\(text)\": \(error)")
             }
+        }
+    }
+
+    /// Returns true if a flag is set. Otherwise parses the environment variable `name` as a Boolean.
+    static func flag(_ isSet: Bool, _ name: String) throws -> Bool {
+        guard !isSet, let text = environment(name) else { return isSet }
+        switch text.lowercased() {
+        case "true", "1", "yes", "on": return true
+        case "false", "0", "no", "off": return false
+        default: throw ValidationError("\(name) is \"\(text)\"; expected true or false")
         }
     }
 

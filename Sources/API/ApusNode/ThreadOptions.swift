@@ -20,7 +20,10 @@ struct ThreadOptions: ParsableArguments {
     var clientThreads: Int?
 
     @Flag(
-        help: "On a single node, let threads sleep during each commit. This uses less CPU but adds latency.")
+        help: """
+            On a single node, let threads sleep during each commit. This uses less CPU but adds latency. \
+            Environment: APUS_NO_POLLING.
+            """)
     var noPolling = false
 
     private static func number(_ flag: Int?, _ name: String) throws -> Int? {
@@ -39,7 +42,8 @@ struct ThreadOptions: ParsableArguments {
     func apply(to configuration: inout NodeConfiguration) throws {
         configuration.sizeThreadPools()
         configuration.settings.usesBusyPolling =
-            !noPolling && configuration.cluster == nil && GatewayConfiguration.processorCount > 1
+            try !ServeCommand.flag(noPolling, "APUS_NO_POLLING") && configuration.cluster == nil
+            && GatewayConfiguration.processorCount > 1
         if let shards = try Self.number(shards, "APUS_SHARDS") { configuration.settings.shards = shards }
         if let threads = try Self.number(clientThreads, "APUS_CLIENT_THREADS") {
             configuration.gateway.threadCount = threads

@@ -82,6 +82,7 @@ extension NodeConfiguration {
         _ kinds: [any ActorKindDefinition], _ logger: Logger
     ) throws -> GatewayConfiguration {
         var gateway = gateway.withAPIDocuments(of: kinds)
+        gateway.deployBaseline = DeployBaseline(kinds)
         let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         gateway.webhooks = { webhooks }
         gateway.bufferBytesMax = (settings.memoryBytesMax ?? settings.memory.limitBytes) / 4

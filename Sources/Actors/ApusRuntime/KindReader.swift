@@ -21,6 +21,13 @@ package enum KindReader {
         GuardedCall.run(within: .seconds(1)) { TypeProbe(recordsNames: true).shape(of: type) } ?? .unknown
     }
 
+    /// Runs user-defined decoders on a dedicated thread. Returns nil if they trap or hang.
+    static func contained<Result: Sendable>(_ body: @escaping @Sendable () -> Result) async -> Result? {
+        await withStoredShapes { _ in
+            apus_traps_install() ? GuardedCall.run(within: ReplayChecker.timeout, body) : nil
+        }
+    }
+
     /// Runs `body` on a dedicated thread, and passes it a function that infers the stored shape of a type.
     package static func withStoredShapes<Result: Sendable>(
         _ body: @escaping @Sendable (_ shape: (any (Codable & Sendable).Type) -> TypeShape) -> Result

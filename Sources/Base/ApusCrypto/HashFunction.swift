@@ -3,8 +3,8 @@ import CApusOpenSSL
 /// A hash function of the system's OpenSSL.
 package enum HashFunction: Sendable {
     case sha256, sha384, sha512
-    /// Use only where a protocol requires MD5 checksums. MD5 is not collision-resistant.
-    case md5
+    /// Use only where a protocol requires these checksums. They are not collision-resistant.
+    case md5, sha1
 
     /// The function's `EVP_MD`.
     var handle: OpaquePointer? {
@@ -13,6 +13,7 @@ package enum HashFunction: Sendable {
         case .sha384: EVP_sha384()
         case .sha512: EVP_sha512()
         case .md5: EVP_md5()
+        case .sha1: EVP_sha1()
         }
     }
 
@@ -35,7 +36,7 @@ package enum HashFunction: Sendable {
         return !code.isEmpty && code.count == expected.count && CRYPTO_memcmp(code, expected, code.count) == 0
     }
 
-    private static func output(
+    static func output(
         of write: (UnsafeMutablePointer<UInt8>?, UnsafeMutablePointer<UInt32>) -> Bool
     ) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: Int(EVP_MAX_MD_SIZE)) { buffer, count in

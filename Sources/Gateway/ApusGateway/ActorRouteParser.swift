@@ -89,22 +89,33 @@ struct ActorRouteParser {
         }
         var values = isRead || word == "await" ? HTTPRoute.parameters(query) : [:]
         let definition = try definition(of: route, values)
-        if !isRead, !query.isEmpty { try rejectOptionsInQuery(of: definition) }
+        if !isRead, !query.isEmpty, !definition.isManagement { try rejectOptionsInQuery(of: definition) }
         if let name = definition.route?.placeholder { values[name] = try Self.name(route) }
         return .actor(address, definition, values)
     }
 
-    /// Rejects an option in the query of a request that changes an actor. Only the body is read, so ignoring
-    /// `?preview=true` or `?ifRun=…` would make a change that the client wanted to prevent (A81).
+    private static let bodyOptions: [String] =
+        MessageMembers.knownNames + [
+            "preview", "dryRun", "rollback", "includeKept", "message", "input", "ifRun", "ifMatch",
+            "ifStatus", "to", "write",
+        ]
+
+    /// Rejects an option in the query of an application's request, such as `?delayMs=…`, because only the
+    /// body is read (A81). `UnreadInput` checks management operations.
     private func rejectOptionsInQuery(of definition: OperationDefinition) throws(HTTPRoute.Rejection) {
-        let names = query.split(separator: "&").map { String($0.prefix { $0 != "=" }) }
-        guard let name = OperationArguments.firstIgnoredOption(among: names, in: .query, of: definition)
-        else { return }
+        let options = definition == .action ? ["timeoutMs", "delayMs", "dedupKey"] : Self.bodyOptions
+        let names: [String] = UnreadInput.parameters(of: query).map(\.name)
+        let ignored = names.enumerated().first { index, name in
+            if name == "timeoutMs", definition == .awaitRun { return false }
+            if name == "timeout" || options.contains(name) { return true }
+            // The limit bounds the cost of the spelling check.
+            return index < 20 && Spelling.nearest(to: name, among: options) != nil
+        }
+        guard let name = ignored?.element else { return }
         let advice: String =
             switch definition {
             case .awaitRun: "use timeoutMs"
             case .action: "use the header X-Time-Left-Ms or Idempotency-Key, or send a message"
-            case .destroy: "for conditions, use POST /delete"
             default: "send options as members of the JSON body"
             }
         throw .init(error: .badRequest("the query parameter \"\(name)\" is not supported; \(advice)"))

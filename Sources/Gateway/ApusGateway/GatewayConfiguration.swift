@@ -39,6 +39,7 @@ package struct GatewayConfiguration: Sendable {
     package var servesInspector = true
     /// Generated documents, keyed by their paths under `/api/`.
     package var documents: [String: GatewayDocument] = [:]
+    package var deployBaseline: (any DeployBaselineSource)?
     package var kindAliases: KindAliases = KindAliases()
     /// Returns the webhooks that are served under `/webhooks`. A test node replaces them on each deploy.
     package var webhooks: @Sendable () -> [WebhookRoute] = { [] }

@@ -162,6 +162,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             if let rejection = admission(exchange).admitPart(bytes: part.readableBytes) {
                 return respond(rejection)
             }
+            exchange.checksums?.update(part)
             exchange.body.writeImmutableBuffer(part)
             exchange.upload?.sendNextPart(exchange, self)
         case (.end, .receiving(let exchange)):

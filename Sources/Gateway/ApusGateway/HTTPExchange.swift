@@ -9,10 +9,16 @@ import Synchronization
 final class HTTPExchange {
     /// The body limit for `/cluster` requests, which are always small.
     static let clusterBodyBytesMax = 64 << 10
+    /// The body limit for a sample of a deploy check, which contains the history of a run.
+    private static let sampleBytesMax: Int = 128 << 20
 
     let number: UInt64
     let method: HTTPMethod
     let uri: String
+    /// The members and query parameters that a management operation does not read.
+    private var ignoredNames: [String] = []
+    /// The checksums that the request's headers declare for its body.
+    private(set) var checksums: BodyChecksums?
     let requestID: String
     let route: Result<HTTPRoute, HTTPRoute.Rejection>
     let bodyBytesMax: Int
@@ -111,10 +117,7 @@ final class HTTPExchange {
             // Allow a compressed body on these routes, because they pass it to user code without parsing it.
             case .actor(_, .request, _): break
             case .webhook(let kind, let name): try gateway.configuration.requireWebhook(name, of: kind)
-            default:
-                if headers.hasModifier, let rejection = head.encodingRejection ?? head.modifierRejection {
-                    throw HTTPRoute.Rejection(error: rejection)
-                }
+            default: if headers.hasModifier { checksums = try head.checkModifiers() }
             }
             if case .upload(let target) = route {
                 upload = try BlobUpload(to: target, head.headers)
@@ -133,6 +136,7 @@ final class HTTPExchange {
                 (bodyBytesMax, raw) = (defaultMax, RawExchange(head: head, hidesToken: false))
             case .mcp: (bodyBytesMax, mcpHeaders) = (inputMax, head.headers)
             case .cluster: bodyBytesMax = min(defaultMax, Self.clusterBodyBytesMax)
+            case .deployBaseline: bodyBytesMax = Self.sampleBytesMax
             default: bodyBytesMax = defaultMax
             }
         } catch {
@@ -142,6 +146,8 @@ final class HTTPExchange {
     }
 
     deinit { timer?.cancel() }
+
+    var query: Substring { uri.drop { $0 != "?" }.dropFirst() }
 
     /// Reserves memory for the head, and returns whether the declared body fits now. The body is reserved
     /// only as it arrives, so that a client cannot occupy the budget without sending anything.
@@ -251,9 +257,11 @@ final class HTTPExchange {
 
     /// Parses a management command, with the body as its arguments.
     func parseCommand(_ name: String) throws(ActorError) -> Steering {
-        guard let steering = try Steering(name: name, document: try payload(field: "body") ?? .null) else {
+        let document: Payload = try payload(field: "body") ?? .null
+        guard let steering = try Steering(name: name, document: document) else {
             throw .badRequest("unknown command \(name)")
         }
+        ignoredNames = try steering.definition.ignoredNames(body: document)
         return steering
     }
 
@@ -273,27 +281,21 @@ final class HTTPExchange {
             throw .invalidPosition
         }
         let field = definition == .action || definition == .getOrCreate ? "input" : "body"
-        let input = definition.example == nil || method == .GET ? nil : try payload(field: field)
-        if method == .DELETE, raw == nil, let json = input ?? (try? payload(field: field)) {
-            try rejectOptions(inBody: json, of: definition)
-        }
+        let hasInput: Bool = definition.example == nil ? definition.isManagement : method != .GET
+        let input = hasInput ? try payload(field: field) : nil
         var operation = try definition.parse(OperationArguments(input ?? .null, texts: values))
         if case .http(let head) = operation, let raw {
             operation = .http(raw.request(target: head.target, body: body))
         }
+        let parsed: OperationDefinition = operation.definition
+        if parsed.isManagement {
+            let path: [String: String] = definition == .action ? [:] : values
+            ignoredNames = try parsed.ignoredNames(body: input ?? .null, path: path, query: query)
+        }
         return ActorRequest(
             target: address, operation: operation,
-            identity: operation.definition.idempotency == .readOnly ? nil : identity,
+            identity: parsed.idempotency == .readOnly ? nil : identity,
             timeLeftMillis: timeLeftMillis)
-    }
-
-    /// Rejects an option in the body of a `DELETE` request, because the deletion would ignore it (A81).
-    private func rejectOptions(inBody json: Payload, of definition: OperationDefinition) throws(ActorError) {
-        guard let names = json.members?.keys.sorted(),
-            let name = OperationArguments.firstIgnoredOption(among: names, in: .deleteBody, of: definition)
-        else { return }
-        let advice: String = definition == .destroy ? "; for conditions, use POST /delete" : ""
-        throw .validation("DELETE does not support \"\(name)\"\(advice)", field: name)
     }
 
     /// Returns the `timeoutMs` of a wait for a run, from the query or the body.
@@ -306,6 +308,7 @@ final class HTTPExchange {
 
     /// Converts a document that the node produced into a response with the route's content type.
     func response(for document: Payload, _ configuration: GatewayConfiguration) -> GatewayResponse {
+        let document: Payload = document.adding(ignoredNames, as: "ignored")
         var response: GatewayResponse = GatewayResponse(status: .ok, body: document.bytes)
         switch route {
         case .success(.document(let path)):
@@ -331,6 +334,9 @@ final class HTTPExchange {
             answer.body = DateMarker.asText(answer.body)
         } else if case .output(let output) = reply {
             answer.body = output.bytes
+        }
+        if !ignoredNames.isEmpty {
+            answer.body = Payload(answer.body).adding(ignoredNames, as: "ignored").bytes
         }
         return answer
     }

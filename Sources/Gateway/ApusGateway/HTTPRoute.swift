@@ -34,6 +34,8 @@ package enum HTTPRoute: Hashable, Sendable {
     case access(AccessOperation)
     case backup(BackupOperation)
     case limits(LimitRoute)
+    /// Checks a sample of stored data against the running program, for `apus verify`.
+    case deployBaseline
     /// The latest entries of the audit log.
     case audit(limit: Int)
     /// The static inspector file at the given URL path.
@@ -115,10 +117,11 @@ package enum HTTPRoute: Hashable, Sendable {
     }
 
     /// The routes without parameters, by path and method.
-    private static let staticRoutes: [String: [String: HTTPRoute]] = [
+    package static let staticRoutes: [String: [String: HTTPRoute]] = [
         "healthz": ["GET": .health], "readyz": ["GET": .readiness], "status": ["GET": .status],
         "metrics": ["GET": .metrics], "connect": ["GET": .connect], "whoami": ["GET": .whoami],
         "mcp": ["POST": .mcp], "actors/attributes": ["GET": .attributes],
+        "verify": ["POST": .deployBaseline],
         "access": ["GET": .access(.list), "POST": .access(.create)], "cluster": ["GET": .cluster(.describe)],
         "cluster/nodes": ["GET": .cluster(.nodes)], "cluster/partitions": ["GET": .cluster(.partitions)],
         "cluster/tokens": ["GET": .cluster(.tokens), "POST": .cluster(.createToken)],
@@ -229,6 +232,9 @@ package enum HTTPRoute: Hashable, Sendable {
         let pairs = query.split(separator: "&")
         guard let command = pairs.last(where: { $0.hasPrefix("command=") }).map({ String($0.dropFirst(8)) })
         else { throw notAllowed("POST", ["GET", "HEAD"]) }
+        guard Set(pairs.filter { $0.hasPrefix("command=") }).count == 1 else {
+            throw Rejection(error: .validation("command can be given only once", field: "command"))
+        }
         guard Steering.names.contains(command) else {
             let known = Steering.names.joined(separator: ", ")
             throw Rejection(

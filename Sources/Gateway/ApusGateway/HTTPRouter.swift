@@ -14,6 +14,7 @@ struct HTTPRouter {
 
     func perform() {
         if exchange.isPreflight { return respond(.preflight) }
+        if let mismatch = exchange.checksums?.finish() { return respond(GatewayResponse(mismatch)) }
         let awaitsKey = gateway.access.awaitKey(
             for: exchange.credentials,
             reply: connection.authCallback { _ in if connection.isPending(exchange) { route() } })
@@ -95,7 +96,9 @@ struct HTTPRouter {
             administer("cluster \(operation.name)", isChange: operation.isAudited, needs: operation.scope) {
                 [gateway] (body) throws(ActorError) in try await gateway.cluster.perform(operation, body)
             }
-        case .success(.access), .success(.backup), .success(.limits), .success(.audit): serveAdminRoute()
+        case .success(.access), .success(.backup), .success(.limits), .success(.audit),
+            .success(.deployBaseline):
+            serveAdminRoute()
         case .success(.search), .success(.attributes): search()
         case .success(.bulkCommand): respondingToError(serveBulkCommand)
         case .success(.mcp): respondingToError(serveMCP)
@@ -221,7 +224,13 @@ struct HTTPRouter {
         switch exchange.route {
         case .success(.access(let operation)):
             administer("tokens \(operation.name)", isChange: operation != .list, needs: .cluster) {
-                [gateway] (body) throws(ActorError) in try await gateway.access.perform(operation, body)
+                [gateway] (body) throws(ActorError) in
+                let response: Payload = try await gateway.access.perform(operation, body)
+                let warnings: [String] = operation.deprecations(in: body)
+                for warning in warnings {
+                    gateway.logger.warning("token \(response["id"]?.string ?? ""): \(warning)")
+                }
+                return response.adding(warnings, as: "warnings")
             }
         case .success(.backup(let operation)):
             administer("backup", isChange: operation == .hold, needs: .cluster) {
@@ -233,6 +242,13 @@ struct HTTPRouter {
             let identity = Result { () throws(ActorError) in try exchange.identity }
             administer(route.name, isChange: route.isMutating, needs: route.isMutating ? .operate : .read) {
                 (body) throws(ActorError) in try await route.perform(body, identity.get(), on: service)
+            }
+        case .success(.deployBaseline):
+            administer("verify", isChange: false, needs: .cluster) { [gateway] (body) throws(ActorError) in
+                guard let check = gateway.configuration.deployBaseline else {
+                    throw HTTPRoute.notFoundRejection.error
+                }
+                return try await check.findings(in: body)
             }
         case .success(.audit(let limit)):
             administer("audit", isChange: false, needs: .operate) { [gateway] _ in
@@ -252,10 +268,14 @@ struct HTTPRouter {
         }
         let credentials = exchange.credentials
         let from = connection.clientAddress
-        respondInTask { [gateway] (_) throws(ActorError) in
+        let changingRoute: HTTPRoute? = isChange ? try? exchange.route.get() : nil
+        respondInTask { [gateway, query = exchange.query] (_) throws(ActorError) in
             try await gateway.administer(
                 command, authenticatedBy: credentials, from: from, isChange: isChange, needs: scope
-            ) { () throws(ActorError) in try await work(body) }
+            ) { () throws(ActorError) in
+                let ignored = try changingRoute?.ignoredNames(of: command, body: body, query: query)
+                return try await work(body).adding(ignored ?? [], as: "ignored")
+            }
         }
     }
 }

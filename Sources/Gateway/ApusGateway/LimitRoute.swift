@@ -83,7 +83,8 @@ package enum LimitRoute: Hashable, Sendable {
         let action = ActorAddress.overrideLimitAction
         switch self {
         case .list(let after, let limit):
-            let page = try await service.completePage(kind: ActorAddress.limitKind, after: after, limit: limit)
+            let page = try await service.completePage(
+                kind: ActorAddress.limitKind, after: after, limit: limit)
             let limits = page.actors.compactMap { $0.description["limit"]?.verbatim }
             return .object(["limits": limits, "more": page.hasMore])
         case .listTasks(let after, let limit):

@@ -17,6 +17,12 @@ extension HTTPRequestHead {
         return head
     }
 
+    /// Rejects the headers that the node cannot follow, and returns the checksums to verify.
+    func checkModifiers() throws(HTTPRoute.Rejection) -> BodyChecksums? {
+        if let error = encodingRejection ?? modifierRejection { throw HTTPRoute.Rejection(error: error) }
+        return method == .GET || method == .HEAD ? nil : BodyChecksums(headers)
+    }
+
     /// The error to return if the body is compressed or encoded, and otherwise `nil`.
     var encodingRejection: ActorError? {
         let codings = ["content-encoding", "transfer-encoding", "content-transfer-encoding"]
@@ -34,8 +40,8 @@ extension HTTPRequestHead {
             "the content encoding \(coding) is not supported; send the body uncompressed")
     }
 
-    /// The error for a header that makes a change partial, conditional or verified. The node implements none
-    /// of these, and ignoring one would do something that the client did not ask for (A81).
+    /// The error for a header that makes a change partial or conditional. The node implements neither,
+    /// and ignoring one would do something that the client did not ask for (A81).
     var modifierRejection: ActorError? {
         guard method != .GET, method != .HEAD else { return nil }
         let length: Int = headers.first(name: "content-length").flatMap { Int(UInt32($0) ?? 0) } ?? 0
@@ -51,8 +57,6 @@ extension HTTPRequestHead {
                 advice = "send the whole body, or upload a blob in parts with apus:blob-write"
             case ("if-match", _), ("if-none-match", _), ("if-unmodified-since", _):
                 advice = "use Idempotency-Key, or the ifRun or ifMatch of a command"
-            case ("content-md5", _), ("content-digest", _), ("repr-digest", _), ("digest", _):
-                advice = "the node does not verify checksums, so remove the header"
             case ("x-http-method-override", _): advice = "use that method in the request line"
             default: continue
             }

@@ -3,6 +3,8 @@
 /// The response to `GET /cluster`.
 package struct ClusterDocument: Hashable, Sendable, Codable {
     package var member: Bool
+    /// A random ID of a process that is not a member yet, which reveals two addresses of the same node.
+    package var instance: String?
     /// A warning or advice for the operator. Absent if the cluster is healthy.
     package var message: String?
     package var cluster: String?

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// A result that is merged from the owners of all partitions. It must be complete, or become an error (A90).
+/// A result that is merged from the owners of all partitions. It must be complete, or become an error (A95).
 package protocol GatheredResult: Sendable {
     /// Whether every partition has contributed.
     var isComplete: Bool { get }

@@ -100,7 +100,7 @@ package struct LimitRule: Hashable, Sendable {
         guard let members = try? document.allMembers(), !members.isEmpty else {
             throw .validation(expected, field: "body")
         }
-        for name in members.keys.sorted() where !["concurrency", "rate", "periodSeconds"].contains(name) {
+        for name in members.keys.sorted() where !Self.memberNames.contains(name) {
             throw .validation("unknown member \"\(name.prefix(40))\"; \(expected)", field: "body")
         }
         func count(_ name: String) throws(ActorError) -> UInt64? {
@@ -160,4 +160,9 @@ extension ActorAddress {
     package var isLimit: Bool { kind.name == Self.limitKind || kind.name == Self.taskKind }
     package var limitKey: String { taskName.map { Self.taskKeyPrefix + $0 } ?? key.parts.first ?? "" }
     package var taskName: String? { kind.name == Self.taskKind ? key.parts.first : nil }
+}
+
+extension LimitRule {
+    /// The members of an override's JSON form.
+    package static let memberNames: [String] = ["concurrency", "rate", "periodSeconds"]
 }

@@ -18,7 +18,7 @@ package enum Spelling {
             .min { $0.distance < $1.distance }?.name
     }
 
-    private static func normalized(_ name: String) -> [UInt8] {
+    static func normalized(_ name: String) -> [UInt8] {
         name.lowercased().utf8.filter { $0 != UInt8(ascii: "_") && $0 != UInt8(ascii: "-") }
     }
 

@@ -117,7 +117,9 @@ extension Steering {
         var (limited, filter) = (self, filter)
         if filter.statuses.isEmpty { filter.statuses = Set(usualStatuses) }
         // Also set `ifStatus`, because nodes of earlier releases ignore `condition`.
-        limited.ifStatus = ActorFilter.statuses(equivalentTo: filter.statuses).sorted()
+        if ifStatus.isEmpty {
+            limited.ifStatus = ActorFilter.statuses(equivalentTo: filter.statuses).sorted()
+        }
         limited.condition = CommandCondition(run: run, filter: filter)
         return limited
     }

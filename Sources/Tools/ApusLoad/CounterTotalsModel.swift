@@ -18,6 +18,9 @@ package struct CounterTotalsModel: Sendable {
     package private(set) var actualTotal = 0
     package private(set) var countersVerified = 0
 
+    /// Some of the counters that have an acknowledged increment, and therefore exist.
+    var sampleOfWritten: [Int] { counters.indices.prefix(1_000).filter { lowerBound(of: $0) > 0 } }
+
     /// Returns the highest acknowledged total, which is a lower bound for all later requests.
     package func lowerBound(of counter: Int) -> Int {
         counter < counters.count ? counters[counter].ranges.last?.upperBound ?? 0 : 0

@@ -27,8 +27,47 @@ private struct Cashier<Input: Codable & Sendable>: ChatAgent {
 
 private struct Bank<Input: Codable & Sendable>: Registry { var cashier = Cashier<Input>() }
 
+/// Waits inside a tool of `generate`.
+private struct Clerk<Input: Codable & Sendable>: DurableActor {
+    var toolName: String = "pay"
+    var isWorkflow: Bool = true
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let waiting: Tool<Self> = .workflow(toolName, "") { (scope, _: Input) in
+            try await scope.sleep("wait", for: .days(1))
+            return "paid"
+        }
+        let immediate: Tool<Self> = .turn(toolName, "") { (_, _: Input) in "paid" }
+        let model = ScriptedModel(.call("pay", ["cents": 9, "discount": 2]), .text("Done."))
+        _ = try await workflow.generate(
+            "answer", model: model, messages: [.user("Pay")], tools: [isWorkflow ? waiting : immediate])
+    }
+}
+
+private struct Office<Input: Codable & Sendable>: Registry { var clerk = Clerk<Input>() }
+
 @Suite("Agents in the deploy check")
 struct PendingToolCheckTests {
+    @Test("The check reports a removed, retyped or converted tool that generate is calling")
+    func reportsToolsOfGenerate() async throws {
+        let node = try await TestNode(Office<Order>(), timeout: .seconds(60))
+        try await node.client.clerk("a").create()
+        try await node.settle()
+        let request = ActorRequest(
+            target: try #require(ActorAddress(path: "clerk/a")), operation: .read(ReadSavedRun()))
+        guard case .document(let line) = try await node.restartableHost.instance.host.perform(request) else {
+            throw ActorError.internalError
+        }
+        func mismatch(_ registry: some Registry) async throws -> String {
+            try await ReplayChecker.mismatch(
+                of: SavedRun(line: line.text), for: RegistryReader.kinds(of: registry)) ?? ""
+        }
+        #expect(try await mismatch(Office<Order>()) == "")
+        #expect(try await mismatch(Office<RenamedOrder>()).contains("Invalid arguments"))
+        #expect(try await mismatch(Office<Order>(clerk: Clerk(toolName: "send"))).contains("no tool named"))
+        #expect(try await mismatch(Office<Order>(clerk: Clerk(isWorkflow: false))).contains("is abandoned"))
+    }
+
     @Test("The check reports a renamed tool or argument of a pending call, and a renamed part of a response")
     func reportsRenames() async throws {
         let node = try await TestNode(Bank<Order>(), timeout: .seconds(60))

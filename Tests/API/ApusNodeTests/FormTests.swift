@@ -58,7 +58,7 @@ import Testing
             request(urlEncoded, #"{"text":"a=b"}"#),
         ])
     func garbledFieldIsRejected(request: ActorHTTPRequest) {
-        #expect(throws: ActorError.self) { try request.formParts() }
+        #expect(throws: ActorError.self) { try request.formParts().map { try $0.validatedText() } }
         #expect(request.form("text") == nil)
     }
 
@@ -66,11 +66,18 @@ import Testing
         "A raw mail and a binary field keep their bytes",
         arguments: [
             multipart(("email", "", "\u{FC}a"), ("charsets", "", #"{"subject":"UTF-8"}"#)),
-            multipart(("data", "", "\u{FC}\u{0}")),
+            multipart(("data", "", "\u{FC}\u{0}")), multipart(("data", "", "\u{FC}a")),
+            multipart(("data", "\r\nContent-Transfer-Encoding: quoted-printable", "\u{FC}=20")),
             multipart(("data", "\r\nContent-Type: application/octet-stream", "\u{FC}a")),
         ])
     func binaryFieldKeepsBytes(request: ActorHTTPRequest) throws {
         #expect(try request.formParts().first?.bytes.first == 0xFC)
+    }
+
+    @Test("A file input that was left empty is not a file")
+    func emptyFileInputIsNoFile() throws {
+        let form = Self.multipart(("a", #"; filename="""#, ""), ("b", #"; filename="b""#, ""))
+        #expect(try form.formParts().map(\.fileName) == [nil, "b"])
     }
 
     @Test("A file keeps its bytes, and its name can have a character set")

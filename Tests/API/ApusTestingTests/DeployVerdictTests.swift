@@ -317,6 +317,15 @@ struct DeployVerdictTests {
         }
     }
 
+    @Test("W82: a loop state keeps its unread values only while it keeps its id")
+    func loopStateComparesID() throws {
+        struct Customer: Codable { var id: String, visits: Int }
+        var state = EvolvingValue<Customer>()
+        _ = try state.load(Array(#"{"card":"1234","id":"ada","visits":0}"#.utf8))
+        #expect(Payload(try state.encode(Customer(id: "ada", visits: 1)))["card"]?.string == "1234")
+        #expect(!Payload(try state.encode(Customer(id: "eve", visits: 1))).text.contains("1234"))
+    }
+
     /// Runs operations such as `a`, `b<a` for a renamed step and `-a` for a removed one. `|` waits.
     private static func workflow(_ operations: String) -> ClosureActor.Body {
         { workflow in

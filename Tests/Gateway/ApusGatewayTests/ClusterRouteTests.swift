@@ -67,7 +67,9 @@ private final class EchoingAdministration: ClusterAdministration {
             for (method, path, _) in routes {
                 let answer = try await http.request(method, path, method == "POST" ? #"{"a":1}"# : nil)
                 #expect(answer.status == 200, "\(method) \(path)")
-                #expect(answer.body == (method == "POST" ? #"{"body":{"a":1}}"# : #"{"body":null}"#))
+                #expect(Payload(answer.body)["body"]?.text == (method == "POST" ? #"{"a":1}"# : "null"))
+                let isChange: Bool = method == "POST" && path != "/cluster/admit"
+                #expect(Payload(answer.body)["ignored"]?.strings == (isChange ? ["a"] : nil))
             }
             #expect(cluster.recordedOperations.withLock { $0 } == routes.map(\.2))
             let refused = try await http.request("POST", "/cluster/down", "{}")

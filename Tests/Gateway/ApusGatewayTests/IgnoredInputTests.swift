@@ -11,7 +11,8 @@ import Testing
         arguments: [
             ("PUT", "/blobs", "x", "Content-Range: bytes 9-9/10", "Content-Range"),
             ("PUT", "/blobs", "x", "Upload-Offset: 9", "Upload-Offset"),
-            ("PUT", "/blobs", "x", "Content-MD5: AA==", "checksums"),
+            ("PUT", "/blobs", "x", "Content-MD5: AA==", "checksum"),
+            ("DELETE", "", "dryRun=true", "", "the body is"),
             ("PUT", "/blobs", "x", "Content-Encoding: aws-chunked", "aws-chunked"),
             ("DELETE", "", "", "If-Match: \"1\"", "If-Match"),
             ("PUT", "", "1", "If-None-Match: *", "If-None-Match"),
@@ -39,6 +40,25 @@ import Testing
                 method, Self.actor + path, body, headers: header.isEmpty ? [] : [header])
             #expect([400, 415].contains(response.status) && response.body.contains(hint), "\(response.body)")
             #expect(running.service.requests.isEmpty)
+        }
+    }
+
+    @Test(
+        "A checksum header is verified",
+        arguments: [
+            "Content-MD5: wgrU12/pd1mqJ6DJm/9nEA==",
+            "Content-MD5: c20ad4d76fe97759aa27a0c99bff6710",
+            "Content-Digest: other=:AA==:, sha-256=:a1HUMd9dfxQcvs7M957fPdhhw7QGnwsRZho+76y7qRg=:",
+            "Repr-Digest: sha-256=:a1HUMd9dfxQcvs7M957fPdhhw7QGnwsRZho+76y7qRg=:",
+            "Digest: SHA=e1IAm2T9CipJ5tipOXUwd3krBVQ=",
+        ])
+    func checksumIsVerified(header: String) async throws {
+        try await RunningGateway.with { running in
+            let http = try await running.connect()
+            let path: String = Self.actor + "/actions/echo"
+            #expect(try await http.request("POST", path, "13", headers: [header]).status == 400)
+            #expect(running.service.requests.isEmpty)
+            #expect(try await http.request("POST", path, "12", headers: [header]).status == 200)
         }
     }
 

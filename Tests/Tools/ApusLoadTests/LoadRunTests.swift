@@ -16,7 +16,7 @@ import Testing
 /// A counter service that can duplicate or lose an increment, or drop responses.
 private final class FaultyService: ActorService {
     enum Fault {
-        case none, doubles, loses
+        case none, doubles, loses, omitsActors
         /// Executes requests that have an idempotency key, but replaces every second response with a `moved`
         /// error.
         case dropsResponses
@@ -55,7 +55,8 @@ private final class FaultyService: ActorService {
     func events(of kind: ActorKind) throws(ActorError) -> [String] { try wrappedService.events(of: kind) }
     func status() async -> Payload { await wrappedService.status() }
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
-        try await wrappedService.list(kind: kind, after: after, limit: limit)
+        if fault == .omitsActors { return ActorPage().document }
+        return try await wrappedService.list(kind: kind, after: after, limit: limit)
     }
 }
 
@@ -110,6 +111,19 @@ struct LoadRunTests {
         #expect(report.exitCode == 0)
         try await node.stop()
         try await world.stop()
+    }
+
+    @Test("A95: a service whose list omits actors fails")
+    func incompleteListFails() async throws {
+        let gateway = try await ClientGateway.start(
+            service: FaultyService(.omitsActors), host: "127.0.0.1", port: 0, logger: quietLogger)
+        var settings = settings
+        settings.requestsPercent = 0
+        settings.operationsMax = 20
+        let report = try await LoadRun(settings, nodes: [NodeLocation(host: "127.0.0.1", port: gateway.port)])
+            .run()
+        #expect(report.violations.findings.first?.contains("a list omitted") == true)
+        await gateway.stop(within: .zero)
     }
 
     @Test("A paced load without an end is verified when it is finished")

@@ -2,7 +2,7 @@ import { byteCount, isText } from "./address.js"
 import { Blobs } from "./blobs.js"
 import { ApusError } from "./errors.js"
 import { format } from "./json.js"
-import { checkOptions } from "./settings.js"
+import { checkOptions, splitOptions } from "./settings.js"
 
 /** @typedef {import("../types/index.js").Limits} Limits */
 /** @typedef {import("../types/index.js").MessageOptions} MessageOptions */
@@ -133,6 +133,9 @@ export class Actor {
    * @returns {Promise<void>}
    */
   async destroy(limits) {
+    const isCondition = /^(if[A-Z_]|preview$|dry_?run$|status$|filter$)/
+    const ignored = Object.entries(limits ?? {}).find(([name, value]) => value && isCondition.test(name))
+    if (ignored) throw new TypeError(`destroy does not support ${ignored[0]}; apus:delete has conditions`)
     await this.#client.request(this.#address, { type: "destroy" }, limits)
   }
 
@@ -155,8 +158,8 @@ export class Actor {
    * @param {MessageOptions} options without `timeoutMs` it waits for as long as it takes
    * @returns {Promise<any>} undefined if the time is over first; the message stays in its queue then
    */
-  async request(queue, body, { timeoutMs = Infinity, ...options } = {}) {
-    checkOptions({ timeoutMs })
+  async request(queue, body, options = {}) {
+    const { timeoutMs = Infinity } = options
     const isLimited = timeoutMs !== Infinity
     const json = text("queue", queue) + payload("body", body) + message(options)
       + (isLimited ? number("timeoutMs", timeoutMs) : "")
@@ -172,7 +175,8 @@ export class Actor {
    * @param {Limits} [limits]
    * @returns {Promise<any>} what it has returned
    */
-  awaitRun(limits) {
+  async awaitRun(limits) {
+    checkOptions(limits)
     return this.call("apus:await-run", undefined, { ...limits, timeoutMs: limits?.timeoutMs ?? Infinity })
   }
 
@@ -240,8 +244,9 @@ export class Actor {
    * @returns {Promise<{ changed: boolean, detail: string }>} whether there was something to do, and what, in
    *   words
    */
-  #steer(command, { by, reason, rollback, preview, ifRun, ifMatch, ...limits } = {}, more) {
-    return this.call(`apus:${command}`, { by, reason, rollback, preview, ifRun, ifMatch, ...more }, limits)
+  async #steer(command, options = {}, more) {
+    const { limits, members } = splitOptions(options)
+    return this.call(`apus:${command}`, { ...members, ...more }, limits)
   }
 
   /**
@@ -260,8 +265,9 @@ export class Actor {
    * @param {Limits & { write?: boolean }} options without `write` it may only read
    * @returns {Promise<any>}
    */
-  sql(sql, parameters = [], { write, ...limits } = {}) {
-    return this.call("apus:database:query", { sql, parameters, write }, limits)
+  async sql(sql, parameters = [], options = {}) {
+    const { limits, members } = splitOptions(options)
+    return this.call("apus:database:query", { sql, parameters, ...members }, limits)
   }
 
   /**
@@ -331,8 +337,9 @@ function payload(name, value) {
 }
 
 /** @param {MessageOptions} options */
-function message({ delayMs, priority, dedupKey, ...others }) {
-  checkOptions(others)
+function message(options) {
+  checkOptions(options)
+  const { delayMs, priority, dedupKey } = options
   return ((delayMs ?? 0) === 0 ? "" : number("delayMs", delayMs))
     + ((priority ?? 0) === 0 ? "" : number("priority", priority))
     + (dedupKey === undefined ? "" : text("dedupKey", dedupKey))

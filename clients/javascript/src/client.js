@@ -148,8 +148,9 @@ export class Client {
    * @param {{ timeoutMs?: number, signal?: AbortSignal }} limits
    * @returns {Promise<any>} the frame of the reply
    */
-  async request(address, operation, { timeoutMs = this.timeoutMs, signal, ...others } = {}) {
-    checkOptions(others)
+  async request(address, operation, limits = {}) {
+    checkOptions(limits)
+    const { timeoutMs = this.timeoutMs, signal } = limits
     this.#beginRequest(timeoutMs)
     try {
       const reply = await this.#dispatcher.request(address, operation, { timeoutMs, signal })
@@ -171,8 +172,9 @@ export class Client {
    * @param {import("../types/index.js").StreamOptions} options
    * @returns {ReplyStream<any>}
    */
-  stream(address, operation, { timeoutMs = this.timeoutMs, signal, after, ...others } = {}) {
-    checkOptions(others)
+  stream(address, operation, options = {}) {
+    checkOptions(options)
+    const { timeoutMs = this.timeoutMs, signal, after } = options
     return new ReplyStream((cancellation, caller) => {
       this.#beginRequest(timeoutMs)
       return this.#dispatcher.stream(address, operation, { timeoutMs, signal: cancellation, after }, caller)

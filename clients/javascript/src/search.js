@@ -72,8 +72,9 @@ export class Search {
    * @param {Filter} filter
    * @param {import("../types/index.js").WatchOptions} options
    */
-  async *watch(filter = {}, { intervalMs = 1000, ...options } = {}) {
-    checkOptions({ intervalMs })
+  async *watch(filter = {}, options = {}) {
+    checkOptions(options, { interval: "intervalMs" })
+    const { intervalMs = 1000 } = options
     const { clock } = this.#world
     const { signal } = options
     const isOver = () => signal?.aborted || this.#client.status === "closed"
@@ -152,8 +153,9 @@ export class Search {
    * @param {{ key: string, text: string | undefined }} [body]
    * @returns {Promise<any>}
    */
-  async #send(method, path, pairs, { timeoutMs = this.#client.timeoutMs, signal, ...others }, body) {
-    checkOptions({ timeoutMs, ...others })
+  async #send(method, path, pairs, limits, body) {
+    checkOptions(limits)
+    const { timeoutMs = this.#client.timeoutMs, signal } = limits
     const { clock, settings, random } = this.#world
     const query = pairs.map(pair => pair.map(encodeURIComponent).join("=")).join("&")
     const stop = new AbortController()

@@ -60,22 +60,36 @@ export const settings = {
  * @type {Record<string, string>}
  */
 const corrections = {
-  timeout: "timeoutMs", delay: "delayMs", interval: "intervalMs", dryRun: "preview",
-  deduplicationKey: "dedupKey",
+  timeout: "timeoutMs", delay: "delayMs", dryRun: "preview", deduplicationKey: "dedupKey",
 }
 
 /**
  * @param {object} [options]
- * @throws {TypeError} for a mistaken option name, or a time that is not a number of milliseconds
+ * @param {Record<string, string>} mistakes the correct name for each mistaken name
+ * @throws {TypeError} for a mistaken name without the correct one, or a time that is not in milliseconds
  */
-export function checkOptions(options) {
-  for (const [name, value] of Object.entries(options ?? {})) {
-    if (value === undefined) continue
-    if (Object.hasOwn(corrections, name)) {
-      throw new TypeError(`unknown option ${name}; did you mean ${corrections[name]}?`)
+export function checkOptions(options, mistakes = corrections) {
+  const given = new Map(Object.entries(options ?? {}).filter(([, value]) => value !== undefined))
+  for (const [name, value] of given) {
+    const intended = Object.hasOwn(mistakes, name) ? mistakes[name] : undefined
+    if (intended && !given.has(intended) && value !== false && value !== null) {
+      throw new TypeError(`unknown option ${name}; did you mean ${intended}?`)
     }
     if ((name === "timeoutMs" || name === "intervalMs") && !(typeof value === "number" && value >= 0)) {
       throw new TypeError(`${name} must be a non-negative number or Infinity`)
     }
   }
+}
+
+/**
+ * Separates the limits of a management request from its other options. The node receives all of those, and
+ * rejects a condition or a preview that it cannot follow.
+ * @param {Record<string, any>} options
+ * @returns {{ limits: { timeoutMs?: number, signal?: AbortSignal }, members: Record<string, unknown> }}
+ */
+export function splitOptions(options) {
+  checkOptions(options)
+  const { timeoutMs, signal, ...members } = options
+  if (members.dryRun === members.preview) delete members.dryRun
+  return { limits: { timeoutMs, signal }, members }
 }

@@ -5,7 +5,7 @@ import HTTPTypes
 public struct FormPart: Hashable, Sendable {
     /// The name of the form field.
     public let name: String
-    /// The name of the file, or `nil` if the part is not a file.
+    /// The name of the file, or `nil` if the part is not a file or its file input was left empty.
     public let fileName: String?
     /// The media type that the sender declared, if any.
     public let contentType: String?
@@ -13,27 +13,45 @@ public struct FormPart: Hashable, Sendable {
     public let bytes: [UInt8]
     /// The character set that the part or its form declares.
     fileprivate var charset: String?
-    /// The `Content-Transfer-Encoding` header, which RFC 7578 deprecates.
-    private var transferEncoding: String?
+    /// The `Content-Transfer-Encoding` header, which RFC 7578 deprecates. ``bytes`` is still in this encoding.
+    public private(set) var transferEncoding: String?
 
     /// The content as text, in the character set that the sender declared, or otherwise in UTF-8.
     ///
-    /// If a file or a binary field is not valid text, its invalid bytes are replaced with U+FFFD.
+    /// Invalid bytes are replaced with U+FFFD. To reject them instead, use ``validatedText()``.
     public var text: String { validText ?? String(decoding: bytes, as: UTF8.self) }
 
     var validText: String? { Charset.decode(bytes, as: charset) }
 
-    /// The reason why the part would be misread, or `nil` if there is none.
-    fileprivate var problem: String? {
-        if let transferEncoding, !["7bit", "8bit", "binary"].contains(transferEncoding.lowercased()) {
-            return "has the unsupported Content-Transfer-Encoding \(transferEncoding.prefix(40))"
+    /// Returns the content as text, in the character set that the sender declared, or otherwise in UTF-8.
+    /// - Throws: `actor.validation_error` if the content is invalid in that character set, or has a transfer
+    ///   encoding such as base64.
+    public func validatedText() throws -> String {
+        let subject: String = "the body has a field \"\(name.prefix(64))\" that"
+        if let transferEncoding, isEncoded {
+            throw ActorError.validation(
+                "\(subject) has the unsupported Content-Transfer-Encoding \(transferEncoding.prefix(40))",
+                field: "body")
         }
-        guard fileName == nil, contentType?.lowercased().hasPrefix("text/") ?? true, validText == nil else {
-            return nil
+        if let validText { return validText }
+        throw ActorError.validation(
+            "\(subject) cannot be decoded as \(charset?.prefix(40) ?? "UTF-8"); declare its charset",
+            field: "body")
+    }
+
+    private var isEncoded: Bool {
+        switch transferEncoding?.lowercased() {
+        case nil, "7bit", "8bit", "binary": false
+        case "quoted-printable": bytes.contains(UInt8(ascii: "="))
+        default: true
         }
-        // A field with control bytes is binary data. Python's `requests` sends it without a type.
-        if charset == nil, contentType == nil, bytes.contains(where: { $0 < 0x09 }) { return nil }
-        return "cannot be decoded as \(charset?.prefix(40) ?? "UTF-8"); declare its charset or a binary type"
+    }
+
+    /// Whether the field is meant as bytes. Python's `requests` sends binary data without a type.
+    fileprivate var isBinary: Bool {
+        guard !isEncoded else { return false }
+        if let contentType { return !contentType.lowercased().hasPrefix("text/") }
+        return charset == nil && bytes.contains { $0 < 0x09 }
     }
 
     /// Splits a query string or a URL-encoded form into fields. As in browsers, a percent sign that does not
@@ -107,7 +125,9 @@ public struct FormPart: Hashable, Sendable {
             let bytes: [UInt8] = Self.unescaped(Array($0.utf8)[...], plus: UInt8(ascii: "+"))
             return Charset.decode(bytes, as: encoded?.first.map(String.init))
         }
-        fileName = extended ?? parameters["filename"]?.replacing("%22", with: "\"")
+        let declaredName: String? = extended ?? parameters["filename"]?.replacing("%22", with: "\"")
+        let isEmptyInput: Bool = declaredName == "" && gap.upperBound == part.endIndex
+        fileName = isEmptyInput ? nil : declaredName
         contentType = header("content-type:")
         charset = Self.parameters(of: contentType ?? "")["charset"]
         transferEncoding = header("content-transfer-encoding:")?.filter { !$0.isWhitespace }
@@ -141,29 +161,30 @@ public struct FormPart: Hashable, Sendable {
 
 extension ActorHTTPRequest {
     /// Returns the fields and files of a form, which can be URL-encoded or `multipart/form-data`.
-    /// - Throws: `actor.validation_error` if the body has another type or is incomplete, if it has more than
-    ///   1,000 parts or 10,000 URL-encoded fields, or if a text field is invalid in its character set.
+    /// - Throws: `actor.validation_error` if the body has another type or is incomplete, or if it has more
+    ///   than 1,000 parts or 10,000 URL-encoded fields.
     public func formParts() throws -> [FormPart] {
         guard isForm else { throw invalid("is not a URL-encoded form or multipart/form-data") }
-        let parts: [FormPart] = try uncheckedFormParts()
+        return try uncheckedFormParts()
+    }
+
+    /// Returns the names and texts of the parts that are not files. Throws if a text would be garbled.
+    func formFields() throws -> [(String, String)] {
+        let parts: [FormPart] = try formParts().filter { $0.fileName == nil }
         // SendGrid declares a character set for each text field. The others, such as a raw mail, are bytes.
         let isSendGrid: Bool = parts.contains { $0.name == "charsets" && Payload($0.bytes).members != nil }
-        for part in parts where !isSendGrid || part.charset != nil {
-            if let problem = part.problem {
-                throw invalid("has a field \"\(part.name.prefix(64))\" that \(problem)")
-            }
+        return try parts.map { part in
+            let isBytes: Bool = part.isBinary || isSendGrid && part.charset == nil
+            return (part.name, isBytes ? part.text : try part.validatedText())
         }
-        return parts
     }
 
     /// Parses the body as a form, and returns the text of the first field with the given name.
     ///
     /// The result is also `nil` if the form or the field is malformed. To reject such a request instead, use
-    /// ``formParts()``.
+    /// ``FormPart/validatedText()``.
     public func form(_ name: String) -> String? {
-        (try? uncheckedFormParts())?.first { $0.name == name }.flatMap {
-            $0.problem == nil ? $0.validText : nil
-        }
+        (try? uncheckedFormParts())?.first { $0.name == name }.flatMap { try? $0.validatedText() }
     }
 
     private var isMultipart: Bool { headers[.contentType]?.lowercased().hasPrefix("multipart/") == true }

@@ -12,6 +12,13 @@ final class DecodingTrace {
         case dictionary
     }
 
+    /// A value that encodes differently after decoding.
+    struct ChangedValue {
+        let path: [String]
+        let stored: [UInt8]
+        let encoded: [UInt8]
+    }
+
     /// The traces of the nested values, keyed by member name or element index.
     private(set) var children: [String: DecodingTrace] = [:]
     var form: Form = .plain
@@ -27,6 +34,16 @@ final class DecodingTrace {
 
     var all: [DecodingTrace] { [self] + children.values.flatMap(\.all) }
 
+    /// Returns the paths of the objects that lack the requested member `name`.
+    func paths(lacking name: String) -> Set<String> {
+        var paths: Set<String> = missingNames.contains(name) ? [""] : []
+        for (key, child) in children {
+            let component: String = form == .plain && Int(key) == nil ? key : "*"
+            paths.formUnion(child.paths(lacking: name).map { "\(component).\($0)" })
+        }
+        return paths
+    }
+
     @discardableResult
     func recordRead(_ key: String) -> DecodingTrace {
         let child = children[key] ?? DecodingTrace()
@@ -34,28 +51,32 @@ final class DecodingTrace {
         return child
     }
 
-    /// Returns the paths of the values in `stored` that encode differently after decoding, such as a rounded
+    /// Returns the values in `stored` that encode differently after decoding, such as a rounded
     /// number or the fallback for an unknown enum case.
     /// - Parameter encoded: The value in the new encoding of its enclosing object, if there is one.
-    func changedPaths(in stored: [UInt8], encoded: [UInt8]? = nil, at path: [String] = []) -> [[String]] {
+    func changedValues(in stored: [UInt8], encoded: [UInt8]? = nil, at path: [String] = []) -> [ChangedValue]
+    {
         guard let new = encoded ?? encodedValue, new != stored, stored != Payload.null.bytes else {
             return []
         }
         guard let before = JSONContainer(stored), let after = JSONContainer(new),
             Self.canCompareByParts(before, after)
-        else { return PayloadCoding.isSameScalar(stored, new) ? [] : [path] }
+        else {
+            return PayloadCoding.isSameScalar(stored, new)
+                ? [] : [ChangedValue(path: path, stored: stored, encoded: new)]
+        }
         guard let names = before.names else {
             // The elements of a set may have a new order, so each element is encoded separately.
-            return before.values.enumerated().flatMap { index, element -> [[String]] in
-                children["\(index)"]?.changedPaths(in: element, at: path + ["*"]) ?? []
+            return before.values.enumerated().flatMap { index, element -> [ChangedValue] in
+                children["\(index)"]?.changedValues(in: element, at: path + ["*"]) ?? []
             }
         }
-        return zip(names, before.values).flatMap { name, member -> [[String]] in
+        return zip(names, before.values).flatMap { name, member -> [ChangedValue] in
             // A member that is neither decoded nor encoded is unread, not changed.
             guard children[name] != nil || after[name] != nil else { return [] }
             let child = children[name] ?? DecodingTrace()
             let memberPath = path + [form == .plain ? name : "*"]
-            return child.changedPaths(in: member, encoded: after[name] ?? Payload.null.bytes, at: memberPath)
+            return child.changedValues(in: member, encoded: after[name] ?? Payload.null.bytes, at: memberPath)
         }
     }
 

@@ -13,6 +13,7 @@ struct EvolvingValue<Value: Codable> {
         if !coding.renames.isEmpty { try coding.validate(kind: "\(Value.self)") }
         let loaded = try coding.read(Value.self, from: stored)
         unreadValues = loaded.unreadValues
+        unreadValues?.comparesRootID = true
         return loaded.state
     }
 

@@ -14,6 +14,9 @@ struct UnreadValues: Sendable {
     /// The current value, or nil if it is a scalar.
     private(set) var tree: ValueTree?
     private var setAside: SetAsideValues
+    /// Whether another `id` makes the whole value another object. The state of an actor is identified by the
+    /// actor's address instead.
+    var comparesRootID: Bool = false
 
     /// Collects the members of stored JSON that `trace` did not access, except the `removed` properties.
     init(in json: [UInt8], trace: DecodingTrace, removed: [PropertyChange]) throws {
@@ -32,14 +35,19 @@ struct UnreadValues: Sendable {
         to new: [UInt8], of type: Value.Type, after change: Change = .turn
     ) throws -> [String] {
         // Tracing is slow, and only nested members need it.
-        if change == .turn, concernsOnlyRoot {
+        if change == .turn, concernsOnlyRoot, !comparesRootID || JSONContainer(new)?["id"] == tree?.id {
             let isReplaced = tree?.replace(by: new) ?? false
             if isReplaced { return [] }
         }
         let old = exchange(&tree, with: try ValueTree(encoded: new, by: type))
         // A scalar has no tree. An old scalar has no members to transfer, and a new one can adopt none.
         guard let old else { return [] }
-        let unmatched = tree?.adopt(old) ?? ValueTree.Unmatched(lost: [old])
+        let unmatched: ValueTree.Unmatched
+        if comparesRootID, let tree, tree.id != old.id {
+            unmatched = ValueTree.Unmatched(lost: [old], added: [tree])
+        } else {
+            unmatched = tree?.adopt(old) ?? ValueTree.Unmatched(lost: [old])
+        }
         let uncertain = Self.valuesToSetAside(among: unmatched, after: change)
         for value in uncertain {
             setAside.add(value)

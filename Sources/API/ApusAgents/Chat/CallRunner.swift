@@ -23,24 +23,13 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     private func run(
         _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
     ) async throws {
+        let key = pending.key
         do {
-            try await perform(pending, delegations: delegations, in: &workflow)
+            if pending.needsApproval, try await !waitForApproval(key, &workflow) { return }
         } catch {
-            // In a deploy check, the replay of an unfinished call throws. Report the call if the new code
-            // could not run it.
-            if let report = workflow.reportFinding, let problem = toolbox.rejection(of: pending.call) {
-                let call = "a call of the tool \"\(pending.call.name)\" in an unfinished answer"
-                report(DeployFinding("\(call) cannot run: \(problem)"))
-            }
+            toolbox.reviewUnfinished(pending.call, in: workflow)
             throw error
         }
-    }
-
-    private func perform(
-        _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
-    ) async throws {
-        let key = pending.key
-        if pending.needsApproval, try await !waitForApproval(key, &workflow) { return }
         let site = ToolCallContext<Definition>(
             call: pending.call, delegationCount: delegations, key: key, workflowKind: pending.workflowKind
         ) {

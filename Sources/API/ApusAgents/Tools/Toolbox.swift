@@ -109,8 +109,13 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         _ site: ToolCallContext<Definition>, in workflow: inout Workflow<Definition>,
         supervisor: Supervisor = { try await $1(&$0) }
     ) async throws -> ToolOutput? {
-        try await workflow.withDerivedKeys(from: "\(site.call.name) \(site.call.arguments)") {
-            try await execute(site, in: &$0, supervisor: supervisor)
+        do {
+            return try await workflow.withDerivedKeys(from: "\(site.call.name) \(site.call.arguments)") {
+                try await execute(site, in: &$0, supervisor: supervisor)
+            }
+        } catch {
+            reviewUnfinished(site.call, in: workflow)
+            throw error
         }
     }
 
@@ -182,6 +187,10 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         _ site: ToolCallContext<Definition>, _ recorded: [String: RemovedOperation],
         in workflow: inout Workflow<Definition>
     ) async throws -> ToolOutput? {
+        if recorded["tool-changed"] == nil, functions[site.call.name] != nil {
+            let reason = "the tool \"\(site.call.name)\" has changed, so a call in progress is abandoned"
+            workflow.reportFinding?(DeployFinding(reason, .undecided(site.call.name)))
+        }
         try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
         try await workflow.turn("tool-changed") { turn in
             _ = try site.store(&turn, .toolChanged)
@@ -192,14 +201,17 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         return nil
     }
 
-    /// Explains why the current tools cannot run a stored call; nil if they can.
-    func rejection(of call: ToolCall) -> String? {
+    /// Reports to a deploy check if the current tools cannot run a call. In such a check, the replay of an
+    /// unfinished call throws.
+    func reviewUnfinished(_ call: ToolCall, in workflow: borrowing Workflow<Definition>) {
+        guard let report = workflow.reportFinding else { return }
         do {
             _ = try bind(call, isNew: true)
         } catch {
-            return "\(error)"
+            let subject = "a call of the tool \"\(call.name)\" in an unfinished answer"
+            // The model may have made a call that no release can run.
+            report(DeployFinding("\(subject) cannot run: \(error)").identified(by: subject + call.arguments))
         }
-        return nil
     }
 
     private func bind(_ call: ToolCall, isNew: Bool) throws(ToolError) -> ToolFunction<Definition>.Execution {

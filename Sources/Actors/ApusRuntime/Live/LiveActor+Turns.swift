@@ -95,7 +95,8 @@ extension LiveActor: UserCode {
     }
 
     func blockingTimeLimit(isTurn: Bool) -> Duration? {
-        isTurn && parts.database.connection.hasOwnTimeLimit ? nil : options.turnTimeout
+        if isTurn, parts.database.connection.hasOwnTimeLimit { return nil }
+        return shard.settings.replayCheck == nil ? options.turnTimeout : ReplayChecker.timeout
     }
 
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { faults.handleThreadLoss(loss, isTurn: isTurn) }

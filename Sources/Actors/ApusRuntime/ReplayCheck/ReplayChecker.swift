@@ -10,8 +10,9 @@ import Synchronization
 /// decoding, migrations and replay. The replay ends at the first unrecorded operation, and no step, action or
 /// message is executed.
 package final class ReplayChecker {
-    /// The time limit without progress for an actor whose kind has no SQL migrations.
-    fileprivate static let timeout: Duration = .seconds(10)
+    /// How long the check of an actor without SQL migrations may make no progress. Only code that hangs must
+    /// reach this limit, even on an overloaded machine.
+    static let timeout: Duration = .seconds(120)
     private static let migrationTimeout: Duration = .seconds(600)
 
     private let kinds: [any ActorKindDefinition]
@@ -30,7 +31,7 @@ package final class ReplayChecker {
         watchdog = Task { [collector] in
             while true {
                 try await Task.sleep(for: .seconds(1))
-                collector.finishIfOverdue()
+                collector.advance(by: .seconds(1))
             }
         }
     }
@@ -50,18 +51,23 @@ package final class ReplayChecker {
     }
 
     package func problems(of run: SavedRun) async throws -> [String] {
-        // A saved run lacks the database and the blobs that `onWake` may read.
-        let ignored: [DeployFinding.Severity] = [.warning, .compatible(), .undecided("onWake")]
-        return try await findings(of: run).filter { !ignored.contains($0.severity) }.map(\.reason)
+        try await findings(of: run).filter { ![.warning, .compatible()].contains($0.severity) }
+            .distinctReasons
     }
 
     package func findings(of run: SavedRun) async throws -> [DeployFinding] {
-        let items = try run.items
-        return try await findings(of: run.actor) { space, first, last in
+        try await findings(ofCopy: run.actor, items: run.items)
+    }
+
+    /// Checks a copy of an actor that lacks the database and the blobs, which `onWake` may read.
+    func findings(ofCopy actor: StoredActor, items: [ItemSpace: [StoredItem]]) async throws -> [DeployFinding]
+    {
+        let found = try await findings(of: actor) { space, first, last in
             (items[space] ?? []).filter {
                 !$0.id.lexicographicallyPrecedes(first) && last?.lexicographicallyPrecedes($0.id) != true
             }
         }
+        return found.filter { $0.severity != .undecided("onWake") }
     }
 
     func findings(
@@ -101,7 +107,10 @@ package final class ReplayChecker {
 package final class ReplayFindings: Sendable {
     private struct Check {
         var epoch: Epoch = Epoch(rawValue: 0)
-        var deadline: ContinuousClock.Instant = .now
+        var timeout: Duration = .zero
+        /// The time since the last progress. It counts the watchdog's ticks, so a pause does not add to it.
+        var idleTime: Duration = .zero
+        var reported: Set<DeployFinding> = []
         var problems: [DeployFinding] = []
         var hasReachedOperation: Bool = false
         var continuation: CheckedContinuation<[DeployFinding], Never>?
@@ -114,14 +123,14 @@ package final class ReplayFindings: Sendable {
 
         func report(_ finding: DeployFinding) {
             findings.check.withLock {
-                if $0.epoch == epoch, !$0.problems.contains(finding) { $0.problems.append(finding) }
+                guard $0.epoch == epoch else { return }
+                let isNew: Bool = $0.reported.insert(finding).inserted
+                if isNew { $0.problems.append(finding) }
             }
         }
 
         func restartTimeout() {
-            findings.check.withLock {
-                if $0.epoch == epoch { $0.deadline = max($0.deadline, .now + ReplayChecker.timeout) }
-            }
+            findings.check.withLock { if $0.epoch == epoch { $0.idleTime = .zero } }
         }
 
         /// Records that the replay ended at a new or unfinished operation.
@@ -151,19 +160,31 @@ package final class ReplayFindings: Sendable {
     ) -> Epoch {
         check.withLock {
             $0 = Check(
-                epoch: Epoch(rawValue: $0.epoch.rawValue + 1), deadline: .now + timeout, continuation: done)
+                epoch: Epoch(rawValue: $0.epoch.rawValue + 1), timeout: timeout, continuation: done)
             return $0.epoch
         }
     }
 
-    fileprivate func finishIfOverdue() {
-        guard let epoch = check.withLock({ $0.deadline < .now ? $0.epoch : nil }) else { return }
-        Reporter(findings: self, epoch: epoch).finish("the replay did not finish in time")
+    fileprivate func advance(by tick: Duration) {
+        let overdue: Epoch? = check.withLock {
+            $0.idleTime += tick
+            return $0.idleTime > $0.timeout ? $0.epoch : nil
+        }
+        guard let epoch = overdue else { return }
+        Reporter(findings: self, epoch: epoch).finish("the replay stopped making progress")
     }
 }
 
 extension LiveActor {
     var replayCheck: ReplayFindings.Reporter? {
         shard.settings.replayCheck.map { ReplayFindings.Reporter(findings: $0, epoch: partition.epoch) }
+    }
+}
+
+extension [DeployFinding] {
+    /// The reasons in their order. Findings with different causes can have the same reason.
+    fileprivate var distinctReasons: [String] {
+        var seen: Set<String> = []
+        return map(\.reason).filter { seen.insert($0).inserted }
     }
 }

@@ -15,6 +15,7 @@ package final class ClusterAdministrator: ClusterAdministration {
     let caller: any SeedCaller
     private let clock: @Sendable () -> Timestamp
     private let mapTimeout: Duration
+    private let instance: String = UUID().uuidString
     var now: Timestamp { clock() }
     /// A warning that this member's certificate expires soon, or nil.
     package var certificateWarning: String? { directory.membership?.credentials.expiryWarning(at: now) }
@@ -155,7 +156,9 @@ package final class ClusterAdministrator: ClusterAdministration {
 
     private func describe() async -> ClusterDocument {
         guard let membership = directory.membership else {
-            return ClusterDocument(member: false, message: ActorError.notMember.message)
+            var document = ClusterDocument(member: false, message: ActorError.notMember.message)
+            document.instance = instance
+            return document
         }
         var document = ClusterDocument(member: true)
         document.cluster = "\(membership.cluster)"

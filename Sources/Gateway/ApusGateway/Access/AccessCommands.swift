@@ -7,6 +7,18 @@ package enum AccessOperation: Hashable, Sendable {
     /// Revokes the token with this ID or name.
     case revoke(String)
 
+    static let grantMembers: [String] = [
+        "may", "name", "kinds", "keys", "tasks", "expiresInSeconds", "requestsPerSecond",
+    ]
+
+    /// Returns a warning for each deprecated use in the body of this operation.
+    func deprecations(in body: Payload) -> [String] {
+        guard self == .create else { return [] }
+        return ["kinds", "keys"].filter { body[$0]?.elements?.isEmpty == true }.map {
+            "an empty \"\($0)\" list grants access to all \($0), and is deprecated; omit the member instead"
+        }
+    }
+
     /// The operation's name in the audit log.
     var name: String {
         switch self {
@@ -91,13 +103,13 @@ extension AccessGate {
         }
     }
 
-    /// Creates the grant for a new token from a request body such as `{"may": ["call"], "name": "", "kinds":
-    /// [], "keys": [], "expiresInSeconds": 3600, "requestsPerSecond": 50}`.
+    /// Creates the grant for a new token from a request body such as `{"may": ["call"], "name": "",
+    /// "keys": ["org-1/*"], "expiresInSeconds": 3600, "requestsPerSecond": 50}`.
     private static func makeGrant(
         for token: String, _ body: Payload, at now: Timestamp
     ) throws(ActorError) -> AccessGrant {
         let arguments = OperationArguments(body)
-        let known = ["may", "name", "kinds", "keys", "tasks", "expiresInSeconds", "requestsPerSecond"]
+        let known: [String] = AccessOperation.grantMembers
         if let unknown = try arguments.members().keys.sorted().first(where: { !known.contains($0) }) {
             throw .validation("unknown token field \"\(unknown.prefix(40))\"", field: "body")
         }

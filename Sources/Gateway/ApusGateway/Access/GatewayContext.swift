@@ -174,7 +174,7 @@ final class GatewayContext: Sendable {
     func describeCluster(to credentials: ClientAuth?) async throws(ActorError) -> Payload {
         let whole = try await cluster.perform(.describe, .null)
         let isTrusted = (try? credentials.map(access.authenticate))?.may(.cluster, at: nil) ?? false
-        return isTrusted ? whole : .object(whole.members(["member"]))
+        return isTrusted ? whole : .object(whole.members(["member", "instance"]))
     }
 }
 

@@ -10,6 +10,8 @@ struct WebSocketRequests {
         fileprivate var mapTasks: [UInt64: Task<Void, Never>] = [:]
         /// The reply channels of the requests that accept a streamed reply.
         fileprivate var channels: [UInt64: ReplyChannel] = [:]
+        /// The members that management operations do not read.
+        fileprivate var ignoredNames: [UInt64: [String]] = [:]
     }
 
     let connection: WebSocketConnectionHandler
@@ -33,6 +35,11 @@ struct WebSocketRequests {
 
     private func prepare(_ request: inout ActorRequest, id: UInt64, from frame: RequestFrame) {
         request.context = RequestContext(connection: connection.connectionID, trace: frame.trace)
+        if case .call(_, let input) = frame.operation, request.operation.definition.isManagement {
+            // The parser has already rejected the names that must not be ignored.
+            let names = try? request.operation.definition.ignoredNames(body: input)
+            connection.requestState.ignoredNames[id] = names?.nonEmpty
+        }
         guard frame.credit != nil else { return }
         let channel: ReplyChannel = connection.port.replyChannel(id: id, StreamStart(position: frame.after))
         connection.requestState.channels[id] = channel
@@ -65,6 +72,10 @@ struct WebSocketRequests {
     }
 
     private func finish(_ id: UInt64, _ result: Result<ActorReply, ActorError>) {
+        var result = result
+        if let names = connection.requestState.ignoredNames[id], case .success(.output(let output)) = result {
+            result = .success(.output(output.adding(names, as: "ignored")))
+        }
         release(id)
         if connection.session.completeRequest(id: id) { send(result, id: id) }
     }
@@ -79,6 +90,7 @@ struct WebSocketRequests {
     func release(_ id: UInt64) {
         connection.requestState.channels.removeValue(forKey: id)?.close()
         if !connection.requestState.reservations.isEmpty { connection.requestState.reservations[id] = nil }
+        if !connection.requestState.ignoredNames.isEmpty { connection.requestState.ignoredNames[id] = nil }
     }
 
     func releaseAll() {

@@ -27,14 +27,6 @@ package struct CommandCondition: Hashable, Sendable {
         guard query == nil || filter != nil else {
             throw ActorError.validation("ifMatch must be a filter such as status=failed", field: "ifMatch")
         }
-        // Reject unknown conditions, because ignoring one could change an actor that the caller meant to
-        // exclude.
-        let known = ["ifRun", "ifMatch", "ifStatus"]
-        if let name = try arguments.members().keys.filter({ $0.hasPrefix("if") && !known.contains($0) }).min()
-        {
-            throw ActorError.validation(
-                "unknown condition \"\(name.prefix(40))\"; expected ifRun or ifMatch", field: "body")
-        }
     }
 
     var members: JSONMembers { ["ifRun": runID, "ifMatch": filter.map { ActorSearch($0).query }] }
@@ -45,57 +37,7 @@ extension OperationDefinition {
         "delete", "POST /delete", "Delete the actor unless it is kept or has changed",
         example: #"{"ifMatch":"failing=false","includeKept":false}"#, scope: .operate, activation: .wakes,
         repetition: .needsIdentity, reply: .verbatim, label: "destroy", since: .v4
-    ) {
-        guard try $0.members()["ifStatus"] == nil else {
-            throw ActorError.validation(
-                "use ifMatch, such as status=failed, instead of ifStatus", field: "ifStatus")
-        }
-        try $0.rejectIgnoredOptions(of: "delete")
-        return .delete(try CommandCondition($0, skipsKept: $0.flag("includeKept") != true))
-    }
-}
-
-extension OperationArguments {
-    /// The members that change the effect of a management command.
-    private static let commandOptions: [String] = [
-        "preview", "rollback", "includeKept", "message", "input", "ifRun", "ifMatch", "ifStatus",
-    ]
-    /// The members that change the effect of a built-in operation. They are not read from a query string.
-    package static let bodyOptions: [String] =
-        commandOptions + MessageMembers.knownNames + ["dryRun", "to", "write"]
-
-    /// A part of a request from which options are not read.
-    package enum UnreadPart {
-        case query
-        case deleteBody
-    }
-
-    /// Returns the first name that is or resembles an option, but which the operation would ignore (A81).
-    package static func firstIgnoredOption(
-        among names: [String], in part: UnreadPart, of definition: OperationDefinition
-    ) -> String? {
-        let options = definition == .action ? ["timeoutMs", "delayMs", "dedupKey"] : bodyOptions
-        // The limit bounds the cost of the spelling check.
-        return names.prefix(20).first { name in
-            switch (part, name) {
-            case (.query, "timeout"): true
-            case (.query, "timeoutMs") where definition == .awaitRun: false
-            default: Spelling.nearest(to: name, among: options) != nil
-            }
-        }
-    }
-
-    /// Rejects an option that `command` would ignore, so that a request for a preview never changes an actor.
-    func rejectIgnoredOptions(of command: String) throws(ActorError) {
-        // `CommandCondition` rejects unknown conditions.
-        try rejectTypos(
-            of: Self.commandOptions.filter { !$0.hasPrefix("if") },
-            corrections: ["dryRun": "preview", "dry_run": "preview", "dry-run": "preview"])
-        for (option, owner) in [("preview", "rewind"), ("rollback", "cancel")] where command != owner {
-            guard try flag(option) == true else { continue }
-            throw .validation("\(command) does not support \(option); only \(owner) does", field: option)
-        }
-    }
+    ) { .delete(try CommandCondition($0, skipsKept: $0.flag("includeKept") != true)) }
 }
 
 extension SteeringOutcome {

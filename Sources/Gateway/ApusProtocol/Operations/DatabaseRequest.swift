@@ -34,7 +34,13 @@ package struct DatabaseRequest: Hashable, Sendable {
             "database:\(command)", command == .describe ? "GET /database" : "POST /database/\(command)",
             summary, example: example, scope: scope, activation: .wakes, repetition: repetition,
             reply: .verbatim, label: "database \(command)"
-        ) { .database(DatabaseRequest(command, $0.document)) }
+        ) { arguments in
+            // The actor decodes these members.
+            arguments.readNames =
+                command == .replace
+                ? ["offset", "size", "version", "bytes"] : ["sql", "parameters", "write"]
+            return .database(DatabaseRequest(command, arguments.document))
+        }
     }
 
     package var definition: OperationDefinition {

@@ -1,6 +1,6 @@
 /// Parses the JSON body of a queue request.
-enum MessageMembers {
-    static let knownNames = ["body", "wait", "timeoutMs", "delayMs", "priority", "dedupKey"]
+package enum MessageMembers {
+    package static let knownNames = ["body", "wait", "timeoutMs", "delayMs", "priority", "dedupKey"]
     /// Maps commonly mistaken JSON member names to the correct names.
     private static let corrections = [
         "delay": "delayMs", "timeout": "timeoutMs", "dedup": "dedupKey", "deduplicationKey": "dedupKey",

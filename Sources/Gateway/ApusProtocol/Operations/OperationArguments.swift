@@ -9,6 +9,8 @@ package final class OperationArguments {
     package let urlValues: [String: String]
     private let acceptsQuotedValues: Bool
     private var cachedMembers: [String: Payload]?
+    /// The members that the parser has requested. Nil unless the arguments belong to a management operation.
+    var readNames: Set<String>?
 
     /// Creates arguments from JSON and the URL parameters in `texts`. If `acceptsQuotedValues` is true,
     /// integers in `document` may be written as strings.
@@ -29,12 +31,18 @@ package final class OperationArguments {
         return cachedMembers ?? [:]
     }
 
+    /// Returns the JSON of a member, which can be `null`.
+    package func member(_ name: String) throws(ActorError) -> Payload? {
+        readNames?.insert(name)
+        return try members()[name]
+    }
+
     /// Converts the named argument with `read`, or returns `nil` if the argument is missing. If `read`
     /// returns `nil`, throws a validation error that describes the `expected` value.
     package func value<Value>(
         _ name: String, _ expected: String, _ read: (Payload) -> Value?
     ) throws(ActorError) -> Value? {
-        let member = try members()[name]
+        let member = try member(name)
         guard let json = urlValues[name].map({ Payload(encoding: $0) }) ?? member, json != .null else {
             return nil
         }

@@ -77,9 +77,17 @@ package final class OperationDefinition: Sendable, Hashable {
         self.runsUserCode = needsCode
         self.label = label
         self.firstVersion = since
+        // This includes reads that wake the actor, because the input of a SQL query can make it a write.
+        let mayManage: Bool = activation == .wakes && [.operate, .cancel, .read].contains(scope)
         self.parse = { arguments throws(ActorError) in
             do {
-                return try parse(arguments)
+                guard mayManage else { return try parse(arguments) }
+                arguments.readNames = []
+                let operation: ActorRequest.Operation = try parse(arguments)
+                guard operation.definition.isManagement else { return operation }
+                let input = UnreadInput(of: name, reading: arguments.readNames ?? [])
+                _ = try input.ignoredNames(body: arguments.document)
+                return operation
             } catch {
                 throw error as? ActorError ?? .internalError
             }

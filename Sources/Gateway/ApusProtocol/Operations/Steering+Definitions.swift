@@ -13,7 +13,7 @@ extension Steering {
             return .rewind(step: step, isPreview: try $0.flag("preview") ?? false)
         },
         define("restart", "Restart the run", #"{"input":1}"#, repetition: .needsIdentity) {
-            .restart(input: try $0.members()["input"])
+            .restart(input: try $0.member("input"))
         },
         define("park", "Stop running the actor's code", #"{"reason":"bug"}"#) {
             .park(reason: try reason($0))
@@ -92,7 +92,7 @@ extension Steering {
             // parse any member forwards the command as an ordinary action, without checking its scope.
             _ = try ["reason", "step", "schedule", "queue", "to", "piece", "source"].map(arguments.string)
             _ = try (["rollback", "preview"].map(arguments.flag), arguments.integer("message"))
-            try arguments.rejectIgnoredOptions(of: name)
+            arguments.readNames = []
             var steering = try Steering(command(arguments), by: arguments.string("by") ?? "")
             let statuses = try arguments.value("ifStatus", "an array of run statuses") {
                 $0.strings.flatMap { $0.allSatisfy(ActorFilter.statusNames.contains) ? Set($0) : nil }

@@ -65,7 +65,10 @@ extension ClusterCommand {
                 // The seed needs no explicit token, because `GET /cluster` reports membership without
                 // authentication.
                 let other = NodeConnection(location, caFile: node.caFile)
-                seeds.append((location, try await Self.fetchCluster(other, within: wait)))
+                let found: ClusterDocument = try await Self.fetchCluster(other, within: wait)
+                let known: [String] = ([own] + seeds.map(\.1)).compactMap(\.instance)
+                if let instance = found.instance, known.contains(instance) { continue }
+                seeds.append((location, found))
             }
             if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds) {
                 throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))

@@ -36,33 +36,35 @@ extension RunsCommand {
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var runs: OpenRuns
-
-        @Option(
-            help: ArgumentHelp(
-                "The path of the new program, such as .build/release/Shop.", valueName: "program"),
-            completion: .file())
-        var with: String
+        @OptionGroup var options: ProgramCheckOptions
 
         func run(on node: NodeConnection) async throws {
-            let folder = FileManager.default.temporaryDirectory
-            let file = folder.appendingPathComponent("apus-runs-\(UUID().uuidString)").path
-            defer { try? FileManager.default.removeItem(atPath: file) }
+            let program = try ProgramCheck(options, node: node)
+            defer { withExtendedLifetime(program) {} }
+            let file: String = "\(program.scratch)/runs"
             let count = try await runs.save(to: file, node, statuses: [])
             guard count > 0 else { return Console.print("no actors match") }
-            let program = Process()
-            let output = Pipe()
-            program.standardOutput = output
-            program.executableURL = URL(fileURLWithPath: with)
-            program.arguments = ["--verify", file]
-            do {
-                try program.run()
-            } catch {
-                throw OperatorFailure.ended("cannot start \(with): \(error.localizedDescription)")
+            if try program.supportsSavedRuns() {
+                try await program.perform(savedRuns: file)
+                try program.report(json: common.json)
+            } else {
+                try checkWithEarlierRelease(file, count: count)
             }
-            let printed = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
-            program.waitUntilExit()
+        }
+
+        /// Runs a program that prints its own verdict.
+        private func checkWithEarlierRelease(_ file: String, count: Int) throws {
+            let with: String = options.with
+            guard !options.rollback, options.accept.isEmpty, options.deployed == nil else {
+                throw OperatorFailure.ended("\(with) does not support these options here; use `apus verify`")
+            }
+            let output = URL(filePath: file + ".output")
+            try Data().write(to: output)
+            let status = try ProgramCheck.execute(
+                with, ["--verify", file], output: FileHandle(forWritingTo: output))
+            let printed = String(decoding: try Data(contentsOf: output), as: UTF8.self)
             Console.print(printed.trimmingCharacters(in: .newlines))
-            guard program.terminationStatus == 0 else { throw ExitCode(1) }
+            guard status == 0 else { throw ExitCode(1) }
             guard printed.contains("\(count) checked") else {
                 throw OperatorFailure.ended(
                     "\(with) did not report a result; check that it is an Apus program")

@@ -65,7 +65,8 @@ struct TokensCommand: AsyncParsableCommand {
         func run(on node: NodeConnection) async throws {
             let scopes = may.flatMap { $0.split(separator: ",").map(String.init) }
             let wanted = Payload.object([
-                "may": scopes, "name": name, "kinds": kind, "keys": key, "tasks": task.nonEmpty,
+                "may": scopes, "name": name, "kinds": kind.nonEmpty, "keys": key.nonEmpty,
+                "tasks": task.nonEmpty,
                 "expiresInSeconds": expires.map { Int($0.seconds) }, "requestsPerSecond": rate,
             ])
             let bytes = try await node.send(.POST, "/access", wanted.bytes)

@@ -5,7 +5,7 @@ import ApusStorage
 import ArgumentParser
 import Foundation
 
-/// Checks all stored data against a new program, which runs as a child process for each batch of partitions.
+/// Checks all stored data against a new program, in batches of partitions.
 struct VerifyCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "verify",
@@ -27,18 +27,7 @@ struct VerifyCommand: NodeCommand {
     private static let bytesPerBatch: Int = 8 << 20
 
     @OptionGroup var common: CommonOptions
-
-    @Option(
-        help: ArgumentHelp("The path of the new program, such as .build/release/Shop.", valueName: "program"),
-        completion: .file())
-    var with: String
-
-    @Flag(help: "Check an earlier release, which may ignore the properties that a later one added.")
-    var rollback: Bool = false
-
-    @Option(
-        help: ArgumentHelp("Accept the undecided findings with this name. Repeatable.", valueName: "name"))
-    var accept: [String] = []
+    @OptionGroup var options: ProgramCheckOptions
 
     @Option(help: "Check only this kind. Repeat the option for several kinds.")
     var kind: [String] = []
@@ -59,18 +48,13 @@ struct VerifyCommand: NodeCommand {
     }
 
     func run(on node: NodeConnection) async throws {
-        let scratch = FileManager.default.temporaryDirectory.appending(path: "apus-verify-\(UUID())").path
-        try FileManager.default.createDirectory(
-            atPath: scratch, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-        defer { try? FileManager.default.removeItem(atPath: scratch) }
+        let program = try ProgramCheck(options, kinds: kind, node: node)
+        let scratch: String = program.scratch
         // Run the program on an empty batch first, to detect an unusable program before any data is copied.
-        var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
-        check.isRollback = rollback
-        check.accepted = accept
-        try perform(&check, on: [], in: scratch)
-        if rollback, check.isRollback == nil {
+        try await program.perform()
+        if options.rollback, program.check.isRollback == nil {
             Console.printError(
-                "\(with) predates --rollback, so it fails for each property that it does not read; "
+                "\(options.with) predates --rollback, so it fails for each property that it does not read; "
                     + "ignore those problems, and do not declare the properties as removed")
         }
         let folder = try s3.folder(at: from ?? "\(scratch)/data")
@@ -80,13 +64,13 @@ struct VerifyCommand: NodeCommand {
         }
         var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
         let manifest = point.manifest
-        check.cluster = manifest.cluster
+        program.check.cluster = manifest.cluster
         if point.continuousBackup != nil {
             // Nothing is restored, so check the data that exists, and print what is missing.
             point.acceptsDataLoss = true
             let outcome = try await point.load(into: scratch)
             outcome.report.print()
-            try perform(&check, on: Array(outcome.files.values), in: scratch)
+            try await check(Array(outcome.files.values), with: program)
         }
         var batch = [ScratchFile]()
         var bytes = 0
@@ -95,70 +79,21 @@ struct VerifyCommand: NodeCommand {
             bytes += part.bytes
             let isFull = batch.count == Self.partitionsPerBatch || bytes >= Self.bytesPerBatch
             guard isFull || number == manifest.parts.count else { continue }
-            try perform(&check, on: batch, in: scratch)
+            try await check(batch, with: program)
             batch = []
             bytes = 0
             Console.printError(
-                "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
+                "checked \(number) of \(manifest.parts.count) partitions, \(program.check.actorCount) actors")
         }
         Console.printError(Self.limits)
-        try report(check)
-    }
-
-    private func perform(_ check: inout DeployCheck, on files: [ScratchFile], in scratch: String) throws {
-        defer { withExtendedLifetime(files) {} }
-        let request = URL(filePath: "\(scratch)/check")
-        let result = URL(filePath: "\(scratch)/check.result")
-        defer { try? FileManager.default.removeItem(at: result) }
-        check.files = files.map(\.path)
-        try JSONEncoder().encode(check).write(to: request)
-        let program = Process()
-        program.executableURL = URL(filePath: with)
-        program.arguments = ["--deploy-check", request.path]
-        program.standardOutput = FileHandle.nullDevice
-        do {
-            try program.run()
-        } catch {
-            throw OperatorFailure.ended("cannot start \(with): \(error.localizedDescription)")
-        }
-        program.waitUntilExit()
-        guard let updated = try? JSONDecoder().decode(DeployCheck.self, from: Data(contentsOf: result)) else {
-            throw OperatorFailure.ended(
-                """
-                \(with) exited with status \(program.terminationStatus) and reported no result; it must call \
-                ApusNode.run, from a release that supports `apus verify` and the data's format version
-                """)
-        }
-        check = updated
-    }
-
-    private func report(_ check: DeployCheck) throws {
-        if !kind.isEmpty, check.actorCount == 0 {
+        if !kind.isEmpty, program.check.actorCount == 0 {
             throw OperatorFailure.ended("no actor has the kind \(kind.joined(separator: " or "))")
         }
-        if common.json {
-            Console.print(json: Array(try JSONEncoder().encode(check)))
-        } else {
-            func lines(_ problems: [DeployCheck.Problem]) -> [String] {
-                problems.sorted { $0.kind < $1.kind }.map { problem in
-                    let others = problem.count - problem.examples.count
-                    let actors =
-                        problem.examples.joined(separator: ", ") + (others > 0 ? " and \(others) more" : "")
-                    return "\(actors): \(problem.reason)"
-                }
-            }
-            let problems = lines(check.problems)
-            let warnings = lines(check.warnings ?? []).map { "warning: \($0)" }
-            let ignored = check.ignoredDeclarations
-            let undecided: Int = check.undecidedCount ?? 0
-            let summary =
-                check.hasPassed
-                ? warnings.isEmpty ? "all compatible" : "compatible, with warnings"
-                : "\(check.incompatibleCount - undecided) incompatible"
-                    + (undecided == 0 ? "" : ", \(undecided) undecided")
-                    + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
-            Console.print(warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
-        }
-        if !check.hasPassed { throw ExitCode(1) }
+        try program.report(json: common.json)
+    }
+
+    private func check(_ files: [ScratchFile], with program: ProgramCheck) async throws {
+        defer { withExtendedLifetime(files) {} }
+        try await program.perform(files: files.map(\.path))
     }
 }

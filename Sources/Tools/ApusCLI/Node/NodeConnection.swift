@@ -78,14 +78,15 @@ package struct NodeConnection: NodeClient {
     /// Sends a request and retries it after transient failures. If the node has never been reached, it fails
     /// immediately instead. Pass an idempotency key as `key` unless the request is already idempotent.
     func sendWithRetries(
-        _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
+        within time: Duration = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
-        let deadline = self.deadline ?? .now + .seconds(60)
+        let deadline = self.deadline ?? .now + max(time, .seconds(60))
         var pause = Duration.zero
         while true {
             let left = max(deadline - .now, .seconds(1))
             do throws(OperatorFailure) {
-                return try await send(method, path, body, key: key, within: min(left, Self.responseTimeout))
+                return try await send(method, path, body, key: key, within: min(left, time))
             } catch {
                 if !waitsForUpgrade, case .refused(let cause) = error, cause.is(.upgradePending) {
                     throw error

@@ -183,6 +183,22 @@ struct TakeoverTests {
         try await node.host.stop()
     }
 
+    @Test(
+        "A95: a list is an error until every partition is served",
+        arguments: [nil, ActorAddress.limitKind, ActorAddress.taskKind])
+    func incompleteListIsAnError(kind: String?) async throws {
+        let node = try MovingNode()
+        for number in 0..<node.store.identity.ring.partitionCount {
+            await #expect(throws: ActorError.moved) {
+                try await node.host.completePage(kind: kind, after: nil, limit: 5)
+            }
+            node.store.becomeOwner(PartitionID(rawValue: UInt32(number)))
+            await node.waitUntil { await node.host.servedPartitions().count == number + 1 }
+        }
+        #expect(try await node.host.completePage(kind: kind, after: nil, limit: 5).actors.isEmpty)
+        try await node.host.stop()
+    }
+
     @Test("Only owned partitions are listed, and a stop fails requests to unserved partitions")
     func listsOnlyOwnedPartitions() async throws {
         let node = try MovingNode()

@@ -25,7 +25,8 @@ struct ActorFilterTests {
     func filterSelectsFields(_ status: String, _ fields: String, _ expected: String) throws {
         let filter = ActorFilter(
             statuses: status.isEmpty ? [] : [status], fields: Set(try ActorFilter.fields(fields)))
-        #expect(try filter.selectMatches(from: Self.page, limit: 10, now: 0).document.text == expected)
+        #expect(
+            try filter.selectMatches(from: ActorPage(Self.page), limit: 10, now: 0).document.text == expected)
     }
 
     @Test(
@@ -40,7 +41,7 @@ struct ActorFilterTests {
             """)
         var filter = ActorFilter()
         filter.olderSeconds = ActorFilter.seconds(ofAge: age)
-        let found = try filter.selectMatches(from: page, limit: 10, now: 7_200_000_000).actors
+        let found = try filter.selectMatches(from: ActorPage(page), limit: 10, now: 7_200_000_000).actors
         #expect(found.flatMap(\.address.key.parts).joined(separator: " ") == keys)
     }
 

@@ -14,7 +14,17 @@ test("an option that would be misread or ignored is an error, and nothing is sen
     () => actor.request("q", 1, { timeout: 5_000 }), () => actor.rewind("a", { dryRun: true }),
     () => client.actors.list({}, { timeoutMs: NaN }),
     () => client.actors.watch({}, { intervalMs: NaN }).next(),
+    () => client.actors.watch({}, { interval: 5 }).next(), () => actor.awaitRun({ timeout: 5 }),
   ]
   for (const call of calls) await assert.rejects(async () => call(), /must be a|did you mean/)
+  await assert.rejects(actor.destroy({ ifRun: "1" }), /does not support ifRun/)
+
+  // With the correct name beside the mistaken one, the request proceeds until it sees the signal.
+  const signal = AbortSignal.abort(new Error("accepted"))
+  const valid = { timeout: 5, timeoutMs: 5_000, interval: 5, dryRun: false, signal }
+  await assert.rejects(actor.call("a", 1, valid), /accepted/)
+  await assert.rejects(actor.request("q", 1, { ...valid, delay: 1, delayMs: 1_000 }), /accepted/)
+  await assert.rejects(actor.pause(valid), /accepted/)
+  await assert.rejects(client.actors.list({}, valid), /accepted/)
   client.close()
 })

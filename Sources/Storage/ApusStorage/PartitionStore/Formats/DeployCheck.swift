@@ -35,6 +35,15 @@ package struct DeployCheck: Codable, Sendable {
     package var accepted: [String]?
     /// The number of actors in `incompatibleCount` whose findings are all undecided.
     package private(set) var undecidedCount: Int?
+    /// A file of saved runs to check instead of `files`. A program built with release 0.5 omits this member
+    /// and the following ones.
+    package var savedRuns: String?
+    /// The folder in which the program stores samples of the data with failing findings.
+    package var sampleFolder: String?
+    /// The sample files for the deployed program, which only sets `deployedFindings`.
+    package var samples: [String]?
+    /// The identities of the findings that the deployed program has too. They do not fail the check.
+    package var deployedFindings: Set<String>?
 
     package init(cluster: String, kinds: [String]) {
         self.cluster = cluster
@@ -56,7 +65,9 @@ package struct DeployCheck: Codable, Sendable {
 
     private static func add(_ reasons: [String], of actor: ActorAddress, to problems: inout [Problem]) {
         let kind = actor.kind.name
-        for var reason in reasons {
+        var seen: Set<String> = []
+        for var reason in reasons where !seen.contains(reason) {
+            seen.insert(reason)
             let known = problems.indices.filter { problems[$0].kind == kind }
             if known.count >= Self.problemsPerKindMax,
                 !known.contains(where: { problems[$0].reason == reason })

@@ -1,0 +1,166 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusStorage
+import Foundation
+
+/// Performs one batch of a deploy check in the program under test.
+struct DeployCheckRun {
+    /// The number of actors that are read from a state file at a time.
+    private static let pageSize: Int = 32
+
+    private(set) var check: DeployCheck
+    private let kinds: [any ActorKindDefinition]
+    private let selectedKinds: Set<String>
+    /// The identities of the findings for which a sample has been written.
+    private var sampled: Set<String> = []
+    private var sampleCount: Int = 0
+    /// The reasons that have failed an earlier batch. More samples of them would only load the nodes.
+    private let confirmedReasons: Set<String>
+
+    init(_ check: DeployCheck, kinds: [any ActorKindDefinition]) {
+        self.check = check
+        self.kinds = kinds
+        confirmedReasons = Set(check.problems.map(\.reason))
+        selectedKinds = Set(
+            check.kinds.map { name in kinds.first { $0.storedNames.label == name }?.name ?? name })
+    }
+
+    private func isSelected(_ address: ActorAddress) -> Bool {
+        !address.isLimit && (selectedKinds.isEmpty || selectedKinds.contains(address.kind.name))
+    }
+
+    /// Checks every actor and every message in transit in the state files.
+    mutating func checkStateFiles() async throws {
+        guard let cluster = ClusterID(check.cluster) else {
+            throw StoreError.damaged(what: "the deploy check", detail: "its cluster ID is invalid")
+        }
+        let checker = try ReplayChecker(kinds, cluster: cluster)
+        for path in check.files {
+            let file = try StateStoreCopy(path: path)
+            var last: ActorAddress?
+            repeat {
+                let page = try file.actors(limit: Self.pageSize, after: last)
+                last = page.last?.address
+                for actor in page where !actor.isTombstone && isSelected(actor.address) {
+                    let found = try await checker.findings(of: actor) {
+                        space, first, last throws(StoreError) in
+                        try file.items(of: actor.id, space: space, from: first, through: last)
+                    }
+                    check.actorCount += 1
+                    try add(found, of: actor.address) {
+                        try DeploySample(actor, cluster: cluster) { try file.items(of: actor.id, space: $0) }
+                    }
+                }
+            } while last != nil
+            for message in try Self.messagesInTransit(in: file) where isSelected(message.target) {
+                try add(Self.findings(of: message, kinds), of: message.target) { DeploySample(message) }
+            }
+        }
+    }
+
+    mutating func checkSavedRuns(in path: String) async throws {
+        try await SavedRunFile(path: path).forEach(with: kinds) { run, checker in
+            let found: [DeployFinding] = try await checker.findings(of: run)
+            check.actorCount += 1
+            try add(found, of: run.address) {
+                let items = try run.items
+                return try DeploySample(run.actor, cluster: run.clusterID) { items[$0] ?? [] }
+            }
+        }
+    }
+
+    private static func messagesInTransit(in file: StateStoreCopy) throws -> [ActorMessage] {
+        // Skip items that do not decode as messages, such as the outbox's watermarks.
+        try [ItemSpace.outbox, .call].flatMap { try file.items(of: .partition, space: $0) }
+            .compactMap { try? ActorMessage.decode($0.body) }.filter { !$0.isResponse }
+    }
+
+    static func findings(
+        of message: ActorMessage, _ kinds: [any ActorKindDefinition]
+    ) -> [DeployFinding] {
+        let name = message.target.kind.name
+        guard let kind = kinds.first(where: { $0.name == name }) else {
+            return [ReplayChecker.missingKind(name)]
+        }
+        return PendingWork(message)?.findings(in: kind, failure: "a message in transit cannot be delivered")
+            ?? []
+    }
+
+    /// Adds the verdicts of one actor or message. Writes a sample if the deployed program could show that a
+    /// failing finding is not new.
+    private mutating func add(
+        _ findings: [DeployFinding], of actor: ActorAddress, sample makeSample: () throws -> DeploySample
+    ) throws {
+        var problems: [String] = []
+        var undecided: [String] = []
+        var warnings: [String] = []
+        var failing: [String?] = []
+        let isRollback: Bool = check.isRollback == true
+        let remedy: String = "; to avoid this, let the work end first, or fix the later release instead"
+        for original in findings {
+            let finding: DeployFinding = isRollback ? original.inRollback : original
+            let identity: String? = original.digest(in: actor)
+            let isDeployed: Bool = identity.flatMap { check.deployedFindings?.contains($0) } ?? false
+            switch finding.severity {
+            case .problem where isDeployed, .undecided where isDeployed:
+                guard original.severity != .compatible() else { continue }
+                warnings.append("as in the deployed program, \(finding.reason)")
+            case .problem:
+                problems.append(finding.reason)
+                failing.append(identity)
+            case .undecided(let name) where check.accepted?.contains(name) != true:
+                let reason: String = finding.reason + (isRollback ? remedy : "")
+                undecided.append("undecided: \(reason); if this is harmless, pass --accept '\(name)'")
+                failing.append(identity)
+            case .undecided, .warning: warnings.append(finding.reason)
+            case .compatible: break
+            }
+        }
+        check.add(problems: problems, undecided: undecided, warnings: warnings, of: actor)
+
+        guard !confirmedReasons.isSuperset(of: problems + undecided) else { return }
+        let identities: [String] = failing.compactMap(\.self)
+        guard let folder = check.sampleFolder, !sampled.isSuperset(of: identities) else { return }
+        let sample: DeploySample = try makeSample()
+        // A node declines a halted actor, so another actor with the same finding still needs a sample.
+        if !sample.isHalted { sampled.formUnion(identities) }
+        sampleCount += 1
+        try JSONEncoder().encode(sample).write(to: URL(filePath: "\(folder)/\(sampleCount)"))
+    }
+}
+
+extension DeployCheck {
+    /// Checks the data that this document names, and adds the results to it.
+    package mutating func run(with registry: some Registry) async throws {
+        let kinds = try RegistryReader.kinds(of: registry)
+        if let samples {
+            var found: Set<String> = []
+            for path in samples {
+                let sample = try JSONDecoder().decode(
+                    DeploySample.self, from: Data(contentsOf: URL(filePath: path)))
+                found.formUnion(try await sample.identities(in: kinds))
+            }
+            deployedFindings = found
+            return
+        }
+        if savedRuns == nil { ignoredDeclarations = NearMisses.warnings(in: registry, kinds: kinds) }
+        var run = DeployCheckRun(self, kinds: kinds)
+        if let savedRuns {
+            try await run.checkSavedRuns(in: savedRuns)
+        } else {
+            try await run.checkStateFiles()
+        }
+        self = run.check
+    }
+}
+
+extension ReplayChecker {
+    /// Runs the JSON-encoded `DeployCheck` at `path`, and writes the result to `path` plus `.result`.
+    package static func performCheck(in path: String, with registry: some Registry) async throws {
+        var check = try JSONDecoder().decode(DeployCheck.self, from: Data(contentsOf: URL(filePath: path)))
+        try await check.run(with: registry)
+        check.files = []
+        try JSONEncoder().encode(check).write(to: URL(filePath: path + ".result"))
+    }
+}

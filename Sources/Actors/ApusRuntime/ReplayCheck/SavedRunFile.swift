@@ -1,0 +1,36 @@
+import Apus
+import ApusBase
+import Foundation
+
+/// A file that `apus runs save` has written, with one run in each line.
+package struct SavedRunFile {
+    private struct UnreadableFile: Error, CustomStringConvertible { var description: String }
+
+    private let path: String
+
+    package init(path: String) { self.path = path }
+
+    /// Calls `body` with each run, and with a checker for the run's cluster.
+    package func forEach(
+        with kinds: [any ActorKindDefinition], _ body: (SavedRun, ReplayChecker) async throws -> Void
+    ) async throws {
+        let content: Data
+        do {
+            content = try Data(contentsOf: URL(filePath: path), options: .mappedIfSafe)
+        } catch {
+            throw UnreadableFile(description: "cannot read \(path): \(error.localizedDescription)")
+        }
+        // Split only at line feeds, because a JSON string can contain other line separators.
+        let lines: [Data] = content.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        var checkers: [ClusterID: ReplayChecker] = [:]
+        for (number, line) in zip(1..., lines) where line.contains(where: { $0 > UInt8(ascii: " ") }) {
+            guard let run = try? SavedRun(line: String(decoding: line, as: UTF8.self)) else {
+                let advice: String = "create the file with `apus runs save`"
+                throw UnreadableFile(description: "line \(number) of \(path) is not a saved run; \(advice)")
+            }
+            let checker = try checkers[run.clusterID] ?? ReplayChecker(kinds, cluster: run.clusterID)
+            checkers = [try run.clusterID: checker]
+            try await body(run, checker)
+        }
+    }
+}

@@ -1,0 +1,136 @@
+import ApusBase
+
+/// Decides about the members and query parameters that a management operation does not read (A81).
+///
+/// A name that could restrict the operation is rejected. Any other name is listed in the response.
+package struct UnreadInput: Sendable {
+    /// Bounds the cost of the spelling check, and the size of the response.
+    package static let namesMax: Int = 128
+
+    /// The options whose value `false` asks for nothing. Released clients send them with any command.
+    private static let switches: [String] = [
+        "preview", "isPreview", "dryRun", "isDryRun", "dry", "simulate", "noop", "whatIf", "validateOnly",
+        "checkOnly", "readOnly", "explain", "rollback", "includeKept",
+    ]
+    /// The names that select or postpone, in Apus or in other systems.
+    private static let selectors: Set<[UInt8]> = Set(
+        (ActorFilter.parameterNames + [
+            "attr", "attributes", "filter", "filters", "where", "query", "search", "match", "selector",
+            "condition", "conditions", "precondition", "preconditions", "options", "statuses", "state",
+            "kinds", "key", "keys", "keyPrefix", "actor", "actors", "ids", "run", "runId", "olderThan",
+            "olderSeconds", "newerThan", "newerSeconds", "isFailing", "before", "after", "since", "until",
+            "limit", "queue", "message", "messages", "messageId", "schedule", "node", "nodes", "partition",
+            "partitions", "delay", "delayMs",
+        ]).map(Spelling.normalized))
+    private static let conditionPrefixes: [String] = [
+        "if", "unless", "only", "except", "exclude", "expected",
+    ]
+    /// The members that only describe a command, so that ignoring one changes no result.
+    private static let annotations: Set<String> = ["by", "reason", "review"]
+
+    /// The name of the operation in error messages.
+    private let operation: String
+    private let readNames: Set<String>
+
+    package init(of operation: String, reading readNames: some Sequence<String>) {
+        self.operation = operation
+        self.readNames = Set(readNames)
+    }
+
+    /// Returns the sorted names that the operation can safely ignore.
+    /// - Throws: A validation error for any other unread name, or for a body that is not an object.
+    package func ignoredNames(body: Payload, query: Substring = "") throws(ActorError) -> [String] {
+        let members: [String: Payload] = try OperationArguments(body).members()
+        let unread = members.filter { !readNames.contains($0.key) && $0.value != .null }
+        let parameters = Self.parameters(of: query)
+        guard unread.count + parameters.count <= Self.namesMax else {
+            throw .validation("the request has more than \(Self.namesMax) unknown names", field: "body")
+        }
+        for (name, value) in unread.sorted(by: { $0.key < $1.key }) {
+            let absent: Set<String> = readNames.filter { members[$0] == nil }
+            if let near = Self.option(resembling: name, among: absent) {
+                throw .validation("unknown member \"\(name)\"; did you mean \"\(near)\"?", field: name)
+            }
+            try rejectRestriction(name, value: value.text, noun: "member")
+        }
+        for (name, value) in parameters {
+            if let near = Self.option(resembling: name, among: readNames) {
+                throw .badRequest(
+                    "the query parameter \"\(name)\" is not supported; send \"\(near)\" in the JSON body")
+            }
+            try rejectRestriction(name, value: value, noun: "query parameter")
+        }
+        return Set(Array(unread.keys) + parameters.map(\.name)).map { $0.prefix(bytes: 256) }.sorted()
+    }
+
+    /// Splits a query string, and omits the token, which every route reads.
+    package static func parameters(of query: Substring) -> [(name: String, value: String)] {
+        query.split(separator: "&").compactMap { pair in
+            let name: Substring = pair.prefix { $0 != "=" }
+            guard name != "access_token" else { return nil }
+            return (name.percentDecoded ?? String(name), String(pair.dropFirst(name.count + 1)))
+        }
+    }
+
+    private static func option(resembling name: String, among options: Set<String>) -> String? {
+        guard !annotations.contains(name) else { return nil }
+        return Spelling.nearest(to: name, among: options.subtracting(annotations).sorted())
+    }
+
+    private func rejectRestriction(_ name: String, value: String, noun: String) throws(ActorError) {
+        // `attr.plan` and `filter[status]` count as their first word.
+        let stem = String(name.prefix(64).prefix { $0 != "." && $0 != "[" })
+        let word: [UInt8] = Spelling.normalized(stem)
+        let advice: String
+        if let flag = Self.option(resembling: stem, among: Set(Self.switches)) {
+            guard value != "false" else { return }
+            advice = self.advice(forSwitch: flag)
+        } else if Self.selectors.contains(word)
+            || Self.conditionPrefixes.contains(where: { word.starts(with: $0.utf8) })
+        {
+            advice =
+                readNames.contains("ifMatch")
+                ? "use ifRun or ifMatch for one actor, or a filter in the query of a bulk command"
+                : "remove it"
+        } else {
+            return
+        }
+        let hint: String = operation == "destroy" ? "for conditions, use POST /delete" : advice
+        throw .validation(
+            "\(operation) does not support the \(noun) \"\(name.prefix(64))\"; \(hint)", field: stem)
+    }
+
+    private func advice(forSwitch name: String) -> String {
+        switch name {
+        case "rollback": "only cancel does"
+        case "includeKept": "only delete does"
+        default: readNames.contains("preview") ? "did you mean \"preview\"?" : "only rewind has a preview"
+        }
+    }
+}
+
+extension OperationDefinition {
+    /// Whether the operation is an operator's change, which never silently ignores input (A81).
+    package var isManagement: Bool { scope == .operate || scope == .cancel }
+
+    /// Returns the names that this management operation ignores in a request, or throws if it must not.
+    package func ignoredNames(
+        body: Payload, path: [String: String] = [:], query: Substring = ""
+    ) throws(ActorError) -> [String] {
+        let arguments = OperationArguments(body, texts: path)
+        _ = try parse(arguments)
+        let input = UnreadInput(of: name, reading: arguments.readNames ?? [])
+        return try input.ignoredNames(body: body, query: query)
+    }
+}
+
+extension Payload {
+    /// Appends a list to a JSON object, unless the list is empty. Any other value is returned unchanged.
+    package func adding(_ list: [String], as name: String) -> Payload {
+        guard !list.isEmpty, let members = try? allMembers(),
+            let end = bytes.lastIndex(of: UInt8(ascii: "}"))
+        else { return self }
+        let added: Payload = .object([name: list])
+        return members.isEmpty ? added : Payload(Array(bytes[..<end]) + ",".utf8 + added.bytes.dropFirst())
+    }
+}
