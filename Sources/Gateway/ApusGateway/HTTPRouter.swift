@@ -1,5 +1,6 @@
 import ApusBase
 import ApusProtocol
+import Logging
 import NIOCore
 import NIOHTTP1
 

@@ -1,6 +1,8 @@
 import ApusBase
 import ApusProtocol
 import ApusTransport
+import NIOHTTP1
+import Synchronization
 
 extension LoadRun {
     private static let listedCountersMax: Int = 200

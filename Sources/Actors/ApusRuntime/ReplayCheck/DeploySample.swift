@@ -30,7 +30,7 @@ struct DeploySample: Codable {
             space in
             try read(space).map { Item(space: space.rawValue, id: Data($0.id), body: Data($0.body)) }
         }
-        content = .actor(header: SavedRun(actor, [], cluster), wakeAt: actor.wakeAt, items: items)
+        content = .actor(header: SavedRun(actor, cluster), wakeAt: actor.wakeAt, items: items)
     }
 
     /// Whether the actor is parked or quarantined, so that a node must not run its code.

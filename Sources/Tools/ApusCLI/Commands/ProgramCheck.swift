@@ -3,6 +3,7 @@ import ApusProtocol
 import ApusStorage
 import ArgumentParser
 import Foundation
+import NIOHTTP1
 
 /// The options that `apus verify` and `apus runs verify` share.
 struct ProgramCheckOptions: ParsableArguments {
