@@ -24,7 +24,7 @@ package struct DeployFinding: Hashable, Sendable {
     private var cause: String?
 
     /// Returns a text that is equal in two programs if the same fact causes this finding in both. Such a
-    /// finding is not the result of a deploy (W125). Returns nil for a problem that stops stored work.
+    /// finding is not the result of a deploy (W140). Returns nil for a problem that stops stored work.
     package func identity(in actor: ActorAddress) -> String? {
         if let cause { return "\(actor.kind.name) \(cause)" }
         return severity == .problem ? nil : "\(actor) \(reason)"

@@ -109,7 +109,7 @@ struct UnchangedProgramTests {
         return check.problems.map(\.reason)
     }
 
-    @Test("W125: no value from a client fails an unchanged program in either direction, or hides a change")
+    @Test("W140: no value from a client fails an unchanged program in either direction, or hides a change")
     func unchangedProgramPasses() async throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let running = try await Node.start(

@@ -5,7 +5,7 @@ import ApusStorage
 import Foundation
 
 /// Stored data in which a new program has a finding. The deployed program checks the same data, to show
-/// whether the deploy causes the finding (W125).
+/// whether the deploy causes the finding (W140).
 struct DeploySample: Codable {
     struct Item: Codable {
         let space: UInt8

@@ -55,7 +55,7 @@ final class ProgramCheck {
     }
 
     /// Checks one batch. If the deployed program has some of the same findings, repeats the batch so that
-    /// they do not fail it (W125).
+    /// they do not fail it (W140).
     func perform(files: [String] = [], savedRuns: String? = nil) async throws {
         let folder: String = "\(scratch)/samples"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
