@@ -146,6 +146,21 @@ struct UnreadInputTests {
         }
     }
 
+    @Test("A81: a command over WebSocket rejects and lists the same names")
+    func webSocketCommandIsChecked() async throws {
+        try await RunningGateway.with { running in
+            _ = try await running.connect().request("PUT", "/v2/actors/counter/a", "1")
+            let address = try #require(ActorAddress(path: "counter/a"))
+            let socket = try await RawWebSocket(running)
+            for (name, expected) in [("ticket", #""ignored":["ticket"]"#), ("status", "does not support")] {
+                let frame = RequestFrame(
+                    target: address, operation: .call(action: "apus:pause", input: .object([name: 1])))
+                try await socket.send(.request(id: 1, frame))
+                #expect(try await socket.takeText().contains(expected))
+            }
+        }
+    }
+
     @Test("The members that released clients send with any command stay accepted")
     func releasedMembersAreAccepted() throws {
         let body = Payload(

@@ -52,6 +52,19 @@ struct SteeringPageTests {
         #expect(try await terminal.execute("apus verify --with /bin/true").contains("reported no result"))
     }
 
+    @Test("A variable sets a flag, and a seed can be another name of the node itself")
+    func variablesAndOwnSeedAreAccepted() async throws {
+        let terminal = try Terminal()
+        defer { terminal.close() }
+        _ = try await terminal.execute(
+            "APUS_NO_INSPECTOR=true APUS_NO_POLLING=false APUS_IDLE_SECONDS=5 shop-node --mesh 127.0.0.1:7500 &"
+        )
+        _ = try await terminal.execute("apus cluster init --wait 60 --partitions 4 --seed localhost:7420")
+        let status: String = "curl -s -o /dev/null -w '%{http_code}\\n' localhost:7420"
+        #expect(try await eventually { try await terminal.execute("\(status)/actors") == "200" })
+        #expect(try await terminal.execute(status) == "404")
+    }
+
     @Test("watch and await authenticate, and await survives a node restart")
     func watchAndAwaitAuthenticate() async throws {
         let terminal = try Terminal()

@@ -65,11 +65,13 @@ struct VerifyCommand: NodeCommand {
         var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
         let manifest = point.manifest
         program.check.cluster = manifest.cluster
+        var isIncomplete: Bool = manifest.unavailable != nil
         if point.continuousBackup != nil {
             // Nothing is restored, so check the data that exists, and print what is missing.
             point.acceptsDataLoss = true
             let outcome = try await point.load(into: scratch)
             outcome.report.print()
+            isIncomplete = !outcome.report.shortfalls.isEmpty
             try await check(Array(outcome.files.values), with: program)
         }
         var batch = [ScratchFile]()
@@ -88,6 +90,11 @@ struct VerifyCommand: NodeCommand {
         Console.printError(Self.limits)
         if !kind.isEmpty, program.check.actorCount == 0 {
             throw OperatorFailure.ended("no actor has the kind \(kind.joined(separator: " or "))")
+        }
+        if isIncomplete, program.check.hasPassed, !options.accept.contains("incomplete-backup") {
+            throw OperatorFailure.ended(
+                "the backup is incomplete; to check only the data that it has, pass --accept incomplete-backup"
+            )
         }
         try program.report(json: common.json)
     }

@@ -144,7 +144,7 @@ struct AccessMatrixTests {
         ("GET", "/cluster", nil, []), ("GET", "/cluster/nodes", nil, ["cluster"]),
         ("POST", "/cluster/down", "{}", ["cluster"]), ("POST", "/cluster/tokens", "{}", ["cluster"]),
         ("GET", "/access", nil, ["cluster"]), ("POST", "/access", "{}", ["cluster"]),
-        ("DELETE", "/access/nobody", nil, ["cluster"]),
+        ("DELETE", "/access/nobody", nil, ["cluster"]), ("POST", "/verify", "{}", ["cluster"]),
         ("POST", "/mcp", #"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#, ["call", "operate"]),
         ("POST", "/mcp", toolCall, ["call", "operate"]),
     ]
@@ -491,6 +491,19 @@ struct AccessMatrixTests {
             }
             let refused = try await http.request("POST", "/access", #"{"may":"call"}"#)
             #expect(refused.status == 409 && refused.body.contains("--operator-token-file"))
+        }
+    }
+
+    @Test("An empty list of keys or kinds is accepted with a warning")
+    func emptyListIsDeprecated() async throws {
+        try await Self.withGateway { running, _ in
+            let http = try await running.connect()
+            for (lists, count) in [(#""keys":[],"kinds":[]"#, 2), (#""keys":["a/*"]"#, nil)] {
+                let answer = try await http.request(
+                    "POST", "/access", #"{"may":"call",\#(lists)}"#,
+                    headers: [Self.bearer(Self.operatorToken)])
+                #expect(answer.status == 200 && Payload(answer.body)["warnings"]?.strings?.count == count)
+            }
         }
     }
 
