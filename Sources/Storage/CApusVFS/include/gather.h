@@ -1,4 +1,6 @@
 #pragma once
+// Including the header here makes a cached module without it out of date.
+#include "verify.h"
 
 /// Returns the name of a VFS that combines adjacent writes and delegates everything else to the default VFS.
 /// SQLite otherwise makes one system call per page, or two per page of a write-ahead log.
