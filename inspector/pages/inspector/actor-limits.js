@@ -25,8 +25,9 @@ export class ActorLimits extends View {
 }
 
 /** @param {import("./task-list.js").Task} task */
-const describeTask = ({ name, slots, running, waiting }) => slots === 0
-  ? ["No worker is connected for task ", h("b", name), "."]
+const describeTask = ({ name, slots, running, waiting, workers }) => slots === 0
+  ? [workers.length > 0 ? "The workers offer no slots for task " : "No worker is connected for task ",
+    h("b", name), "."]
   : ["Task ", h("b", name), `: ${count(running)} of ${count(slots)} slots in use, ${count(waiting)} waiting.`]
 
 /** @param {any} limit only its key, if the token may not read other actors @param {number} now */

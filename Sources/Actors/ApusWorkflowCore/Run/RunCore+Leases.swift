@@ -9,7 +9,7 @@ extension RunCore {
     package static let suspectLosses: Int = 3
 
     /// Whether a step may have crashed its workers. A worker runs one such step at a time, so the steps that
-    /// were lost together with it do not reach `lostWorkersMax`.
+    /// were lost together with it do not reach `lostWorkersMax` (W127).
     package func isSuspect(_ ticket: Ticket) -> Bool {
         guard let step = steps[ticket] else { return false }
         return step.log.consecutiveFailures(ofType: FailureRecord.workerLost).count >= Self.suspectLosses

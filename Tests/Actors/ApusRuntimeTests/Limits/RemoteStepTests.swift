@@ -77,6 +77,24 @@ struct RemoteStepTests {
         }
     }
 
+    @Test("After three lost workers, a worker can decline the job without using an attempt")
+    func repeatedLossesMakeASuspect() async throws {
+        try await withSteps { node in
+            let declining = #""declineSuspect":true"#
+            try await node.create()
+            for attempt: UInt64 in 1...3 {
+                let worker = try await TestWorker("w\(attempt)", at: node)
+                let job = try #require(worker.offers.first)
+                #expect(try await node.send("start", job, declining)["attempt"]?.integer == attempt)
+                try await node.advance(seconds: 30)
+            }
+            let worker = try await TestWorker("last", at: node)
+            let job = try #require(worker.offers.first)
+            #expect(try await node.send("start", job, declining).text == "lease.suspect")
+            #expect(try await node.send("start", job)["attempt"]?.integer == 4)
+        }
+    }
+
     @Test("The job of a frozen worker moves with its checkpoint, and its late result is rejected")
     func frozenWorkerLosesItsJob() async throws {
         try await withSteps { node in

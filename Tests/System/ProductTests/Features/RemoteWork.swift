@@ -81,12 +81,24 @@ struct RemoteWork {
             let read = try await post("blob", lease, #","op":"read","id":"\#(id)""#, actor)
             try verify(read.status == 200, "an attempt can read its checkpoint's blob", read.text)
         }
-        let id = UUID().uuidString.lowercased().filter { $0 != "-" }
-        let write = try await post(
-            "blob", lease, #","op":"write","id":"\#(id)","bytes":"aGk=","size":2"#, actor)
-        try verify(write.status == 200, "a job can store a blob", write.text)
-        let blob = Payload(write.text)["output"]?.text ?? "null"
+        let blob = try await storeBlob(lease, actor)
         try await send("beat", lease, #","leaseMs":864000000,"checkpoint":\#(blob)"#, actor)
+    }
+
+    /// Stores a blob over the HTTP route or the action, in turn, and returns its reference.
+    private func storeBlob(_ lease: Lease, _ actor: TestActor) async throws -> String {
+        let id = UUID().uuidString.lowercased().filter { $0 != "-" }
+        let node = WireExchange(port: actor.deployment.ports[0])
+        let blobs = "subject/\(actor.key)/blobs"
+        let usesRoute = !leases.count.isMultiple(of: 2)
+        let write =
+            usesRoute
+            ? try await node.send("POST \(blobs)?lease=\(lease)&id=\(id)&size=2", "hi")
+            : try await post("blob", lease, #","op":"write","id":"\#(id)","bytes":"aGk=","size":2"#, actor)
+        try verify(write.status == (usesRoute ? 201 : 200), "a job can store a blob", write.text)
+        let read = try await node.send("GET \(blobs)/\(id)?lease=\(lease)", "")
+        try verify(read.text == "hi", "a job can download its blob", read.text)
+        return Payload(write.text)["output"]?.text ?? write.text
     }
 
     /// Sends a request of a job, and returns whether it was accepted.
