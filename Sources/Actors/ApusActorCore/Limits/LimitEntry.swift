@@ -44,7 +44,10 @@ package struct LimitEntry: Hashable, Sendable {
 
     var group: LimitDemand.Group { demand?.group ?? LimitDemand.Group() }
     /// The reply that grants or confirms a holder's slot.
-    package var grantReply: [UInt8] { worker == nil ? LimitMessage.grantReply : LimitMessage.startedJobReply }
+    package var grantReply: [UInt8] {
+        guard let secret else { return LimitMessage.grantReply }
+        return LimitMessage.jobReply(secret: secret, isStarted: worker != nil)
+    }
     var isReserving: Bool { demand?.isReserving == true }
 
     package init(_ id: ID, actor: ActorID, address: ActorAddress, step: String, cost: UInt64, since: UInt64) {

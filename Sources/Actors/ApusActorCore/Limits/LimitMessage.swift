@@ -40,9 +40,6 @@ package enum LimitMessage: Hashable, Sendable {
     package static let grantReply: [UInt8] = []
     /// The reply to `check` if the limit has no entry for the step.
     package static let unknownStepReply: [UInt8] = [1]
-    /// The reply that repeats the grant of a job that a worker has started. Earlier releases read it as
-    /// `grantReply`.
-    package static let startedJobReply: [UInt8] = [2]
     package static let action = "apus:limit"
     /// The action name used instead of `action` for messages sent through `MessageFlow.limit`.
     package static let flowAction: String = "apus:limit-flow"
@@ -50,6 +47,12 @@ package enum LimitMessage: Hashable, Sendable {
     /// the request flow.
     package static let flowOffset: UInt64 = 1 << 48
     private static let version: UInt8 = 1
+
+    /// Returns the reply with which a task describes one of its holders. Earlier releases read it as
+    /// `grantReply`, and send that instead.
+    package static func jobReply(secret: String, isStarted: Bool) -> [UInt8] {
+        [isStarted ? 3 : 2] + Array(secret.utf8)
+    }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(version: Self.version, capacity: 48)

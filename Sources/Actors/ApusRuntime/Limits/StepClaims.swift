@@ -267,7 +267,7 @@ final class StepClaims {
             if reply == LimitMessage.unknownStepReply {
                 recoverLostRequest(number, reportedBy: response)
             } else {
-                applyGrant(response, toRequest: number, isStartedJob: reply == LimitMessage.startedJobReply)
+                applyGrant(response, toRequest: number, reply: reply)
             }
         }
         partition.record([partition.inbox.markApplied(place)])
@@ -294,17 +294,20 @@ final class StepClaims {
     }
 
     /// Passes a grant to the claim that requested it, or returns the slot if no claim wants or holds it.
-    private func applyGrant(_ grant: ActorMessage, toRequest number: UInt64, isStartedJob: Bool) {
+    private func applyGrant(_ grant: ActorMessage, toRequest number: UInt64, reply: [UInt8]) {
         if let claim = requester(of: grant, number: number) {
-            if isStartedJob, claim.phase == .waitingForLimit {
-                // This partition has lost the job's start, and the task would never offer it again (W121).
+            guard let job = claim.record.job, reply != LimitMessage.grantReply else {
+                advanceAfterGrant(claim)
+                return
+            }
+            let isOffered = reply == LimitMessage.jobReply(secret: job.secret, isStarted: false)
+            if !isOffered, claim.phase == .waitingForLimit {
+                // The task has a job or a start that this partition has lost, so no offer would come (W121).
                 recoverLostRequest(number, reportedBy: grant)
                 returnSlot(of: grant, number: number)
-            } else if !isStartedJob, claim.isLeased, let job = claim.record.job {
+            } else if isOffered, claim.isLeased {
                 // The task may have lost the job's start, and would keep offering it.
                 addChange(.startJob(worker: job.worker), of: claim)
-            } else {
-                advanceAfterGrant(claim)
             }
             return
         }

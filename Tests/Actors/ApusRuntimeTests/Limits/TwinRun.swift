@@ -12,6 +12,7 @@ import WorkflowTrials
 struct TwinCode: Sendable {
     var isRemote: Bool
     var retries: Int
+    var isInRace: Bool
     var task: String = "render"
     var input: String = "small"
     /// Whether the code does not match the histories of other releases.
@@ -21,9 +22,13 @@ struct TwinCode: Sendable {
     func script(_ attempts: TwinAttempts) -> LabActor.Script {
         { workflow, _ in
             try await workflow.turn(diverges ? "other" : "before") { $0.state.count += 1 }
-            _ = try await workflow.race(
-                "race", Branch("job") { try await step(in: &$0, attempts) },
-                Branch("stop") { try await $0.next("wait", from: \.numbers).body })
+            if isInRace {
+                _ = try await workflow.race(
+                    "race", Branch("job") { try await step(in: &$0, attempts) },
+                    Branch("stop") { try await $0.next("wait", from: \.numbers).body })
+            } else {
+                _ = try await step(in: &workflow, attempts)
+            }
             _ = try await workflow.next("end", from: \.jobs)
         }
     }

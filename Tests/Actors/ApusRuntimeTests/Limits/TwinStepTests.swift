@@ -25,7 +25,7 @@ struct TwinStepTests {
     func remoteStepEndsAsLocalStep(event: Event, stage: Stage) async throws {
         for hibernates in Self.hibernations {
             for retries in stage == .runningAgain ? [3] : [0, 3] {
-                var code = TwinCode(isRemote: false, retries: retries)
+                var code = TwinCode(isRemote: false, retries: retries, isInRace: event == .loseRace)
                 let local = try await observe(code, event, at: stage, hibernates: hibernates)
                 code.isRemote = true
                 let remote = try await observe(code, event, at: stage, hibernates: hibernates)
@@ -55,7 +55,7 @@ struct TwinStepTests {
         // A local step needs no worker, so it waits for its limit instead.
         let holdsLimit = stage == .waitingForWorker && run.code.isRemote
         if !holdsLimit { try await run.node.override(#"{"concurrency":0}"#) }
-        try await run.node.create()
+        try await run.node.create("lab", "a", input: #"{"start":0}"#)
         if stage == .waitingForLimit || stage == .waitingForWorker { return }
         try await run.startAttempt()
         if stage != .running { try await run.endAttempts(succeeding: stage == .completed) }
