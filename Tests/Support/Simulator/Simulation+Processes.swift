@@ -241,6 +241,8 @@ extension Simulation {
         // Make the log check timeout outlast the fault phase, so that an owner always waits for every member
         // to respond (R20).
         replication.logCheckTimeoutMicros = settings.faultyMicros + 5_000_000
+        // Without random faults, no disk is rolled back, so the check may time out.
+        if settings.faults == .none, settings.inSyncMin > 1 { replication.logCheckTimeoutMicros = 3_000_000 }
         return replication
     }
 
