@@ -307,6 +307,36 @@ struct DeliveryTests {
         node.host.abandon()
     }
 
+    private struct Greeters: Registry {
+        struct Greeter: DurableActor {
+            struct Queues: Declarations { let numbers: Queue<Int> = Queue() }
+            struct Actions: Declarations {
+                let spread: Action<Int, NoOutput> = .init { turn, count in
+                    for number in 0..<count { turn.send(number, to: \.numbers, of: \Greeters.lab, "a") }
+                }
+            }
+
+            func onCreate(_ turn: inout Turn<Self>, input: NoInput?) {
+                if turn.key.parts == ["e"] { turn.send(0, to: \.numbers, of: \Greeters.lab, "a") }
+            }
+        }
+        let lab: Greeter = Greeter()
+    }
+
+    @Test("W60: a message arrives even if the creation of its target finds the outbox full")
+    func fullOutboxOnlyDelaysCreation() async throws {
+        let node = try Node(holds: false, registry: Greeters())
+        node.takeOwnership(try node.partition("e"))
+        // Actors "c" and "e" share a partition.
+        for _ in 0..<4 { _ = try await node.callAction("c", "spread", 1_024) }
+        let batch = try node.batch(to: "e")
+        #expect(try await deliver(batch, to: node) == .received(through: 0, isHeld: true))
+        node.clock.advance(by: .seconds(61))
+        #expect(try await deliver(batch, to: node) == .received(through: 1, isHeld: false))
+        #expect(try await node.describe("e").contains(#""numbers":1"#))
+        node.host.abandon()
+    }
+
     @Test("A duplicate message does not create a destroyed actor again")
     func duplicateDoesNotRecreateActor() async throws {
         let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }

@@ -140,7 +140,7 @@ struct MessageTests {
     func undeliverableMessageIsReturned() async throws {
         let script = Self.script { workflow in
             let large = String(repeating: "x", count: 65)
-            try await workflow.send("large", large, to: \.jobs, of: \UnknownKinds.lab, "e")
+            try await workflow.send("large", large, to: \.jobs, of: \OtherProgram.lab, "e")
             try await workflow.send("stranger", 1, to: \.knocks, of: \UnknownKinds.stranger, "e")
             try await workflow.send("last", 7, to: \.numbers, of: \Lab.lab, "e")
         }
@@ -426,7 +426,10 @@ struct BarrierAndLab: Registry {
 /// Kinds that no test node registers.
 struct UnknownKinds: Registry {
     let stranger = UnknownActor()
-    /// Another program's declaration of a kind that the nodes have.
+}
+
+/// Another program's declaration of a kind that the nodes have.
+struct OtherProgram: Registry {
     let lab: UnknownActor = UnknownActor()
 }
 

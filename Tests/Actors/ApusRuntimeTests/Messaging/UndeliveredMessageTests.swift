@@ -45,7 +45,7 @@ struct UndeliveredMessageTests {
     func recordedOversizedMessageReplays() async throws {
         let large = String(repeating: "x", count: 65)
         try await runLive { workflow, _ in
-            try await workflow.send("send", large, to: \.jobs, of: \UnknownKinds.lab, "e")
+            try await workflow.send("send", large, to: \.jobs, of: \OtherProgram.lab, "e")
             _ = try await workflow.next("go", from: \.numbers)
         } _: { node in
             try await node.create()
