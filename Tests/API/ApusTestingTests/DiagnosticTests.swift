@@ -33,6 +33,7 @@ enum Diagnosed {
         mutating func onCreate(_ turn: inout Turn<Self>, input: NoInput?) {}
         mutating func onSleep(_ turn: inout Turn<Self>) {}
         mutating func onDestroy(_ turn: inout Turn<Self>) {}
+        mutating func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) {}
         mutating func run(_ workflow: inout Workflow<Self>) async throws {}
     }
 
@@ -90,6 +91,8 @@ struct DiagnosticTests {
         }
         let hooks: [String] = log.lines.map { $0.split(separator: "`").prefix(2).joined() }
         #expect(hooks == ["ported: onCreate", "ported: run", "ported: onSleep", "ported: onDestroy"])
+        let warnings = try RegistryReader.kinds(of: Diagnosed.Kinds()).flatMap(\.diagnostics)
+        #expect(warnings.map { $0.hasPrefix("ported: `onCancel` is never called") } == [true])
     }
     #endif
 
