@@ -1,6 +1,8 @@
 import Apus
+import ApusBase
 import ApusProtocol
 import ApusRuntime
+import ApusStorage
 import TestTiers
 import Testing
 import WorkflowTrials
@@ -106,10 +108,17 @@ struct TwinStepTests {
     /// Saves the actor, starts another attempt, and returns to the saved image.
     private func restoreActor(of run: TwinRun) async throws {
         try await run.send(.park(reason: ""))
-        let reply = try await run.node.perform("lab", "a", .steer(Steering(.readImage(piece: 0))))
-        let image = try #require(SteeringOutcome(reply.blobOutput)).detail
+        var pieces: [String] = []
+        for number in UInt64(0)..<10 {
+            let reply = try await run.node.perform("lab", "a", .steer(Steering(.readImage(piece: number))))
+            let piece = try #require(SteeringOutcome(reply.blobOutput)).detail
+            pieces.append(piece)
+            if try ActorImage.decode(#require(Base64.decode(piece))).isLast { break }
+        }
         try await run.send(.release)
         try await run.startAttempt()
-        try await run.send(.park(reason: ""), .restore(piece: image, source: "test"), .release)
+        try await run.send(.park(reason: ""))
+        for piece in pieces { try await run.send(.restore(piece: piece, source: "test")) }
+        try await run.send(.release)
     }
 }
