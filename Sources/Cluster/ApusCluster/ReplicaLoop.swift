@@ -45,6 +45,7 @@ actor ReplicaLoop {
     /// cleared once the replicas are created.
     private var recoveredLogs: [(log: RecoveredLog, time: UInt64)]
     private var earlyFrames = EarlyFrames()
+    private var catchUp: CatchUpAdmission
     private var isRoundPosted = false
     /// The batches that the journal has not synced yet, with their submission times.
     private var unsyncedBatches: [(batch: UInt64, since: Duration)] = []
@@ -78,6 +79,7 @@ actor ReplicaLoop {
         self.onFailure = onFailure
         transport = control.transport
         loop = control.loop
+        catchUp = CatchUpAdmission(store)
         inbox = ReplicaWorkQueue(on: loop)
         snapshots = SnapshotDriver(store, transport: control.transport, logger: logger)
         environment = MemberEnvironment(store, inbox, control, snapshots, logger)
@@ -140,6 +142,7 @@ actor ReplicaLoop {
             bootstrapMap = map
             control.maps.isBootstrapping.store(true, ordering: .relaxed)
         }
+        catchUp.applyMap(map)
         isMarkedSlow = map.slowNodes.contains(store.identity.node)
         guard replication != nil else { return }
         replication?.applyMap(map, now: now)
@@ -160,7 +163,9 @@ actor ReplicaLoop {
     private func receive(_ bytes: [UInt8], from sender: NodeIncarnation) {
         guard replication != nil else { return earlyFrames.append(bytes, from: sender) }
         do {
-            replication?.receive(try ReplicationFrame.decode(bytes), from: sender, now: now)
+            var frame = try ReplicationFrame.decode(bytes)
+            if catchUp.hasLearners { frame = catchUp.filter(frame) }
+            replication?.receive(frame, from: sender, now: now)
         } catch {
             logger.error("cannot decode records from node \(sender.node.rawValue): \(error)")
         }
@@ -289,6 +294,7 @@ actor ReplicaLoop {
             }
             round.perform(in: environment)
         }
+        catchUp.didPassRecordsToStore()
         environment.wakeJournalAfterSending()
         let events = environment.takeEvents()
         if !events.isEmpty { listener.withLock { $0 }?.onEvents(events) }

@@ -37,8 +37,6 @@ actor SnapshotDriver {
     private static let pinTicks: Int = 1_200
     /// The delay before a failed transfer is retried.
     private static let retryDelay: Duration = .seconds(1)
-    /// The delay after the replica could not store a snapshot, for example for lack of space.
-    private static let failureRetryDelay: Duration = .seconds(5)
 
     private struct QueuedTransfer {
         var partition: PartitionID
@@ -160,7 +158,7 @@ actor SnapshotDriver {
                 cannot create a snapshot of partition \(transfer.partition.rawValue) for \
                 \(transfer.replica): \(error)
                 """)
-            reportTransferEnd(transfer.replica, transfer.partition, outcome: .broken)
+            reportTransferEnd(transfer.replica, transfer.partition, isInstalled: false)
         }
         exportNext()
     }
@@ -199,20 +197,17 @@ actor SnapshotDriver {
         stream.reader.end()
         endedCount += 1
         if outcome == .installed { pins.append((stream.reader.journalPin, Self.pinTicks)) }
-        reportTransferEnd(stream.replica, partition, outcome: outcome)
+        reportTransferEnd(stream.replica, partition, isInstalled: outcome == .installed)
         exportNext()
     }
 
-    private func reportTransferEnd(
-        _ replica: ReplicaID, _ partition: PartitionID, outcome: SnapshotSender.Outcome
-    ) {
-        if outcome == .installed {
+    private func reportTransferEnd(_ replica: ReplicaID, _ partition: PartitionID, isInstalled: Bool) {
+        if isInstalled {
             replicas?.onTransferEnded(replica, partition)
             return
         }
-        let delay = outcome == .refused(.failed) ? Self.failureRetryDelay : Self.retryDelay
         transport.assumeIsolated { transport in
-            _ = transport.schedule(after: delay) { [weak self] _ in
+            _ = transport.schedule(after: Self.retryDelay) { [weak self] _ in
                 self?.assumeIsolated { $0.replicas?.onTransferEnded(replica, partition) }
             }
         }

@@ -13,7 +13,7 @@ package struct NodeReport: Hashable, Sendable {
     package var dataBytes: Int = 0
     /// The disk space that new replicas may use.
     package var spareBytes: Int = NodeReport.bytesMax
-    /// The partitions whose snapshots do not fit on the node's disk.
+    /// The partitions whose snapshots or records do not fit on the node's disk.
     package var rejectedPartitions: [PartitionID] = []
     /// The running nodes that the node cannot reach.
     package var lostPeers: [NodeID] = []

@@ -2,7 +2,7 @@ import ApusBase
 
 /// The replicas that fit on each node's disk (D112).
 ///
-/// The limits assume replicas of average size. A node checks the true size of each snapshot, and reports the
+/// The limits assume replicas of average size. A node checks the true size of each copy, and reports the
 /// partitions that do not fit. Nodes with ample space have no entry, so the value rarely changes.
 package struct SpaceLimits: Hashable, Sendable {
     private var replicasMax: [NodeID: Int] = [:]
@@ -26,7 +26,7 @@ package struct SpaceLimits: Hashable, Sendable {
 
     var isUnlimited: Bool { replicasMax.isEmpty && rejectedPartitions.isEmpty }
 
-    /// Returns whether the node needs a snapshot of the partition, and has no space for it.
+    /// Returns whether the node has no space to catch up with the partition.
     func isRejected(_ partition: Int, by node: NodeID, in map: ClusterMap) -> Bool {
         rejectedPartitions[node]?.contains(PartitionID(partition)) == true
             && !map.partitions[partition].inSync.includes(node)

@@ -13,22 +13,35 @@ extension PartitionStore {
 
     /// The free space above the reserve that no accepted record or snapshot needs. It may be negative.
     private var unclaimedBytes: Int {
-        applier.disk.bytesAboveReserve(backlogBytes: applier.backlogBytes) - snapshots.incoming.claimedBytes
+        applier.disk.bytesAboveReserve(backlogBytes: backlogBytes) - snapshots.incoming.claimedBytes
     }
 
     /// Throws unless a snapshot fits on the disk (D112). A snapshot that replaces a local replica may use the
     /// headroom, because it then frees the old replica's space.
     func checkSpace(for partition: PartitionID, byteCount: Int, isReplacement: Bool) throws(SnapshotError) {
-        applier.disk.measure()
         let neededBytes = min(byteCount, .max / 2) + (isReplacement ? 0 : headroomBytes)
-        guard neededBytes <= unclaimedBytes else {
-            snapshots.incoming.rejected.insert(partition, neededBytes: neededBytes)
-            throw .noSpace(byteCount: byteCount)
-        }
-        snapshots.incoming.rejected.remove(partition)
+        guard admit(partition, neededBytes: neededBytes) else { throw .noSpace(byteCount: byteCount) }
     }
 
-    /// Returns the partitions whose snapshots were recently rejected for lack of space, and still do not fit.
+    /// Returns whether a replica that is catching up may store more records (D112). An existing replica may
+    /// use half of the reserve, because the records may delete data.
+    package func admitsRecords(of partition: PartitionID, byteCount: Int, isNewReplica: Bool) -> Bool {
+        // A record is stored in the journal, the state store, and the write-ahead logs of both.
+        admit(partition, neededBytes: 4 * byteCount + (isNewReplica ? headroomBytes : -diskReserveBytes / 2))
+    }
+
+    /// Returns whether `neededBytes` are unclaimed, and records the result for `partitionsLackingSpace`.
+    private func admit(_ partition: PartitionID, neededBytes: Int) -> Bool {
+        applier.disk.measure()
+        guard neededBytes <= unclaimedBytes else {
+            snapshots.incoming.rejected.insert(partition, neededBytes: neededBytes)
+            return false
+        }
+        snapshots.incoming.rejected.remove(partition)
+        return true
+    }
+
+    /// Returns the partitions whose copies were recently rejected for lack of space, and still do not fit.
     package func partitionsLackingSpace() -> [PartitionID] {
         snapshots.incoming.rejected.partitions(exceeding: unclaimedBytes)
     }

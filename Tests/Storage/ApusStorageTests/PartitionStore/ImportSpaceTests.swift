@@ -43,6 +43,19 @@ import Testing
         try store.close()
     }
 
+    @Test("D112: a new replica's records leave twice the reserve free, and a returning replica's leave half")
+    func recordsLeaveHeadroom() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let store = try open(freeMiB: 100)
+        func admits(mib: Int, isNew: Bool) -> Bool {
+            store.admitsRecords(of: PartitionID(0), byteCount: mib << 20, isNewReplica: isNew)
+        }
+        #expect(admits(mib: 15, isNew: true) && !admits(mib: 16, isNew: true))
+        #expect(admits(mib: 22, isNew: false) && !admits(mib: 23, isNew: false))
+        #expect(store.partitionsLackingSpace() == [PartitionID(0)])
+        try store.close()
+    }
+
     @Test("D114: a start on a full disk deletes incomplete snapshots and the ballast before it writes")
     func fullDiskIsFreedFirst() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }

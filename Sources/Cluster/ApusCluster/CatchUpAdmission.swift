@@ -1,0 +1,56 @@
+import ApusBase
+import ApusClusterCore
+import ApusReplicationCore
+import ApusStorage
+
+/// Drops the appends for this node's learners that would fill its disk (D112). The owner treats them as lost,
+/// and keeps probing. In-sync replicas are never affected.
+struct CatchUpAdmission {
+    private enum Role { case inSync, returningLearner, newLearner }
+
+    private let store: PartitionStore
+    /// This node's role in each of its partitions. Nil before the first map.
+    private var roles: [PartitionID: Role]?
+    private(set) var hasLearners: Bool = false
+    /// The size of the admitted records that have not been passed to the store yet.
+    private var admittedBytes: Int = 0
+
+    init(_ store: PartitionStore) { self.store = store }
+
+    mutating func applyMap(_ map: ClusterMap) {
+        let node = store.identity.node
+        var current: [PartitionID: Role] = [:]
+        for (number, state) in map.partitions.enumerated() where state.includes(node) {
+            let partition = PartitionID(number)
+            if state.learners.contains(where: { $0.node == node }) {
+                let isNew = roles.map { $0[partition, default: .newLearner] == .newLearner } ?? false
+                current[partition] = isNew ? .newLearner : .returningLearner
+            } else {
+                current[partition] = .inSync
+            }
+        }
+        roles = current
+        hasLearners = current.values.contains { $0 != .inSync }
+    }
+
+    /// Returns the frame without the appends that do not fit.
+    mutating func filter(_ frame: ReplicationFrame) -> ReplicationFrame {
+        let rejected = store.partitionsLackingSpace()
+        let admitted = frame.groups.filter { group in
+            guard case .append(let append) = group.message, let role = roles?[group.partition],
+                role != .inSync
+            else { return true }
+            // Ignore probes too, or the owner would keep sending the same data.
+            if rejected.contains(group.partition) { return false }
+            if append.records.isEmpty { return true }
+            let byteCount = append.records.reduce(admittedBytes) { $0 + $1.bytes.count }
+            let fits = store.admitsRecords(
+                of: group.partition, byteCount: byteCount, isNewReplica: role == .newLearner)
+            if fits { admittedBytes = byteCount }
+            return fits
+        }
+        return ReplicationFrame(admitted)
+    }
+
+    mutating func didPassRecordsToStore() { admittedBytes = 0 }
+}
