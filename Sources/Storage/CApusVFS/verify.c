@@ -14,6 +14,7 @@ enum {
     page_bytes = 4096,
     header_bytes = 100,
     reserved_offset = 20,
+    page_count_offset = 28,
     application_id_offset = 68,
     log_header_bytes = 32,
     frame_header_bytes = 24,
@@ -79,6 +80,9 @@ typedef struct verified_file {
     /// The database itself, the database of a write-ahead log, or NULL for any other file.
     struct verified_file *database;
     int has_checksums;
+    /// The size of the database after its last commit, and whether that size comes from the log.
+    uint32_t page_count;
+    int is_count_from_log;
     /// The offset and the number of the page whose frame header was written last.
     sqlite3_int64 next_page_offset;
     uint32_t next_page_number;
@@ -105,6 +109,14 @@ static void inspect_header(sqlite3_file *file, const unsigned char *bytes, int c
         || big_endian(bytes + application_id_offset) == apus_page_application_id;
 }
 
+/// Reads the database's size if `page` is its first page. The log has the newer copy, if it has any.
+static void update_page_count(sqlite3_file *file, const unsigned char *page) {
+    verified_file *database = of(file)->database;
+    if (trailer_of(page).number != 1 || (database->is_count_from_log && !is_log(file))) return;
+    database->page_count = big_endian(page + page_count_offset);
+    database->is_count_from_log = is_log(file);
+}
+
 /// Verifies the pages that overlap a range of the database. Snapshots and newer versions of SQLite read parts
 /// of pages, which are read again as a whole.
 static int verify_range(sqlite3_file *file, const unsigned char *bytes, int count, sqlite3_int64 offset) {
@@ -121,6 +133,7 @@ static int verify_range(sqlite3_file *file, const unsigned char *bytes, int coun
         }
         page_trailer trailer = trailer_of(page);
         if (trailer.number != number || trailer.checksum != checksum_of(page)) return SQLITE_IOERR_DATA;
+        update_page_count(file, page);
     }
     return SQLITE_OK;
 }
@@ -132,9 +145,15 @@ static int file_read(sqlite3_file *file, void *into, int count, sqlite3_int64 of
     // Skip reads of the header alone. They precede recovery, which may replace a torn first page.
     int has_pages = is_log(file) ? is_log_page(count, offset) : offset + count > header_bytes;
     if (!has_checksums(file) || !has_pages) return code;
-    if (code == SQLITE_IOERR_SHORT_READ) return SQLITE_IOERR_DATA;
+    if (code == SQLITE_IOERR_SHORT_READ) {
+        // To create a table, SQLite may move a page that is not committed yet, and then read its old place.
+        int is_new = !is_log(file) && offset > 0 && offset / page_bytes >= of(file)->page_count;
+        return is_new ? code : SQLITE_IOERR_DATA;
+    }
     if (!is_log(file)) return verify_range(file, into, count, offset);
-    return trailer_of(into).checksum == checksum_of(into) ? SQLITE_OK : SQLITE_IOERR_DATA;
+    if (trailer_of(into).checksum != checksum_of(into)) return SQLITE_IOERR_DATA;
+    update_page_count(file, into);
+    return SQLITE_OK;
 }
 
 /// Seals a page in SQLite's own buffer, whose reserved bytes belong to the VFS.
@@ -148,6 +167,7 @@ static int seal_log_page(sqlite3_file *file, unsigned char *page, sqlite3_int64 
         number = big_endian(stored);
     }
     apus_seal_page(page, number);
+    update_page_count(file, page);
     return SQLITE_OK;
 }
 
