@@ -11,6 +11,8 @@ package struct MailboxCore: Sendable {
     /// The total number of messages in all queues.
     package var count: Int { queues.values.reduce(0) { $0 + $1.count } }
 
+    package var byteCount: Int { queues.values.reduce(0) { $0 + $1.byteCount } }
+
     package func count(in queue: String) -> Int { queues[queue]?.count ?? 0 }
 
     /// Returns the approximate size of a queue's messages in memory.

@@ -53,8 +53,8 @@ struct StepPermits {
     private var isCheapToLoad: Bool {
         let itemCount =
             run.state.core.history.entryCount + run.state.core.waits.count + run.host.queues.mailbox.count
-        return itemCount <= Self.cheapItemsMax
-            && run.state.core.history.restoredResultBytes <= Self.cheapBytesMax
+        let byteCount = run.state.core.history.restoredResultBytes + run.host.queues.mailbox.byteCount
+        return itemCount <= Self.cheapItemsMax && byteCount <= Self.cheapBytesMax
     }
 
     /// Whether an attempt must obtain a permit through `request(for:)`.
