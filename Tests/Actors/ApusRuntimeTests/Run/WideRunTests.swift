@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -23,8 +24,10 @@ struct WideRunTests {
         }
     }
 
-    @Test("Each of many branches receives its own message, through crashes", arguments: [1, 2] as [UInt64])
-    func branchesReceiveTheirMessages(seed: UInt64) async throws {
+    @Test(
+        "Each of many branches receives its own message, through crashes",
+        arguments: 1...TestTier.choose(quick: 1, system: 3))
+    func branchesReceiveTheirMessages(seed: Int) async throws {
         let items = Array(0..<150)
         try await runLive { workflow, log in
             let received = try await workflow.forEach("items", over: items) { branch, item in
@@ -39,7 +42,7 @@ struct WideRunTests {
             }
             if received == items { throw Oops("compensate") }
         } _: { node in
-            var random = SplitMix64(seed: seed)
+            var random = SplitMix64(seed: UInt64(seed))
             try await node.create()
             // No branch takes the negative numbers, so they stay in the queue.
             for number in (items + [-1, -2]).shuffled(using: &random) where number != 0 {
@@ -93,6 +96,8 @@ struct WideRunTests {
                 _ = try await branch.next("wait", from: \.many)
             }
         } _: { node in
+            node.configure { $0.idleOverride = .seconds(30) }
+            node.crash()
             try await node.create()
             try await node.waitFor("the last item") { node.effects.entries.count == 1 }
             try await node.waitFor("hibernation") {
