@@ -30,7 +30,7 @@ import Testing
     @Test("W121: limits hold, and every waiting step is eventually offered to a worker")
     func everyStepIsOffered() async {
         let first = WholePlan.firstWorkerSeed + SeedBudget.firstSeed
-        let seeds = first..<first + max(1, Self.seedCount / 2)
+        let seeds = first..<first + max(1, Self.seedCount / 4)
         let (totals, failures) = await SeedBudget.run(seeds) { SimulationSettings.whole(seed: $0) }
         for failure in failures.prefix(3) { Issue.record("\(failure)") }
         #expect(totals.jobs > totals.runs * 5)

@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -156,7 +157,8 @@ struct JobRuleTests {
 
     /// Reverts one partition to each earlier stage of a job, as a forced promotion can.
     @Test(
-        "W121: a step is offered again after either side has lost records", arguments: [false, true], 1...4)
+        "W121: a step is offered again after either side has lost records", .systemTier,
+        arguments: [false, true], 1...4)
     func stepIsOfferedAfterLostRecords(taskLosesRecords: Bool, stage: Int) async throws {
         for earlier in (taskLosesRecords ? 0 : 1)..<stage {
             try await runLive(Self.script()) { node in
