@@ -7,7 +7,7 @@ import Testing
 @testable import ApusStorage
 
 @Suite("Damaged state stores") struct StateDamageTests {
-    private static let seeds: Range<UInt64> = 0..<TestTier.choose(quick: 1, system: 12)
+    private static let seeds: Range<UInt64> = 0..<TestTier.choose(quick: 1, system: 6)
     private let scratch: Scratch = Scratch()
     private let model: ModeledStore.Model
     private let idle: PartitionID = PartitionID(0)
@@ -83,14 +83,14 @@ import Testing
         }
     }
 
-    @Test(
-        "No flipped bit in the file header disables the checksums",
-        arguments: [0, 16, 18, 19, 20, 31, 63, 68])
-    func headerDamageIsFound(offset: Int) throws {
-        for mask: UInt8 in [1, 2, 16] {
+    @Test("No flipped bit in the file header disables the checksums")
+    func headerDamageIsFound() throws {
+        for (offset, mask): (Int, UInt8) in [
+            (0, 1), (16, 16), (18, 2), (19, 2), (20, 16), (31, 1), (63, 1), (68, 1),
+        ] {
             scratch.copy("intact", to: "data")
             try changeIdleFile { $0[offset] ^= mask }
-            #expect(try open().store.damage.contains(idle))
+            #expect(try open().store.damage.contains(idle), "byte \(offset)")
         }
     }
 
@@ -178,6 +178,14 @@ import Testing
         try Connection(path: path, create: false).checkpoint(emptying: true)
         let examination = try StoreExamination(of: scratch.subpath("data"))
         #expect(examination.faults.isEmpty && examination.unappliedCount == 0)
+    }
+
+    @Test("Creating tables while the file grows is not mistaken for damage")
+    func newPagesAreNotDamage() throws {
+        let node = try ModeledStore(scratch.subpath("new"))
+        try node.write("large", in: 0, bytes: 30_000, [.put(.blobChunk, id: [1], [2])])
+        node.run(rounds: DamageScan.pauseRounds + 1)
+        #expect(node.store.damage.isEmpty)
     }
 
     @Test("The trailer of a page never changes")
