@@ -64,7 +64,7 @@ struct FormatVersionTests {
         #expect(store.markedVersion == .v6, "a mark never decreases")
         #expect(try store.actors(in: partition, kind: nil, limit: 9, after: nil).count == 2)
         try store.close()
-        #expect(try tableVersion() == "5", "older releases must also refuse a backup of this file")
+        #expect(try tableVersion() == "6", "older releases must also refuse a backup of this file")
     }
 
     @Test(
@@ -144,7 +144,7 @@ struct FormatVersionTests {
     func tablesWithNewerSchemaAreReportedAsNewerFormat() throws {
         try append(creationBody("a"))
         try open().close()
-        try Connection(verifying: stateStorePath).execute("DROP TABLE meta; PRAGMA user_version=6")
+        try Connection(verifying: stateStorePath).execute("DROP TABLE meta; PRAGMA user_version=7")
         try Connection(verifying: stateStorePath).checkpoint()
         let what = "partition 0 (\(stateStorePath))"
         let expected = StoreError.newerFormat(what: what, found: 7, newest: 6)
