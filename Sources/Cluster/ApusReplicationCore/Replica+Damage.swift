@@ -41,6 +41,16 @@ extension Replica {
         }
     }
 
+    /// Proposes removing the previous owner at the takeover if it is damaged. Otherwise the planner, which
+    /// may prefer that node, could return the partition to it again and again.
+    mutating func dropDamagedPredecessor(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
+        let predecessor = damagedOwner.take()
+        guard let predecessor, let owner, predecessor.epoch.rawValue + 1 == owner.epoch.rawValue,
+            owner.inSync.contains(predecessor.replica)
+        else { return }
+        propose(.drop(predecessor.replica), now, &effects)
+    }
+
     /// Proposes an intact replica as the owner. The control plane verifies that it is still in sync (R4).
     func proposeSuccessor(_ successor: NodeIncarnation, in epoch: Epoch, _ effects: inout [ReplicaEffect]) {
         guard isDamaged, let configuration, configuration.epoch == epoch,

@@ -17,6 +17,7 @@ extension Replica {
             inSync: configuration.inSync.filter { $0 != localInstance.replica }, grantedAt: now)
         updatePeers(configuration, areNew: false, now)
         startEpochIfReady(&effects)
+        dropDamagedPredecessor(now, &effects)
         dropLeaving(now, &effects)
     }
 
@@ -250,7 +251,7 @@ extension Replica {
         }
     }
 
-    private mutating func propose(
+    mutating func propose(
         _ change: InSyncChange, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         guard let configuration else { return }

@@ -72,6 +72,8 @@ package struct Replica: Sendable {
     var lastOwnedEpoch = Epoch(rawValue: 0)
     package internal(set) var isDamaged = false
     var nextRepairRequestAt: UInt64 = 0
+    /// The damaged owner that last asked this replica to take over, and its epoch.
+    var damagedOwner: (replica: ReplicaID, epoch: Epoch)?
     /// Whether this process has verified that its log contains every committed record. If so, it can become
     /// the owner without first comparing logs with the other in-sync replicas (R20).
     package internal(set) var isLogKnownComplete = false
@@ -317,6 +319,7 @@ package struct Replica: Sendable {
             if epoch < promisedEpoch {
                 effects.append(.send(.rejected(epoch: epoch, promised: promisedEpoch), to: sender.node))
             } else if !isDamaged || round != Self.successorRound {
+                if round == Self.successorRound { damagedOwner = (sender.replica, epoch) }
                 effects.append(.send(.confirmed(epoch: epoch, round: round), to: sender.node))
             }
         case .rejected(let epoch, let promised):

@@ -119,6 +119,24 @@ import Testing
         #expect(pair.effects.contains(.handOver(to: learner, revision: 2)) && pair.owner.servingEpoch == nil)
     }
 
+    @Test("The successor of a damaged owner proposes its removal before a handover can return to it (D101)")
+    func successorDropsDamagedOwner() {
+        var pair = Pair()
+        let damaged: NodeIncarnation = Pair.instance(2, 1)
+        let members: [ReplicaID] = [Pair.instance(1, 1).replica, damaged.replica]
+        var configuration = PartitionConfiguration(
+            epoch: Epoch(rawValue: 2), revision: 2, owner: damaged, inSync: members)
+        pair.handle(.configured(configuration))
+        pair.handle(.received(.confirm(epoch: configuration.epoch, round: 0), from: damaged))
+        configuration.epoch = Epoch(rawValue: 3)
+        configuration.owner = Pair.instance(1, 1)
+        pair.handle(.configured(configuration))
+        let changes: [InSyncChange] = pair.effects.compactMap {
+            if case .propose(let request) = $0 { request.change } else { nil }
+        }
+        #expect(changes == [.drop(damaged.replica)])
+    }
+
     @Test("A learner's acknowledgements from before its snapshot do not let it join (R9)")
     func snapshotDiscardsAcknowledgements() {
         var pair = Pair()

@@ -15,7 +15,7 @@ package protocol ReplicaEnvironment {
         of partition: PartitionID, for replica: ReplicaID, after position: LogPosition, bytesMax: Int)
     /// Lets the state store apply the records up to these positions.
     func apply(_ committed: [(partition: PartitionID, position: LogPosition)])
-    /// Reports that the local replica conflicts with the owner's log and needs a snapshot.
+    /// Reports that the local replica is damaged or conflicts with the owner's log and needs a snapshot.
     func reportDamage(_ partition: PartitionID, _ reason: String)
 
     // MARK: Other nodes
@@ -35,8 +35,8 @@ package protocol ReplicaEnvironment {
     /// Proposes in-sync set changes in one log entry, and passes `requests` and their outcomes to
     /// `ProcessReplicas.handleOutcomes`.
     func propose(_ commands: [Command], for requests: [MembershipRequest])
-    /// Proposes `command`, which transfers ownership to `instance` because its log is ahead of the local log
-    /// (R20). The result arrives as a map change.
+    /// Proposes `command`, which transfers ownership to `instance` because the local replica is outdated
+    /// (R20) or damaged. The result arrives as a map change.
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command)
 
     // MARK: Host
