@@ -13,6 +13,7 @@ input of a job is an order with one of these actions:
 """
 
 import json
+import math
 import os
 import random
 import signal
@@ -189,7 +190,7 @@ def test_a_job_that_kills_its_worker_does_not_fail_its_neighbors(fleet: Fleet) -
     worker = fleet.spawn(slots=3)
     neighbors = [fleet.running("wait", task) for task in (0, 0, 1)]
     poison = fleet.begin("crash")
-    restarted_at = time.monotonic()
+    restarted_at = math.inf
 
     def supervise() -> dict[str, Any] | None:
         nonlocal worker, restarted_at

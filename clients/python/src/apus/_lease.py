@@ -149,7 +149,12 @@ class Lease:
     async def _call(self, operation: str, members: dict[str, Any]) -> Any:
         self._check_running()
         if operation == "blob":
-            return await self._blobs.perform(members)
+            try:
+                return await self._blobs.perform(members)
+            except asyncio.CancelledError:
+                # The end of the job cancels its background transfers.
+                self._check_running()
+                raise
         while len(self._batch.values) >= BATCH_VALUES or self._batch.size >= BATCH_BYTES:
             await self._batch.settled.wait()
             self._check_running()

@@ -219,7 +219,7 @@ async def _exchange(connection: _Connection, request: httpx.Request) -> tuple[ht
     elif b"chunked" in headers.get(b"transfer-encoding", b""):
         body = await _read_chunks(reader)
     elif b"content-length" in headers:
-        body = await reader.readexactly(int(headers[b"content-length"]))
+        body = await _read_exactly(reader, int(headers[b"content-length"]))
     else:
         body, is_reusable = await reader.read(), False
     # `httpx` decompresses the body, in case a proxy has ignored `Accept-Encoding`.
@@ -227,6 +227,20 @@ async def _exchange(connection: _Connection, request: httpx.Request) -> tuple[ht
     response = httpx.Response(status, headers=needed, content=body, request=request)
     # A server can send 408 before it has seen the request, so another response may follow.
     return response, is_reusable and status != 408
+
+
+async def _read_exactly(reader: asyncio.StreamReader, count: int) -> bytes:
+    """Needs less CPU for a large body than `readexactly`, which keeps growing and copying its buffer."""
+    if count < 0:
+        raise ValueError("the content length is negative")
+    pieces: list[bytes] = []
+    while count > 0:
+        piece = await reader.read(count)
+        if not piece:
+            raise EOFError("the connection closed before the end of the body")
+        pieces.append(piece)
+        count -= len(piece)
+    return b"".join(pieces)
 
 
 async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
