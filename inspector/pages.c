@@ -96,6 +96,9 @@ static const unsigned char apus_exchange_js[] = {
 static const unsigned char apus_index_js[] = {
 #embed "pages/inspector/apus/index.js"
 };
+static const unsigned char apus_job_blobs_js[] = {
+#embed "pages/inspector/apus/job-blobs.js"
+};
 static const unsigned char apus_json_js[] = {
 #embed "pages/inspector/apus/json.js"
 };
@@ -140,6 +143,9 @@ static const unsigned char apus_settings_js[] = {
 };
 static const unsigned char apus_siphash_js[] = {
 #embed "pages/inspector/apus/siphash.js"
+};
+static const unsigned char apus_slots_js[] = {
+#embed "pages/inspector/apus/slots.js"
 };
 static const unsigned char apus_token_renewal_js[] = {
 #embed "pages/inspector/apus/token-renewal.js"
@@ -307,6 +313,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/errors.js", SCRIPT, apus_errors_js),
     PAGE("/inspector/apus/exchange.js", SCRIPT, apus_exchange_js),
     PAGE("/inspector/apus/index.js", SCRIPT, apus_index_js),
+    PAGE("/inspector/apus/job-blobs.js", SCRIPT, apus_job_blobs_js),
     PAGE("/inspector/apus/json.js", SCRIPT, apus_json_js),
     PAGE("/inspector/apus/lease-thread.js", SCRIPT, apus_lease_thread_js),
     PAGE("/inspector/apus/lease.js", SCRIPT, apus_lease_js),
@@ -322,6 +329,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/session.js", SCRIPT, apus_session_js),
     PAGE("/inspector/apus/settings.js", SCRIPT, apus_settings_js),
     PAGE("/inspector/apus/siphash.js", SCRIPT, apus_siphash_js),
+    PAGE("/inspector/apus/slots.js", SCRIPT, apus_slots_js),
     PAGE("/inspector/apus/token-renewal.js", SCRIPT, apus_token_renewal_js),
     PAGE("/inspector/apus/ui-message.js", SCRIPT, apus_ui_message_js),
     PAGE("/inspector/apus/worker.js", SCRIPT, apus_worker_js),
