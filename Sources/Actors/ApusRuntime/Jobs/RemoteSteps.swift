@@ -386,8 +386,11 @@ struct RemoteSteps {
 
     /// Stores whether the step has a worker. Other records update the status only if the wake time changes.
     private func recordStatus(with operations: [TurnOperation]) {
-        run.state.core.updateStatus()
-        run.state.core.isChanged = true
+        // A wide run's status lists only some of its steps, and would add several KiB to each job's record.
+        if run.state.core.waits.count <= RunDiagnosis.countMax {
+            run.state.core.updateStatus()
+            run.state.core.isChanged = true
+        }
         host.record(operations)
     }
 
