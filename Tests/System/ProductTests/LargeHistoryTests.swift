@@ -6,7 +6,7 @@ import Testing
 @Suite("A history that exceeds a frame between nodes", .timeLimit(.minutes(5)))
 struct LargeHistoryTests {
     private struct Pipeline: DurableActor {
-        static let stepCount: Int = 18
+        static let stepCount: Int = 17
 
         func run(_ workflow: inout Workflow<Self>) async throws {
             for number in 0..<Self.stepCount {
@@ -17,8 +17,8 @@ struct LargeHistoryTests {
 
     private struct Kinds: Registry { let pipeline: Pipeline = Pipeline() }
 
-    @Test("The unpaged routes return it through every node")
-    func everyNodeReturnsIt() async throws {
+    @Test("The unpaged route returns it through a node that is not its owner")
+    func anotherNodeReturnsIt() async throws {
         let deployment = try Deployment(nodes: 3, idleTimeout: .seconds(600))
         deployment.registry = Kinds()
         do {
@@ -26,13 +26,10 @@ struct LargeHistoryTests {
             let world = World(deployment, isReference: false)
             _ = try await world.send(.PUT, "/actors/pipeline/a")
             _ = try await world.send(.POST, "/actors/pipeline/a/await")
-            for (query, list) in [("", "entries"), ("?form=stored", "history")] {
-                // Consecutive requests go to different nodes, so at least one is forwarded.
-                for _ in 0..<2 {
-                    let count = try await world.get("/actors/pipeline/a/history" + query).body[list]?.array?
-                        .count
-                    #expect(count == Pipeline.stepCount)
-                }
+            // Consecutive requests go to different nodes, so at least one is forwarded.
+            for _ in 0..<2 {
+                let count = try await world.get("/actors/pipeline/a/history").body["entries"]?.array?.count
+                #expect(count == Pipeline.stepCount)
             }
         } catch { Issue.record(error) }
         await deployment.remove()

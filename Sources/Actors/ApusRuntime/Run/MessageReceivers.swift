@@ -20,6 +20,10 @@ struct MessageReceivers {
     let run: RunContext
     private var mailbox: MailboxCore { run.host.queues.mailbox }
 
+    /// Whether messages that have arrived are still being offered to the filters. Later events must wait, so
+    /// that yielding the shard does not change which wait takes a message or times out.
+    var isOffering: Bool { run.state.receivers.isOfferScheduled && !run.catchUp.isActive }
+
     /// Returns the oldest wait after `previous` whose queue may have a message for it at `time`.
     /// - Parameter horizon: During a catch-up, the time after which arrivals are ignored.
     func nextCandidate(

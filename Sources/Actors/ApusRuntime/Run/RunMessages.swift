@@ -74,8 +74,10 @@ struct RunMessages {
         }
         queues.expire(in: request.queues, run.host)
         let isOverdue = deadline.map { $0 <= run.now.rawValue } ?? false
+        let mustWait =
+            run.receivers.isOffering || mustAwaitCatchUp(hasExpiredEntry: recorded != nil && isOverdue)
         // A stop message takes effect before all overdue events.
-        let mayTakeNow = forkToStop != nil || !mustAwaitCatchUp(hasExpiredEntry: recorded != nil && isOverdue)
+        let mayTakeNow = forkToStop != nil || !mustWait
         if mayTakeNow { promoteDueMessages(of: batch, at: run.now) }
         if mayTakeNow, !isCollecting(batch, at: run.now) {
             var pass = MessageSelector.Pass()

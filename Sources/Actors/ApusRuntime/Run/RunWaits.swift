@@ -151,6 +151,7 @@ struct RunWaits {
     func endDue(at time: Timestamp) -> Timestamp? {
         // A condition that an earlier turn has met precedes every deadline.
         run.conditions.checkIfNeeded()
+        guard !run.receivers.isOffering else { return nil }
         let horizon = run.catchUp.advanceHorizon(at: time)
         guard let horizon else { return nil }
         run.messages.offer(availableAt: run.catchUp.isActive ? horizon : nil)

@@ -12,6 +12,7 @@ struct WideRunTests {
     private final class Probe: Sendable {
         let count: Atomic<Int> = Atomic(0)
         let host: Mutex<ActorHost?> = Mutex(nil)
+        let onFirstCondition: Mutex<(@Sendable () -> Void)?> = Mutex(nil)
 
         var value: Int { count.load(ordering: .relaxed) }
         func increment() { count.add(1, ordering: .relaxed) }
@@ -74,6 +75,28 @@ struct WideRunTests {
             for number in -1..<100 { try await node.send("lab", "a", "many", "\(number)") }
             try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
             #expect(probe.value == 200)
+            return true
+        }
+    }
+
+    @Test("A message that arrived in time precedes a timeout that passes while conditions are evaluated")
+    func offerPrecedesTimeouts() async throws {
+        let probe = Probe()
+        try await runLive { workflow, _ in
+            try await workflow.forEach("items", over: Array(0..<150)) { branch, item in
+                let message = try await branch.next("wait", from: \.many, within: .seconds(10)) { number in
+                    probe.onFirstCondition.withLock { $0.take() }?()
+                    return number == 149 - item
+                }
+                if message?.body != nil { probe.increment() }
+            }
+        } _: { node in
+            try await node.create()
+            try await node.waitFor("all waits") { try await node.document().text.contains("and 86 more") }
+            probe.onFirstCondition.withLock { $0 = { node.clock.advance(by: .seconds(11)) } }
+            _ = try await node.call("lab", "a", "pour", "150")
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
+            #expect(probe.value == 150)
             return true
         }
     }
