@@ -12,7 +12,7 @@ extension ActorHost {
 
     package func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         let limit = min(max(1, limit), 1_000)
-        let partitions: [PartitionID] = await readablePartitions()
+        let partitions: [PartitionID] = try await readablePartitions()
         var page: ActorPage
         if let kind, kind == ActorAddress.limitKind || kind == ActorAddress.taskKind {
             page = try await listLimits(kind: kind, after: after, limit: limit)
@@ -25,7 +25,8 @@ extension ActorHost {
     }
 
     /// Returns the partitions that a list or a search reads, including those that are being handed over.
-    func readablePartitions() async -> [PartitionID] {
+    func readablePartitions() async throws(ActorError) -> [PartitionID] {
+        if let lost = store.lostPartitions.first { throw .partitionLost(lost) }
         var owned: [PartitionID] = []
         for shard in shards {
             owned += await shard.executor.run { shard.partitions.values.filter(\.hasServed).map(\.id) }

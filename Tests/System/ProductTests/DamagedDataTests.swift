@@ -149,8 +149,8 @@ struct DamagedDataTests {
             let errors: [String] = try await counters.readAll("with damage")
             #expect((1..<Counters.numbers.count).contains(errors.count))
             #expect(errors.allSatisfy { $0.contains("apus backup restore") })
-            #expect(
-                try await counters.send(.GET, "/actors?kind=piece").status == 503, "a list omits no actor")
+            let list = try await counters.send(.GET, "/actors?kind=piece")
+            #expect(list.status == 503 && list.text.contains("apus backup restore"))
             #expect(try await counters.send(.GET, "/metrics").text.contains("\napus_replicas_damaged 1"))
             try await deployment.stop(0)
             #expect(try Data(contentsOf: file) == intact.prefix(8_192))

@@ -19,7 +19,7 @@ extension ActorHost: ActorSearching {
         if let reason = attention?.reason, store.formatVersion < reason.firstVersion {
             throw .needsUpgrade(reason)
         }
-        let owned: [PartitionID] = await readablePartitions()
+        let owned: [PartitionID] = try await readablePartitions()
         let usesRuns = search.usesRuns
         let live = try await PartitionVisit.run(in: owned, of: shards) {
             usesRuns ? $0.liveEntries(compiled) : []

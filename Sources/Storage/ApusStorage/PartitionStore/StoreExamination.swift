@@ -126,6 +126,7 @@ package struct StoreExamination: Sendable {
         if DamageMarker.torn.exists(in: StoreFile.parent(of: path)) {
             throw .damaged(what: what, detail: DamageMarker.tornDetail)
         }
+        guard Self.fileSize(path) > 0 else { throw .damaged(what: what, detail: "its file is empty") }
         let file = try StateFile(path: hasLog ? copy : path, what: what, isImmutable: !hasLog)
         try file.verifyLog(continues: StateFile.checkpointedPosition(at: path))
         try file.checkIntegrity()
