@@ -62,6 +62,8 @@ extension SimulationSettings {
         voterCount = max(voterCount, 3)
         let ends = Array((0..<machineCount).shuffled(using: &random).prefix(2))
         faults = .none
+        // Extreme delays and timeouts cause constant false alarms, which prevent progress by themselves.
+        extremes = Extremes()
         hasOperator = false
         measuresHealth = true
         recordsHistory = true

@@ -37,7 +37,8 @@ extension SimulationSettings {
         var words = ["Scripts/simulate\(whole == nil ? "" : " --whole") --seed \(seed)"]
         if let machines { words.append("--machines \(machines)") }
         if let copies { words.append("--copies \(copies)") }
-        if measuresHealth { words.append("--slow-node") }
+        if measuresHealth { words.append(progressPeriod == nil ? "--slow-node" : "--broken-link") }
+        if inSyncMin > 1 { words.append("--in-sync-min \(inSyncMin)") }
         if let disabledRule { words.append("--without \(disabledRule.name)") }
         if let keptFaults {
             let numbers = keptFaults.sorted().map { "\($0)" }.joined(separator: ",")
