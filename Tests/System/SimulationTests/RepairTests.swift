@@ -14,6 +14,13 @@ import Testing
         #expect(report.placementChanges.count { $0.kind == .markedSlow } == 1)
     }
 
+    @Test("D110: transfers that wait for a broken link do not block the evacuation")
+    func stuckTransfersDoNotBlockEvacuation() throws {
+        var settings = SimulationSettings.swarm(seed: 11)
+        settings.breakOneLink()
+        _ = try Simulation.run(settings)
+    }
+
     @Test("R31: returning followers take over from an owner that failed without them", arguments: 0..<3)
     func returningFollowersTakeOver(owner: Int) throws {
         let followers = [owner + 1, owner + 2]

@@ -9,6 +9,9 @@ struct MoveSelection {
     private var transferCount = 0
     private var transfersByTarget: [NodeID: Int] = [:]
     private var transfersBySource: [NodeID: Int] = [:]
+    /// The transfers to and from slow nodes. They are limited only for each link, because those over a broken
+    /// link never end, and must not block the others (D110).
+    private var slowTransfers: [NodePair: Int] = [:]
     private var promotionCount = 0
     private var removalCount = 0
 
@@ -40,7 +43,7 @@ struct MoveSelection {
 
     private mutating func nextMove(of partition: PartitionState) -> Move.Kind? {
         guard let owner = partition.owner, !partition.targets.isEmpty else { return nil }
-        if let replica = missingReplica(of: partition),
+        if let replica = missingReplica(of: partition, ownedBy: owner.node),
             hasTransferCapacity(to: replica.node, from: owner.node)
         {
             if partition.isFull { return surplusLearner(of: partition).map { .removeReplica($0) } }
@@ -72,8 +75,16 @@ struct MoveSelection {
         return ready.first { !map.slowNodes.contains($0.id) }
     }
 
-    private func missingReplica(of partition: PartitionState) -> ReplicaID? {
-        partition.targets.lazy.compactMap { map[$0] }.first { $0.isUp && !partition.includes($0.id) }?.replica
+    private func missingReplica(of partition: PartitionState, ownedBy owner: NodeID) -> ReplicaID? {
+        partition.targets.lazy.compactMap { map[$0] }.first { node in
+            guard node.isUp, !partition.includes(node.id) else { return false }
+            return slowLink(owner, node.id) == nil || hasTransferCapacity(to: node.id, from: owner)
+        }?.replica
+    }
+
+    /// Returns the link between two nodes if either is marked as slow.
+    private func slowLink(_ one: NodeID, _ other: NodeID) -> NodePair? {
+        map.slowNodes.contains(one) || map.slowNodes.contains(other) ? NodePair(one, other) : nil
     }
 
     /// Returns a learner whose node is not a target of the partition. Prefers a learner whose node is down or
@@ -84,12 +95,19 @@ struct MoveSelection {
     }
 
     private func hasTransferCapacity(to target: NodeID, from source: NodeID) -> Bool {
-        transferCount < limits.transfersMax
+        if let link = slowLink(source, target) {
+            return slowTransfers[link, default: 0] < limits.transfersPerNodeMax
+        }
+        return transferCount < limits.transfersMax
             && transfersByTarget[target, default: 0] < limits.transfersPerNodeMax
             && transfersBySource[source, default: 0] < limits.transfersPerNodeMax
     }
 
     private mutating func countTransfer(to target: NodeID, from source: NodeID) {
+        if let link = slowLink(source, target) {
+            slowTransfers[link, default: 0] += 1
+            return
+        }
         transferCount += 1
         transfersByTarget[target, default: 0] += 1
         transfersBySource[source, default: 0] += 1
