@@ -13,8 +13,9 @@ struct RunCalls {
     /// Sends a message to another actor's queue, unless the history shows that it was sent.
     func send(_ name: String, in scope: Node, post: OutgoingPost, resuming call: OpenOperation<Void>) throws {
         run.review?.call(name, in: scope, to: post.target, hasTimeout: false)
-        // A message that is already recorded must replay, whatever the queue's limit is now.
-        if post.body.count > post.bodyBytesMax, run.isNewOperation(name, in: scope) {
+        // A recorded message must replay, whatever the queue's limit is now. The error is not recorded, so
+        // every replay must throw it again, including that of a rollback or a finished branch.
+        if post.body.count > post.bodyBytesMax, run.state.core.history.node(named: name, in: scope) == nil {
             try run.requireOpen(scope)
             try ActorError.checkSize(post.body.count, "the message", limit: post.bodyBytesMax)
         }

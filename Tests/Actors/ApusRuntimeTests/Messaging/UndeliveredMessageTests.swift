@@ -41,6 +41,29 @@ struct UndeliveredMessageTests {
         }
     }
 
+    @Test("A rollback replays past an oversized message whose error the run has caught")
+    func rollbackPassesOversizedMessage() async throws {
+        let large: String = String(repeating: "x", count: 65)
+        let status: String = try await runLive { workflow, log in
+            try? await workflow.send("send", large, to: \.jobs, of: \Lab.lab, "e")
+            _ = try await workflow.step("charge") {
+                1
+            } rollback: { _ in
+                log.record("refund")
+            }
+            _ = try await workflow.next("go", from: \.numbers)
+        } _: { node in
+            try await node.create()
+            #expect(try await node.settledStatus() == "waiting")
+            node.crash()
+            _ = try await node.manage("lab", "a", .cancel(rollback: true))
+            let status: String = try await node.settledStatus()
+            #expect(node.effects.names == ["refund"])
+            return status
+        }
+        #expect(status == "cancelled")
+    }
+
     @Test("A recorded message replays after its queue's limit was lowered")
     func recordedOversizedMessageReplays() async throws {
         let large = String(repeating: "x", count: 65)
