@@ -171,6 +171,19 @@ struct UnreadInputTests {
         #expect(HTTPRoute.cluster(.move).memberNames == ["partition", "nodes"])
     }
 
+    @Test(
+        "A81: a request for some messages never changes all of them",
+        arguments: ["id", "message_ids", "target", "count"])
+    func messageSelectorsAreRejected(name: String) throws {
+        let selection: Payload = .object([name: 1])
+        for command in ["resend-undelivered", "discard-undelivered"] {
+            #expect(throws: ActorError.self) { try Steering(name: command, document: selection) }
+        }
+        let deadLetters: Payload = .object(["queue": "failed", name: 1])
+        #expect(throws: ActorError.self) { try Steering(name: "redeliver", document: deadLetters) }
+        #expect(try Steering(name: "pause", document: selection) != nil)
+    }
+
     @Test("A bulk command keeps its own condition in addition to the filter")
     func bulkCommandKeepsCondition() throws {
         let command = try #require(

@@ -22,6 +22,14 @@ package struct UnreadInput: Sendable {
             "limit", "queue", "message", "messages", "messageId", "schedule", "node", "nodes", "partition",
             "partitions", "delay", "delayMs",
         ]).map(Spelling.normalized))
+    /// The commands that change all messages by default.
+    private static let messageCommands: Set<String> = [
+        "redeliver", "resend-undelivered", "discard-undelivered",
+    ]
+    /// The names that would select some of those messages. In other commands, they can be annotations.
+    private static let messageSelectors: Set<[UInt8]> = Set(
+        ["id", "messageIds", "queues", "to", "target", "action", "error", "count", "max"]
+            .map(Spelling.normalized))
     private static let conditionPrefixes: [String] = [
         "if", "unless", "only", "except", "exclude", "expected",
     ]
@@ -86,6 +94,7 @@ package struct UnreadInput: Sendable {
             guard value != "false" else { return }
             advice = self.advice(forSwitch: flag)
         } else if Self.selectors.contains(word)
+            || Self.messageCommands.contains(operation) && Self.messageSelectors.contains(word)
             || Self.conditionPrefixes.contains(where: { word.starts(with: $0.utf8) })
         {
             advice =
