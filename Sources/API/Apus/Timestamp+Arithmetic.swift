@@ -8,9 +8,10 @@ public func + (time: Timestamp, duration: Duration) -> Timestamp {
     time + duration
 }
 
-/// Subtracts a duration from a time. A negative duration counts as zero, and the result is never before 1970.
+/// Subtracts a duration from a time. The result is never before 1970.
 @_disfavoredOverload
 public func - (time: Timestamp, duration: Duration) -> Timestamp {
+    guard duration >= .zero else { return time + (Duration.zero - duration) }
     let micros = UInt64(clamping: duration.wholeMicroseconds)
     return Timestamp(rawValue: time.rawValue - min(time.rawValue, micros))
 }

@@ -19,6 +19,8 @@ extension Workflow {
     /// ```
     ///
     /// The wait can miss a change that another turn reverts at once. To handle every change, use a queue.
+    /// It reserves nothing: all branches that await one condition continue together. To take a shared
+    /// resource, check the condition again in the turn that takes it.
     /// - Parameters:
     ///   - name: A name that is unique within its scope.
     ///   - isMet: The condition. It must be fast, and must depend only on the state and on constants.

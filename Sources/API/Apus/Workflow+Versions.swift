@@ -2,7 +2,7 @@ import ApusWorkflowCore
 
 /// The type of an operation that you removed from a workflow.
 public enum RemovedOperation: CaseIterable, Sendable {
-    case step, turn, sleep, next, loop, join, race, attempt, call, send, checkpoint, version, wait
+    case step, turn, sleep, next, loop, join, race, attempt, call, send, checkpoint, version
 
     var kind: OperationKind {
         switch self {
@@ -18,9 +18,15 @@ public enum RemovedOperation: CaseIterable, Sendable {
         case .send: .send
         case .checkpoint: .checkpoint
         case .version: .version
-        case .wait: .wait
         }
     }
+}
+
+/// The type of a wait for a condition that you removed from a workflow.
+///
+/// It is separate from ``RemovedOperation``, because a new case would break exhaustive switches.
+public enum RemovedWait: Sendable {
+    case wait
 }
 
 extension Workflow {
@@ -49,6 +55,11 @@ extension Workflow {
     /// effect. Rename a step with `formerly:`, or use ``removed(_:was:abandoningAttempt:)``.
     public mutating func removed(_ name: String, was operation: RemovedOperation) async throws {
         try await removed(name, was: operation, abandoningAttempt: false)
+    }
+
+    /// Skips a recorded wait for a condition that the code no longer contains.
+    public mutating func removed(_ name: String, was operation: RemovedWait) async throws {
+        try await driver.skipRemoved(name, .wait, in: scope, abandonsAttempts: false)
     }
 
     /// Skips a removed operation. With `abandoningAttempt`, an interrupted step does not stall the run.

@@ -48,7 +48,8 @@ struct BlockedCallMonitor {
     private func error(for actor: ActorAddress) async -> ActorError {
         var sentences = ["the test waits for \(actor), but the node has been idle for \(idleWaiter.timeout)."]
         if let run = await describeRun(of: actor) {
-            sentences.append(run.explanation ?? "The run is \(run.status.rawValue).")
+            let explanation: String = run.explanation ?? "The run is \(run.status.rawValue)."
+            sentences.append(explanation.hasSuffix(".") ? explanation : explanation + ".")
             sentences.append(Self.advice(for: run))
         }
         return ActorError("run_blocked", sentences.joined(separator: " "), group: "test")

@@ -179,6 +179,9 @@ struct ConditionTests {
         #expect(try await node.tank.awaitRun() == [2])
     }
 
+    @Test("RemovedOperation keeps its released cases, so that exhaustive switches compile")
+    func removedOperationHasNoNewCase() { #expect(RemovedOperation.allCases.count == 12) }
+
     @Test("Code without a timeout stalls at a wait that has timed out")
     func recordedTimeoutIsNeverASuccess() async throws {
         let node = try await start(Self.timed)

@@ -133,15 +133,15 @@ struct DiagnosticTests {
     @Test("Subtracting a duration from a time stops at 1970")
     func timeSubtraction() {
         let time = Timestamp(rawValue: 3_000_000)
-        let results: [Timestamp] = [time - .seconds(1), time - .days(1)]
-        #expect(results.map(\.rawValue) == [2_000_000, 0])
+        let results: [Timestamp] = [time - .seconds(1), time - .days(1), time - .seconds(-1)]
+        #expect(results.map(\.rawValue) == [2_000_000, 0, 4_000_000])
     }
 
     @Test(
         "Awaiting a blocked run fails with its explanation and a remedy",
         arguments: [
             ["sleeps", "pause", "advance(by:)"], ["retries", "mail", "advance(by:)"],
-            ["stalls", "twice", "deploy(_:)"], ["waits", "questions", "send(_:to:)"],
+            ["stalls", "twice", ". Fix", "deploy(_:)"], ["waits", "questions", "send(_:to:)"],
         ])
     func blockedRunFailsTheCall(words: [String]) async throws {
         let node = try await TestNode(Diagnosed.Kinds(), timeout: .milliseconds(100), logger: log.logger)
