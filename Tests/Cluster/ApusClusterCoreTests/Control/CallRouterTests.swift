@@ -109,13 +109,15 @@ import Testing
         #expect(harness.replies == ["change": .failure(.uncommitted)])
     }
 
-    @Test("A mutation's outcome remains unknown if its retry is rejected")
-    func rejectedRetryLeavesOutcomeUnknown() throws {
+    @Test(
+        "A mutation's outcome remains unknown if its retry is rejected",
+        arguments: [ActorError.overloaded, .ownerUnavailable])
+    func rejectedRetryLeavesOutcomeUnknown(rejection: ActorError) throws {
         var harness = CallRouterHarness(owner: 1)
         try harness.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))
         harness.end(harness.attempts[0], .failure(.moved(as: "key")))
         harness.advance(seconds: 1)
-        harness.end(harness.attempts[1], .failure(.overloaded))
+        harness.end(harness.attempts[1], .failure(rejection))
         #expect(harness.replies == ["change": .failure(.moved)])
     }
 

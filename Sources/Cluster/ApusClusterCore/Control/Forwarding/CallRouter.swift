@@ -128,8 +128,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
             call.routingDeadline = now + timeout
         } else if !error.isOwnedElsewhere, !call.isSubscription || error != .overloaded {
             // If an earlier attempt may have executed, report `moved` (unknown outcome) instead of
-            // `overloaded`, which would imply that nothing was executed.
-            let isUnknown = call.mayHaveExecuted && !call.isReadOnly && error.is(.nodeOverloaded)
+            // a rejection by the owner or a relay, which would imply that nothing was executed.
+            let isRejection: Bool = error.is(.nodeOverloaded) || error == .ownerUnavailable
+            let isUnknown = call.mayHaveExecuted && !call.isReadOnly && isRejection
             return effects.append(.reply(caller, .failure(isUnknown ? .moved : error)))
         }
         route(call, attempt.call, to: nil, now, &effects)
