@@ -18,6 +18,8 @@ enum {
     application_id_offset = 68,
     log_header_bytes = 32,
     frame_header_bytes = 24,
+    frame_salt_offset = 8,
+    frame_salt_bytes = 8,
     /// SQLite never writes the page at 1 GiB, whose bytes it uses for locks.
     lock_page = (1 << 30) / page_bytes + 1,
 };
@@ -138,10 +140,21 @@ static int verify_range(sqlite3_file *file, const unsigned char *bytes, int coun
     return SQLITE_OK;
 }
 
+/// Ends SQLite's recovery of a log at a frame with a wrong checksum, by clearing its salt in memory. A crash
+/// may leave a new page with an old trailer, which SQLite's own checksum does not notice.
+static void reject_torn_frame(unsigned char *frame) {
+    const unsigned char *page = frame + frame_header_bytes;
+    page_trailer trailer = trailer_of(page);
+    if (trailer.number == big_endian(frame) && trailer.checksum == checksum_of(page)) return;
+    memset(frame + frame_salt_offset, 0, frame_salt_bytes);
+}
+
 static int file_read(sqlite3_file *file, void *into, int count, sqlite3_int64 offset) {
     int code = calls(file)->xRead(real(file), into, count, offset);
     if (code != SQLITE_OK && code != SQLITE_IOERR_SHORT_READ) return code;
     if (!has_checksums(file)) inspect_header(file, into, count, offset);
+    int is_frame = is_log(file) && count == frame_header_bytes + page_bytes;
+    if (has_checksums(file) && is_frame) reject_torn_frame(into);
     // Skip reads of the header alone. They precede recovery, which may replace a torn first page.
     int has_pages = is_log(file) ? is_log_page(count, offset) : offset + count > header_bytes;
     if (!has_checksums(file) || !has_pages) return code;

@@ -42,9 +42,10 @@ package struct SQLiteError: Error, Hashable, Sendable, CustomStringConvertible {
     package var isBusy: Bool { code == SQLITE_BUSY || code == SQLITE_LOCKED }
     /// Whether a read, write or sync system call failed.
     package var isIOError: Bool { code == SQLITE_IOERR }
-    /// Whether a page has a wrong checksum (`SQLITE_IOERR_DATA`), or the disk cannot read it
-    /// (`SQLITE_IOERR_CORRUPTFS`). Swift does not import these two macros.
-    var isDamagedPage: Bool { isIOError && [32, 33].contains(extendedCode >> 8) }
+    /// Whether the disk failed to read a page (`SQLITE_IOERR_CORRUPTFS`, which Swift does not import).
+    var isUnreadablePage: Bool { isIOError && extendedCode >> 8 == 33 }
+    /// Whether a page is unreadable or has a wrong checksum (`SQLITE_IOERR_DATA`).
+    var isDamagedPage: Bool { isUnreadablePage || isIOError && extendedCode >> 8 == 32 }
     /// Whether the file could not be opened, because it is missing or inaccessible or too many files are
     /// open.
     package var isOpenFailure: Bool { code == SQLITE_CANTOPEN }

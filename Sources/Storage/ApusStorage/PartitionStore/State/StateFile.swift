@@ -15,7 +15,7 @@ final class StateFile {
     private(set) var appliedEnd: LogEnd
     /// Whether the `database` and `page` tables are known to exist.
     var hasDatabaseTables = false
-    /// Whether a checkpoint has failed, possibly after it copied some pages.
+    /// Whether a checkpoint has failed, possibly after it copied some pages. Read errors do not count.
     private(set) var isPartlyCheckpointed: Bool = false
     /// Whether the file has a search index, or nil if this has not been checked yet.
     private var isIndexed: Bool?
@@ -158,8 +158,14 @@ final class StateFile {
     @discardableResult
     func checkpoint(emptying: Bool = false) throws(StoreError) -> Bool {
         try mappingErrors { () throws(SQLiteError) in
-            isPartlyCheckpointed = true
-            let isWhole: Bool = try connection.checkpoint(emptying: emptying)
+            let isWhole: Bool
+            do throws(SQLiteError) {
+                isWhole = try connection.checkpoint(emptying: emptying)
+            } catch {
+                // After a read error, the next start either recovers the whole log or fails to read it again.
+                if !error.isUnreadablePage { isPartlyCheckpointed = true }
+                throw error
+            }
             isPartlyCheckpointed = false
             // If a copied log were damaged later, SQLite would lay its first frames over newer pages (D102).
             if isWhole { try connection.invalidateLog() }
