@@ -123,7 +123,9 @@ package struct ExitSuspects: Codable, Equatable {
         case .foreignThread:
             let event = "a detached task or another thread trapped or called exit()"
             judgeSuspects(of: exit, event: event, after: earlier)
-        case .lowMemory: judgeSuspects(of: exit, event: "memory ran out", after: earlier)
+        case .lowMemory:
+            judgeSuspects(of: exit, event: "memory ran out", after: earlier)
+            if culprit == nil { countAllocators(exit, after: earlier) }
         case .unknown: countUnexplained(exit, after: earlier)
         }
     }
@@ -143,6 +145,15 @@ package struct ExitSuspects: Codable, Equatable {
             let limit = activity == .blocking ? Self.blockingExitsMax : .max
             countExit(of: mark, at: exit.time, after: earlier, limit: limit)
         }
+    }
+
+    /// Counts an exit against each actor that was on a thread, because filling the memory can outlast a
+    /// trial. No actor gets a strike while several continue their series.
+    private mutating func countAllocators(_ exit: ExitEvidence, after earlier: Self) {
+        let running = exit.actors.filter(\.value.isOnThread).keys
+        let isAmbiguous = running.count { earlier.unexplainedExits[$0] != nil } > 1
+        let limit = isAmbiguous ? Self.unexplainedExitsMax - Self.strikesMax : .max
+        for mark in running { countExit(of: mark, at: exit.time, after: earlier, limit: limit) }
     }
 
     /// Extends an actor's series of exits, up to `limit`. The last exits of a complete series are strikes.
@@ -211,17 +222,18 @@ struct SuspectQueue {
         waiting = Set(history.suspects.keys)
     }
 
-    /// Returns whether an actor may run. A suspect that is admitted early becomes part of the `trial`.
+    /// Returns whether an actor may run. A suspect that is admitted becomes part of the `trial`.
     mutating func admit(_ mark: ExitMark, now: UInt64) -> Bool {
-        guard waiting.contains(mark), now < isolationEnd else { return true }
+        guard waiting.contains(mark) else { return true }
+        let mayHold = now < isolationEnd
         let due = nextTrialTime ?? (now + Self.quietMicros)
         nextTrialTime = due
         if now < due {
-            guard canJoinTrial(mark) else { return false }
+            if mayHold, !canJoinTrial(mark) { return false }
             trial.insert(mark)
         } else {
             // Reserve the trial for the first suspects, but only briefly, because they may be idle.
-            if now < due + Self.trialMicros, yieldsToFirstSuspects(mark) { return false }
+            if mayHold, now < due + Self.trialMicros, yieldsToFirstSuspects(mark) { return false }
             trial = [mark]
         }
         waiting.remove(mark)

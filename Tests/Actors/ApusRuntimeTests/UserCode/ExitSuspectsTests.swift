@@ -136,7 +136,7 @@ struct ExitSuspectsTests {
         }
         #expect(counts == [0, 25, 25, 200])
         let admittedCount = actors.keys.count { lateQueue.admit($0, now: 30 * Self.second) }
-        #expect(admittedCount == 200 && lateQueue.trial.isEmpty)
+        #expect(admittedCount == 200 && lateQueue.trial.count == 200)
     }
 
     @Test("D55: a waiting run gets no strike for exits that changing actors cause, even during its trials")
@@ -160,6 +160,35 @@ struct ExitSuspectsTests {
             history.add(ExitEvidence(cause: .lowMemory, time: time, actors: [4: .suspended]), now: time)
         }
         #expect(history.strikes[4]?.count == ExitSuspects.strikesMax)
+    }
+
+    @Test("D55: an actor that first runs a minute after each start is quarantined on a busy node")
+    func scheduledCulpritIsQuarantined() {
+        var history = ExitSuspects()
+        for minute in 1...11 as ClosedRange<UInt64> {
+            let now = minute * 60 * Self.second
+            var queue = SuspectQueue(history, processStart: now - 60 * Self.second)
+            let isAdmitted = queue.admit(4, now: now)
+            #expect(isAdmitted)
+            let exit = ExitEvidence(
+                cause: .foreignThread, time: now, actors: [4: .returned, 8: .suspended], trial: queue.trial)
+            history.add(exit, now: now)
+        }
+        #expect(history.strikes.mapValues(\.count) == [4: ExitSuspects.strikesMax])
+    }
+
+    @Test(
+        "D55: code that outlasts its trials and exhausts memory is quarantined, unless another always runs",
+        arguments: [false, true])
+    func slowAllocatorIsQuarantined(isAmbiguous: Bool) {
+        var history = ExitSuspects()
+        for time in 11...20 as ClosedRange<UInt64> {
+            let actors: [ExitMark: ExitEvidence.Activity] = [
+                4: .blocking, 8: isAmbiguous ? .blocking : .suspended, time << 2: .running,
+            ]
+            history.add(ExitEvidence(cause: .lowMemory, time: time, actors: actors), now: time)
+        }
+        #expect(history.strikes.mapValues(\.count) == (isAmbiguous ? [:] : [4: ExitSuspects.strikesMax]))
     }
 
     @Test("The ledger file carries evidence to the next process, and damage to it blames no actor")
