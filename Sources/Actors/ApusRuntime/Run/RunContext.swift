@@ -112,6 +112,8 @@ struct RunContext: Sendable {
             return
         }
         state.replayStreak = 0
+        // Later events must not overtake one whose wait the replay has yet to reach.
+        if !catchUp.isActive, !state.core.isClosed { catchUp.begin() }
         replayAdvanced()
         host.executor.postToNextRound { host.whenOutsideTurn(body) }
     }

@@ -13,6 +13,7 @@ struct WideRunTests {
         let count: Atomic<Int> = Atomic(0)
         let host: Mutex<ActorHost?> = Mutex(nil)
         let onFirstCondition: Mutex<(@Sendable () -> Void)?> = Mutex(nil)
+        let onReplay: Mutex<(@Sendable () -> Void)?> = Mutex(nil)
 
         var value: Int { count.load(ordering: .relaxed) }
         func increment() { count.add(1, ordering: .relaxed) }
@@ -131,6 +132,40 @@ struct WideRunTests {
             _ = try await node.notes()
             try await node.waitFor("the replay") { node.effects.entries.count == 2 }
             #expect(node.effects.distinctNames == ["responses: 0", "responses: 1"])
+            return true
+        }
+    }
+
+    @Test("A message that arrived in time wins a race whose deadline passes during a long replay")
+    func replayKeepsTheOrderOfEvents() async throws {
+        let probe = Probe()
+        try await runLive { workflow, log in
+            let winner = try await workflow.race(
+                "approval",
+                Branch("message") { branch in
+                    probe.onReplay.withLock { $0.take() }?()
+                    for item in 0..<4 {
+                        _ = try await branch.step("load-\(item)") { String(repeating: "x", count: 300_000) }
+                    }
+                    _ = try await branch.next("wait", from: \.many)
+                    return "message"
+                },
+                Branch("deadline") { branch in
+                    try await branch.sleep("sleep", for: .milliseconds(100_200))
+                    return "deadline"
+                })
+            try await workflow.step("report") { log.record(winner) }
+        } _: { node in
+            node.configure { $0.idleOverride = .seconds(30) }
+            node.crash()
+            try await node.create()
+            try await node.waitFor("the wait") { try await node.document().text.contains("message/wait") }
+            try await node.advance(seconds: 100)
+            try await node.waitFor("hibernation") { try await !node.describe("lab", "a").isAwake }
+            probe.onReplay.withLock { $0 = { node.clock.advance(by: .milliseconds(400)) } }
+            try await node.send("lab", "a", "many", "1")
+            try await node.waitFor("the winner") { node.effects.entries.count == 1 }
+            #expect(node.effects.distinctNames == ["message"])
             return true
         }
     }
