@@ -189,7 +189,9 @@ struct ForkRunner {
         let node = fork.node
         guard run.state.forks.activeForks[node] === fork, let scope = fork.scopes[index] else { return }
         let ticket = run.state.core.newTicket()
+        let isReplaying = run.state.core.history.unvisitedEntryCount > 0
         let task = Task(executorPreference: run.host) {
+            if isReplaying { run.host.onShard { run.beginBranchReplay() } }
             let result: Result<RecordedValue, any Error>
             do {
                 result = .success(

@@ -111,11 +111,21 @@ struct RunContext: Sendable {
             host.whenOutsideTurn(body)
             return
         }
+        endReplayStreak()
+        host.executor.postToNextRound { host.whenOutsideTurn(body) }
+    }
+
+    /// Lets a short branch replay without yielding, which would put its wait behind those of later branches.
+    /// The branch has a job of its own, so the shard could already serve other work.
+    func beginBranchReplay() {
+        if state.replayStreak >= Self.replayStreakMax / 2 { endReplayStreak() }
+    }
+
+    private func endReplayStreak() {
         state.replayStreak = 0
         // Later events must not overtake one whose wait the replay has yet to reach.
         if !catchUp.isActive, !state.core.isClosed { catchUp.begin() }
         replayAdvanced()
-        host.executor.postToNextRound { host.whenOutsideTurn(body) }
     }
 
     /// Restarts the time limits of a long replay that is making progress.

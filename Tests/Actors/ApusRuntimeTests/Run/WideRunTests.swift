@@ -170,6 +170,24 @@ struct WideRunTests {
         }
     }
 
+    @Test("Branches that wait on one queue keep their order in a long replay")
+    func replayKeepsTheOrderOfWaits() throws {
+        let items = Array(0..<300)
+        let host = try FakeRunHost { workflow, log in
+            try await workflow.forEach("items", over: items) { branch, item in
+                log.record("\(item)")
+                _ = try await branch.next("wait", from: \.many, within: .hours(1))
+                log.record("\(item)")
+            }
+        }
+        host.settle()
+        let next = try host.reactivated()
+        let startOrder = next.effects.entries.suffix(items.count).map(\.name)
+        for item in items { try next.deliver("\(item)", to: "many") }
+        #expect(next.status == "completed")
+        #expect(next.effects.entries.suffix(items.count).map(\.name) == startOrder)
+    }
+
     @Test("Only a small actor hibernates between the grants of a limit", arguments: [0, 500])
     func largeActorStaysAwake(messageCount: Int) async throws {
         try await runLive { workflow, _ in
