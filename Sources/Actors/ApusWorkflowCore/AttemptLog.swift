@@ -51,6 +51,14 @@ package struct AttemptLog: Hashable, Sendable {
         Array(failures.reversed().prefix { $0.failure.type == type })
     }
 
+    /// Whether the log ends with `stalled` lost workers at the same checkpoint, or with `total` at any.
+    func hasLostWorkers(stalled: Int, total: Int) -> Bool {
+        let losses: [AttemptRecord] = consecutiveFailures(ofType: FailureRecord.workerLost)
+        let latest: UInt64? = losses.first?.job?.checkpointHash
+        let stalledLosses: ArraySlice<AttemptRecord> = losses.prefix { $0.job?.checkpointHash == latest }
+        return stalledLosses.count >= stalled || losses.count >= total
+    }
+
     /// Drops the oldest failure if the log is full.
     mutating func makeRoomForAttempt() {
         self = AttemptLog(

@@ -37,22 +37,27 @@ package struct FailedJob: Hashable, Sendable {
     package let task: String
     package let worker: String
     package let traceback: String?
+    /// The hash of the step's checkpoint at the end of the attempt, if it had one.
+    let checkpointHash: UInt64?
 
-    package init(task: String, worker: String, traceback: String?) {
+    package init(task: String, worker: String, traceback: String?, checkpointHash: UInt64? = nil) {
         self.task = task
         self.worker = worker
         self.traceback = traceback
+        self.checkpointHash = checkpointHash
     }
 
     func write(to writer: inout ByteWriter) {
         writer.string(task)
         writer.string(worker)
         writer.optional(traceback) { $0.string($1) }
+        writer.optional(checkpointHash) { $0.fixed($1) }
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
         task = try reader.string()
         worker = try reader.string()
         traceback = try reader.optional { reader throws(WireError) in try reader.string() }
+        checkpointHash = try reader.optional { reader throws(WireError) -> UInt64 in try reader.fixed() }
     }
 }

@@ -3,16 +3,19 @@ import ApusBase
 /// The attempts of remote steps. While a worker runs an attempt, the step is a wait, so the actor can
 /// hibernate.
 extension RunCore {
-    /// The number of consecutive expired leases that fail a step.
+    /// The number of consecutive expired leases at the same checkpoint that fail a step.
     package static let lostWorkersMax: Int = 10
-    /// The number of consecutive expired leases after which a step is suspected of crashing its workers.
+    /// The number of such leases after which a step is suspected of crashing its workers.
     package static let suspectLosses: Int = 3
+    /// The same two limits for a step whose checkpoint changes, which can still be the cause of the crashes.
+    private static let advancingLossesMax: Int = HistoryEntry.failuresMax
+    private static let advancingSuspectLosses: Int = 8
 
     /// Whether a step may have crashed its workers. A worker runs one such step at a time, so the steps that
     /// were lost together with it do not reach `lostWorkersMax` (W127).
     package func isSuspect(_ ticket: Ticket) -> Bool {
         guard let step = steps[ticket] else { return false }
-        return step.log.consecutiveFailures(ofType: FailureRecord.workerLost).count >= Self.suspectLosses
+        return step.log.hasLostWorkers(stalled: Self.suspectLosses, total: Self.advancingSuspectLosses)
     }
 
     /// Registers an unfinished remote step. Call `proceed` next, unless its attempt is leased.
@@ -80,7 +83,7 @@ extension RunCore {
     }
 
     /// Ends a leased attempt whose outcome is unknown, and queues the step again without using up a retry.
-    /// Fails the step instead if it allows only one attempt, or has lost `lostWorkersMax` workers in a row.
+    /// Fails the step instead if it allows only one attempt, or has lost too many workers in a row.
     /// Returns nil if the step is not leased.
     package mutating func loseLease(
         _ ticket: Ticket, with failure: FailureRecord, at time: Timestamp
@@ -92,8 +95,9 @@ extension RunCore {
         step.needsPermit = true
         steps[ticket] = step
         waits[ticket] = nil
-        let losses = step.log.consecutiveFailures(ofType: FailureRecord.workerLost).count
-        guard !step.isSingleAttempt, losses < Self.lostWorkersMax else {
+        let hasLostTooMany: Bool = step.log.hasLostWorkers(
+            stalled: Self.lostWorkersMax, total: Self.advancingLossesMax)
+        guard !step.isSingleAttempt, !hasLostTooMany else {
             return .fail(failure, timedOut: false)
         }
         let entry = recordRetry(step, as: ticket, at: time)

@@ -129,7 +129,9 @@ package struct StepProgress: Hashable, Sendable {
         var attempt = AttemptRecord(
             startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue)
         if let origin = log.origin, let worker = origin.worker {
-            attempt.job = FailedJob(task: origin.task, worker: worker, traceback: traceback)
+            attempt.job = FailedJob(
+                task: origin.task, worker: worker, traceback: traceback,
+                checkpointHash: log.checkpoint.map { XXH64.hash($0) })
         }
         log.append(attempt)
     }

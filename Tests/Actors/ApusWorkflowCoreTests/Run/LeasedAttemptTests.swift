@@ -67,7 +67,7 @@ struct LeasedAttemptTests {
         _ = run.fail(
             ticket, with: Self.failure, after: .zero, traceback: "b", chance: { 0 },
             at: Timestamp(rawValue: 5))
-        let jobBytes: [UInt8] = [1, 1, 116, 1, 119, 1, 1, 98]
+        let jobBytes: [UInt8] = [1, 1, 116, 1, 119, 1, 1, 98, 0]
         try expectEntry(of: run, version: 14, endsWith: [1, 109, 0], jobBytes, originBytes, [1, 5, 0])
     }
 
@@ -83,6 +83,30 @@ struct LeasedAttemptTests {
                 operation: .step(state, attempts: 1, log: log, startedAt: 3))
             #expect(try HistoryEntry.decode(entry.encoded()) == entry)
         }
+    }
+
+    @Test("A new checkpoint postpones suspicion and failure, but not indefinitely", arguments: 1...21)
+    func progressPostponesSuspicion(lastProgress: Int) throws {
+        var run = RunCoreTests.run()
+        var ticket = try open(in: &run)
+        let time = Timestamp(rawValue: 3)
+        let origin = JobOrigin(task: "t", inputHash: 9, isSingleAttempt: false, worker: "w")
+        let loss = FailureRecord(type: FailureRecord.workerLost, message: "m")
+        for attempt in 1...20 {
+            _ = run.lease(ticket, to: "w", origin: origin, at: time)
+            // Only the last checkpoint of an attempt counts.
+            _ = run.checkpoint(ticket, json: [48], at: time)
+            _ = run.checkpoint(ticket, json: Array("\(min(attempt, lastProgress))".utf8), at: time)
+            if case .fail? = run.loseLease(ticket, with: loss, at: time) {
+                #expect(attempt == min(lastProgress + 9, 20))
+                return
+            }
+            run = RunCoreTests.run(try run.history.entries.map { try HistoryEntry.decode($0.encoded()) })
+            ticket = try open(in: &run)
+            let isSuspect: Bool = run.isSuspect(ticket)
+            #expect(isSuspect == (attempt >= min(lastProgress + 2, 8)))
+        }
+        Issue.record("the step has not failed")
     }
 
     @Test("A lease replaces the oldest failure of a full entry")

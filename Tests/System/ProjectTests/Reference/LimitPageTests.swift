@@ -121,7 +121,7 @@ struct LimitPageTests {
             Limit("Checkpoint of a remote step", bytes: JobRequest.checkpointBytesMax),
             Limit(
                 "Lease of a silent worker", HostSettings().leasePeriod, "--job-lease-seconds"),
-            Limit("Consecutive lost workers before a step fails", RunCore.lostWorkersMax),
+            Limit("Lost workers at one checkpoint before a step fails", RunCore.lostWorkersMax),
             Limit("Slots of one worker for one task", JobRequest.slotsMax),
             Limit("Rewinds of a run", RunLineage.rewindsMax),
         ]
