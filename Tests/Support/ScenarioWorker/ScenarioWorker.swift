@@ -10,6 +10,7 @@ import Foundation
         let tasks: [String]
         let slots: Int
         let isShared: Bool
+        let drainSeconds: Int
     }
 
     struct Order: Codable, Sendable {
@@ -32,7 +33,7 @@ import Foundation
             try String(contentsOfFile: settings.tokenFile, encoding: .utf8)
         }
         var worker = try RemoteWorker(nodes: [settings.url], configuration: configuration)
-        worker.drainTimeout = .zero
+        worker.drainTimeout = .seconds(settings.drainSeconds)
         let shared = WorkerSlots(settings.slots)
         for name in settings.tasks {
             let task = RemoteTask<Order, Receipt>(name)

@@ -16,7 +16,8 @@ class Relay(ThreadingTCPServer):
         self.node_port: int = int(node_address.rpartition(":")[2])
         # While this is set, open connections close, and each new one receives this status and body.
         self.outage: tuple[int, bytes] | None = None
-        self.rejects_blob_routes: bool = False
+        # A request that contains one of these keys receives its status and body.
+        self.rules: dict[bytes, tuple[int, bytes]] = {}
         self.rejections: int = 0
         self.forwarded_bytes: int = 0
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
@@ -44,9 +45,10 @@ class _Connection(BaseRequestHandler):
                 data = source.recv(1 << 16)
                 if not data or self.server.outage:
                     return
-                if self.server.rejects_blob_routes and b"lease=" in data:
-                    self._reject(200, b'{"status":"ok"}')
-                    return
+                for text, response in self.server.rules.items():
+                    if text in data:
+                        self._reject(*response)
+                        return
                 self.server.forwarded_bytes += len(data)
                 (self.request if source is node else node).sendall(data)
 

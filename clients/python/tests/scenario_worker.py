@@ -56,7 +56,7 @@ def handle(job: apus.Job, order: dict[str, Any]) -> dict[str, Any]:
 
 if __name__ == "__main__":
     os.environ["APUS_ACCESS_TOKEN_FILE"] = SETTINGS["tokenFile"]
-    worker = apus.Worker(SETTINGS["url"], drain_timeout=0)
+    worker = apus.Worker(SETTINGS["url"], drain_timeout=SETTINGS["drainSeconds"])
     slots = apus.Slots(SETTINGS["slots"]) if SETTINGS["isShared"] else SETTINGS["slots"]
     for task in SETTINGS["tasks"]:
         worker.task(task, slots=slots, process="--process" in sys.argv)(handle)

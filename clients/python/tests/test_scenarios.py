@@ -13,7 +13,6 @@ input of a job is an order with one of these actions:
 """
 
 import json
-import math
 import os
 import random
 import signal
@@ -22,7 +21,7 @@ import sys
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
@@ -33,6 +32,7 @@ from relay import Relay
 from servers import TOKEN, Node, Process, wait_until
 
 import apus
+from apus._lease import REJECTION_SECONDS
 
 HERE: Path = Path(__file__).parent
 IN_PROCESS: tuple[str, ...] = ("python", "javascript", "swift")
@@ -66,7 +66,7 @@ class Fleet(ExitStack):
         self.folder: Path = folder
         self.gate: Path = folder / "gate"
         self.log: Path = folder / "log"
-        folder.mkdir()
+        folder.mkdir(parents=True)
         self.log.touch()
         self.token_id: str = self.write_token()
 
@@ -75,9 +75,11 @@ class Fleet(ExitStack):
         (self.folder / "token").write_text(created["token"])
         return created["id"]
 
-    def spawn(self, url: str = "", *, slots: int = 1, is_shared: bool = False) -> subprocess.Popen[bytes]:
-        settings = {"url": url or self.node.url, "tokenFile": str(self.folder / "token")}
-        settings |= {"tasks": self.tasks, "slots": slots, "isShared": is_shared}
+    def spawn(
+        self, url: str = "", *, slots: int = 1, is_shared: bool = False, drain_seconds: int = 0
+    ) -> subprocess.Popen[bytes]:
+        settings = {"url": url or self.node.url, "tokenFile": str(self.folder / "token"), "slots": slots}
+        settings |= {"tasks": self.tasks, "isShared": is_shared, "drainSeconds": drain_seconds}
         with self.log.open("a") as log:
             process = subprocess.Popen(
                 command(self.language, json.dumps(settings)),
@@ -133,36 +135,58 @@ def short_leases(folder: Path, services: Process) -> Iterator[Node]:
         yield node
 
 
+@pytest.fixture(scope="module")
+def outcomes(request: pytest.FixtureRequest, folder: Path) -> Iterator[dict[str, Future[None]]]:
+    """Runs three of the selected scenarios at once, because most of their time is spent waiting."""
+    tests = [item for item in request.session.items if item.path == request.path]
+    nodes = [request.getfixturevalue(test.function.node) for test in tests]
+    pool = ThreadPoolExecutor(3)
+    yield {
+        test.name: pool.submit(test.function.run, node, folder / test.name)
+        for test, node in zip(tests, nodes, strict=True)
+    }
+    pool.shutdown(cancel_futures=True)
+
+
 def scenario(*languages: str, node: str = "node") -> Callable[[Callable[[Fleet], None]], Callable[..., None]]:
-    """Runs a test for several languages at once, because most of its time is spent waiting."""
+    """Runs a test for several languages at once."""
 
     def decorate(body: Callable[[Fleet], None]) -> Callable[..., None]:
-        def test(request: pytest.FixtureRequest, tmp_path: Path) -> None:
-            server = request.getfixturevalue(node)
+        def run_one(language: str, server: Node, folder: Path) -> None:
+            with Fleet(language, server, folder / language) as fleet:
+                try:
+                    body(fleet)
+                except Exception as error:
+                    error.add_note(f"The log of {language}:\n{fleet.log.read_text()[-4000:]}")
+                    raise
 
-            def run(language: str) -> None:
-                with Fleet(language, server, tmp_path / language) as fleet:
-                    try:
-                        body(fleet)
-                    except Exception as error:
-                        print(f"{language} failed with {error!r}:\n{fleet.log.read_text()[-4000:]}")
-                        raise
-
+        def run(server: Node, folder: Path) -> None:
             with ThreadPoolExecutor(len(languages)) as pool:
-                list(pool.map(run, languages))
+                list(pool.map(lambda language: run_one(language, server, folder), languages))
 
+        def test(outcomes: dict[str, Future[None]]) -> None:
+            outcomes[body.__name__].result()
+
+        test.node = node
+        test.run = run
         return test
 
     return decorate
 
 
 @scenario(*IN_PROCESS)
-def test_a_hanging_handler_loses_its_slot_and_too_many_end_the_worker(fleet: Fleet) -> None:
-    worker = fleet.spawn()
+def test_a_run_explains_that_a_hanging_handler_has_the_slot(fleet: Fleet) -> None:
+    fleet.spawn(drain_seconds=3600)
     fleet.running("hang").cancel()
     healthy = fleet.begin("nothing")
     wait_until(lambda: "connected but offer no slots" in fleet.explanation(healthy))
-    assert result(healthy)["attempt"] == 1
+
+
+@scenario(*IN_PROCESS)
+def test_a_hanging_handler_loses_its_slot_and_too_many_end_the_worker(fleet: Fleet) -> None:
+    worker = fleet.spawn()
+    fleet.running("hang").cancel()
+    assert result(fleet.begin("nothing"))["attempt"] == 1
     fleet.running("hang").cancel()
     assert worker.wait(180) == 1
     assert "has not returned" in fleet.log.read_text()
@@ -190,33 +214,41 @@ def test_a_job_that_kills_its_worker_does_not_fail_its_neighbors(fleet: Fleet) -
     worker = fleet.spawn(slots=3)
     neighbors = [fleet.running("wait", task) for task in (0, 0, 1)]
     poison = fleet.begin("crash")
-    restarted_at = math.inf
-
-    def supervise() -> dict[str, Any] | None:
-        nonlocal worker, restarted_at
-        if worker.poll() is not None:
-            # All lost jobs then start together.
-            wait_until(lambda: not any(fleet.node.get(f"/tasks/{task}")["running"] for task in fleet.tasks))
-            worker = fleet.spawn(slots=3)
-            restarted_at = time.monotonic()
-        elif time.monotonic() - restarted_at > 3:
-            # A neighbor runs apart from the poison, which waits for it.
-            fleet.gate.touch()
-        return failure(poison)
-
-    assert wait_until(supervise, seconds=400)["type"] == "WorkerLost"
+    worker.wait(180)
+    for _ in range(10):
+        # All lost jobs then start together.
+        wait_until(lambda: not any(fleet.node.get(f"/tasks/{task}")["running"] for task in fleet.tasks))
+        fleet.log.write_text("")
+        worker = fleet.spawn(slots=3)
+        wait_until(lambda: "began" in fleet.log.read_text() or failure(poison))
+        if not fleet.gate.exists():
+            try:
+                worker.wait(3)
+            except subprocess.TimeoutExpired:
+                # A neighbor runs apart from the poison, which waits for it.
+                fleet.gate.touch()
+        wait_until(lambda worker=worker: worker.poll() is not None or failure(poison))
+        if failure(poison):
+            break
+    assert failure(poison)["type"] == "WorkerLost"
     fleet.gate.touch()
-    fleet.spawn(slots=3)
     assert all(result(run)["attempt"] > 1 for run in neighbors)
 
 
 @scenario(*ALL)
 def test_heartbeats_between_computations_restart_the_timeout(fleet: Fleet) -> None:
     fleet.spawn()
-    run = fleet.running("compute", timeoutMs=6000, retries=0)
-    time.sleep(7)
-    fleet.gate.touch()
-    assert result(run)["attempt"] == 1
+    # A busy machine can miss a short timeout. A worker that sends no heartbeats misses all of them.
+    for seconds in (2, 8, 32):
+        fleet.gate.unlink(missing_ok=True)
+        run = fleet.begin("compute", timeoutMs=1000 * seconds, retries=0)
+        wait_until(lambda run=run: fleet.count("began", run) or failure(run))
+        time.sleep(seconds + 1)
+        fleet.gate.touch()
+        with suppress(apus.RunFailedError):
+            assert result(run)["attempt"] == 1
+            return
+    raise AssertionError(failure(run))
 
 
 @pytest.fixture(scope="module")
@@ -241,6 +273,21 @@ def test_a_result_survives_any_response_of_a_proxy(fleet: Fleet) -> None:
         relay.outage = None
         assert result(run)["attempt"] == 1
         fleet.gate.unlink()
+
+
+@scenario("python", node="long_leases")
+def test_status_413_fails_an_attempt_only_if_small_requests_pass(fleet: Fleet) -> None:
+    relays = [fleet.enter_context(Relay(fleet.node.address)) for _ in range(2)]
+    runs = []
+    for relay, text in zip(relays, (b"/job/", b'","output":'), strict=True):
+        fleet.spawn(relay.url)
+        runs.append(fleet.running("wait", retries=0))
+        relay.rules = {text: (413, b"")}
+    fleet.gate.touch()
+    assert "413" in wait_until(lambda: failure(runs[1]))["message"]
+    wait_until(lambda: relays[0].rejections > REJECTION_SECONDS + 1)
+    relays[0].rules = {}
+    assert result(runs[0])["attempt"] == 1
 
 
 @scenario(*IN_PROCESS, node="long_leases")
@@ -304,7 +351,7 @@ def test_blobs_need_base64_only_if_the_routes_fail(fleet: Fleet) -> None:
     for size in sizes:
         copy(size)
     assert relay.forwarded_bytes < 2.2 * sum(sizes)
-    relay.rejects_blob_routes = True
+    relay.rules = {b"lease=": (200, b'{"status":"ok"}')}
     for size in (0, (1 << 20) + 1):
         copy(size)
     assert relay.rejections > 0

@@ -9,6 +9,7 @@ const settings = JSON.parse(process.argv[2])
 const token = () => readFileSync(settings.tokenFile, "utf8")
 const client = createClient(settings.url, { WebSocket, token })
 const slots = settings.isShared ? new Slots(settings.slots) : settings.slots
+const drainTimeoutMs = 1000 * settings.drainSeconds
 
 /** @type {import("../../types/index.js").Handler} */
 async function handle(job, { action, gate, file }) {
@@ -40,4 +41,4 @@ async function handle(job, { action, gate, file }) {
   return { attempt: job.attempt, file: copy }
 }
 
-for (const task of settings.tasks) client.work(task, { slots, drainTimeoutMs: 0 }, handle)
+for (const task of settings.tasks) client.work(task, { slots, drainTimeoutMs }, handle)

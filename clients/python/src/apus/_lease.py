@@ -223,7 +223,13 @@ class Lease:
                 is_outage = isinstance(error, RequestTimeoutError | UnreachableError)
                 if error.code == "unauthenticated" and self._has_token_function:
                     is_outage = True
+                elif isinstance(error, UnexpectedResponseError) and (operation == "start" or not members):
+                    # No limit on the size explains the rejection of such a small request.
+                    is_outage = True
                 elif isinstance(error, AccessError | UnexpectedResponseError):
+                    if isinstance(error, UnexpectedResponseError):
+                        # This renews the lease, and waits for as long as the proxy rejects every request.
+                        await self._send("beat")
                     rejections += 1
                     is_outage = rejections <= REJECTION_SECONDS
                 if not is_outage and error.group not in ("cluster", "internal", "node"):
