@@ -18,6 +18,18 @@ package enum Spelling {
             .min { $0.distance < $1.distance }?.name
     }
 
+    /// Whether two names differ only in the order of two adjacent letters.
+    static func isTransposition(_ name: String, of other: String) -> Bool {
+        guard name.utf8.count <= 42 else { return false }
+        var letters: [UInt8] = normalized(name)
+        let wanted: [UInt8] = normalized(other)
+        guard letters.count == wanted.count,
+            let index = letters.indices.dropLast().first(where: { letters[$0] != wanted[$0] })
+        else { return false }
+        letters.swapAt(index, index + 1)
+        return letters == wanted
+    }
+
     static func normalized(_ name: String) -> [UInt8] {
         name.lowercased().utf8.filter { $0 != UInt8(ascii: "_") && $0 != UInt8(ascii: "-") }
     }

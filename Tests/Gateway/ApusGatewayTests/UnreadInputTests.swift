@@ -184,6 +184,34 @@ struct UnreadInputTests {
         #expect(try Steering(name: "pause", document: selection) != nil)
     }
 
+    @Test(
+        "A81: a filter, condition or preview with one typing error is rejected",
+        arguments: ["status", "prefix", "filter", "olderThan", "ifRun", "unless", "dryRun"])
+    func misspellingsAreRejected(name: String) {
+        let input: UnreadInput = UnreadInput(of: "cancel", reading: ["by"])
+        let letters: [Character] = Array(name)
+        for index in letters.indices {
+            var variants: [[Character]] = Array(repeating: letters, count: 4)
+            variants[0].remove(at: index)
+            variants[1].insert(letters[index], at: index)
+            variants[2][index] = "z"
+            variants[3].swapAt(index, max(0, index - 1))
+            for typo in variants.map({ String($0) }) {
+                #expect(throws: ActorError.self, "\(typo)") {
+                    try input.ignoredNames(body: .object([typo: 1]))
+                }
+            }
+        }
+    }
+
+    @Test("A81: an annotation is not mistaken for a misspelled filter")
+    func annotationsAreListed() throws {
+        let input: UnreadInput = UnreadInput(of: "cancel", reading: ["by"])
+        for name in ["note", "comment", "user", "owner", "order", "requestId", "source", "file", "reason"] {
+            #expect(try input.ignoredNames(body: .object([name: 1])) == [name])
+        }
+    }
+
     @Test("A bulk command keeps its own condition in addition to the filter")
     func bulkCommandKeepsCondition() throws {
         let command = try #require(

@@ -13,28 +13,32 @@ package struct UnreadInput: Sendable {
         "checkOnly", "readOnly", "explain", "rollback", "includeKept",
     ]
     /// The names that select or postpone, in Apus or in other systems.
-    private static let selectors: Set<[UInt8]> = Set(
-        (ActorFilter.parameterNames + [
+    private static let selectors: Set<String> = Set(
+        ActorFilter.parameterNames + [
             "attr", "attributes", "filter", "filters", "where", "query", "search", "match", "selector",
             "condition", "conditions", "precondition", "preconditions", "options", "statuses", "state",
             "kinds", "key", "keys", "keyPrefix", "actor", "actors", "ids", "run", "runId", "olderThan",
             "olderSeconds", "newerThan", "newerSeconds", "isFailing", "before", "after", "since", "until",
             "limit", "queue", "message", "messages", "messageId", "schedule", "node", "nodes", "partition",
-            "partitions", "delay", "delayMs",
-        ]).map(Spelling.normalized))
+            "partitions", "delay", "delayMs", "ifRun", "ifMatch", "ifStatus",
+        ])
     /// The commands that change all messages by default.
     private static let messageCommands: Set<String> = [
         "redeliver", "resend-undelivered", "discard-undelivered",
     ]
     /// The names that would select some of those messages. In other commands, they can be annotations.
-    private static let messageSelectors: Set<[UInt8]> = Set(
-        ["id", "messageIds", "queues", "to", "target", "action", "error", "count", "max"]
-            .map(Spelling.normalized))
+    private static let messageSelectors: Set<String> = Set(
+        ["id", "messageIds", "queues", "to", "target", "action", "error", "count", "max"])
     private static let conditionPrefixes: [String] = [
         "if", "unless", "only", "except", "exclude", "expected",
     ]
     /// The members that only describe a command, so that ignoring one changes no result.
     private static let annotations: Set<String> = ["by", "reason", "review"]
+    /// Words that resemble a selector, but are unlikely to be a misspelling of it.
+    private static let unrelatedWords: Set<String> = [
+        "note", "notes", "code", "codes", "mode", "order", "folder", "stage", "batch", "patch", "payment",
+        "billing", "account", "session",
+    ]
 
     /// The name of the operation in error messages.
     private let operation: String
@@ -82,21 +86,33 @@ package struct UnreadInput: Sendable {
 
     private static func option(resembling name: String, among options: Set<String>) -> String? {
         guard !annotations.contains(name) else { return nil }
-        return Spelling.nearest(to: name, among: options.subtracting(annotations).sorted())
+        let candidates: [String] = options.subtracting(annotations).sorted()
+        return Spelling.nearest(to: name, among: candidates)
+            ?? candidates.first { Spelling.isTransposition(name, of: $0) }
+    }
+
+    /// Whether a name is a filter or a condition, or a misspelling of one.
+    private func isSelector(_ name: String) -> Bool {
+        guard !Self.unrelatedWords.contains(name.lowercased()) else { return false }
+        let letters: [UInt8] = Spelling.normalized(name)
+        if Self.conditionPrefixes.contains(where: { letters.starts(with: $0.utf8) }) { return true }
+        let firstWord: String = String(name.prefix(1) + name.dropFirst().prefix(while: \.isLowercase))
+        if Self.option(resembling: firstWord, among: Set(Self.conditionPrefixes)) != nil { return true }
+        if Self.messageSelectors.map(Spelling.normalized).contains(letters) {
+            return Self.messageCommands.contains(operation)
+        }
+        let extra: Set<String> = Self.messageCommands.contains(operation) ? Self.messageSelectors : []
+        return Self.option(resembling: name, among: Self.selectors.union(extra)) != nil
     }
 
     private func rejectRestriction(_ name: String, value: String, noun: String) throws(ActorError) {
         // `attr.plan` and `filter[status]` count as their first word.
         let stem = String(name.prefix(64).prefix { $0 != "." && $0 != "[" })
-        let word: [UInt8] = Spelling.normalized(stem)
         let advice: String
         if let flag = Self.option(resembling: stem, among: Set(Self.switches)) {
             guard value != "false" else { return }
             advice = self.advice(forSwitch: flag)
-        } else if Self.selectors.contains(word)
-            || Self.messageCommands.contains(operation) && Self.messageSelectors.contains(word)
-            || Self.conditionPrefixes.contains(where: { word.starts(with: $0.utf8) })
-        {
+        } else if isSelector(stem) {
             advice =
                 readNames.contains("ifMatch")
                 ? "use ifRun or ifMatch for one actor, or a filter in the query of a bulk command"
