@@ -58,6 +58,7 @@ final class Inbox {
         else { return done(.unavailable) }
         reportLoss(before: batch)
         var isHeld = false
+        var isBatchOverdue: Bool = false
         if case .perform(let start) = core.decision(for: batch) {
             for index in start..<batch.messages.count where !isHeld {
                 guard batch.flow == .answer || partition.outbox.hasRoomForResponse(to: batch.source) else {
@@ -69,7 +70,8 @@ final class Inbox {
                     number: batch.firstNumber + UInt64(index))
                 shard.caller = .message(batch.messages[index], place, done)
                 defer { shard.caller = nil }
-                switch perform(batch.messages[index], place) {
+                if index == start, batch.flow == .request { isBatchOverdue = isOverdue(place) }
+                switch perform(batch.messages[index], place, isBatchOverdue: isBatchOverdue) {
                 case .performed:
                     // If the stream did not advance, the record was rejected and the sender must retry.
                     guard core.lastApplied(from: place.source, place.flow) >= place.number else {
@@ -100,7 +102,9 @@ final class Inbox {
             """)
     }
 
-    private func perform(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
+    private func perform(
+        _ message: ActorMessage, _ place: InboxPosition, isBatchOverdue: Bool
+    ) -> DeliveryOutcome {
         if (message.isResponse ? message.sender : message.target).isLimit {
             if message.isResponse {
                 partition.claims.receive(message, at: place)
@@ -111,7 +115,8 @@ final class Inbox {
         }
         do {
             return message.isResponse
-                ? try receiveResponse(message, place) : try receiveRequest(message, place)
+                ? try receiveResponse(message, place)
+                : try receiveRequest(message, place, isBatchOverdue: isBatchOverdue)
         } catch let error as ActorError {
             if error == .storeUnavailable || error == .heldAfterExit { return .failed }
             // If `onCreate` failed because the outbox is full, leave the message with its sender for
@@ -154,7 +159,9 @@ final class Inbox {
 
     // MARK: Requests
 
-    private func receiveRequest(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
+    private func receiveRequest(
+        _ message: ActorMessage, _ place: InboxPosition, isBatchOverdue: Bool
+    ) throws -> DeliveryOutcome {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
@@ -198,10 +205,12 @@ final class Inbox {
         case .send(let queue, let body, let delivery):
             actor.run.add(caller: message.sender)
             if missing != nil { actor.commit.awaitsDeploy = true }
+            // A lack of memory only delays each batch, because the consumer may need a later message.
+            let savesMemory: Bool =
+                shard.liveActors.capacity.isShortOfMemory && !isBatchOverdue && mayBlock(place)
             let isAccepted = try actor.parts.queues.intake.receive(
                 body, to: kind.storedNames.queue(queue), delivery, in: message.trace,
-                mayUseBacklog: !shard.liveActors.capacity.isShortOfMemory, position: { markApplied(place) },
-                actor)
+                mayUseBacklog: !savesMemory, position: { markApplied(place) }, actor)
             guard isAccepted else { return waitForRoom(message) }
         case .call(_, let input) where message.createsTarget:
             if Payload(input) != .null, actor.input == nil {

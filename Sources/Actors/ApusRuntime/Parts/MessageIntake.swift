@@ -62,7 +62,8 @@ struct MessageIntake {
             return host.whenCommitted { request.reply(.failure(.runEnded)) }
         }
         queues.expire(in: [queue], host)
-        if request.isStoredCall, hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
+        // A run's request is already committed, so load must not fail it. `waitersMax` bounds such requests.
+        if request.isStoredCall, waits || hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
         let outgoing = OutgoingMessage(
             queue: queue, body: body.bytes, rules: rules,
             delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
