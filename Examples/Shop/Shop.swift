@@ -40,10 +40,8 @@ struct Order: DurableActor {
 struct Invoice: DurableActor {
     typealias Input = String
 
-    let options: ActorOptions = ActorOptions(creation: .explicit)
-
     func run(_ workflow: inout Workflow<Self>) async throws -> String {
-        let address = try workflow.requiredInput
+        let address = try workflow.input ?? "nobody"
         try await workflow.step("mail", retry: .upTo(1)) {
             _ = try await HTTP.post("\(services)/mail", json: address)
         }

@@ -1,7 +1,6 @@
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
-import Foundation
 
 extension FailureRecord {
     private static let messageBytesMax: Int = 4_096
@@ -21,19 +20,9 @@ extension FailureRecord {
                 value: value ?? Self.value(of: error))
         default:
             self.init(
-                type: "\(Swift.type(of: error))",
-                message: Self.message(of: error).prefix(bytes: Self.messageBytesMax),
+                type: "\(Swift.type(of: error))", message: "\(error)".prefix(bytes: Self.messageBytesMax),
                 value: (error as? any Codable).flatMap { Self.value(of: $0) })
         }
-    }
-
-    /// The error as Swift prints it, followed by the description of a `LocalizedError`.
-    private static func message(of error: any Error) -> String {
-        let printed = "\(error)"
-        guard let description = (error as? any LocalizedError)?.errorDescription,
-            !printed.contains(description)
-        else { return printed }
-        return "\(printed): \(description)"
     }
 
     private static func value<Value: Codable>(of error: Value) -> ErrorValue? {

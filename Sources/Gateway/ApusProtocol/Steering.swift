@@ -49,10 +49,6 @@ public struct Steering: Hashable, Sendable {
         ///   - message: The ID of the message to move. If `nil`, moves a batch of the oldest messages.
         ///   - to: The original queue. Required only if several queues share the dead-letter queue.
         case redeliver(queue: String, message: UInt64? = nil, to: String? = nil)
-        /// Sends the actor's oldest undelivered messages and calls again, in their order.
-        case resendUndelivered
-        /// Deletes the actor's undelivered messages and calls.
-        case discardUndelivered
         /// Reads one chunk of a parked actor's stored data. Used by `apus actors restore`.
         case readImage(piece: UInt64)
         /// Writes one chunk of the data that replaces a parked or missing actor. Used by `apus actors
@@ -65,6 +61,15 @@ public struct Steering: Hashable, Sendable {
         /// Returns the command that cancels the run. The actor is not deleted.
         /// - Parameter rollback: Whether to run the compensations of the run's steps first.
         public static func cancel(rollback: Bool) -> Steering.Command { .cancel(undoing: rollback) }
+
+        /// Sends the actor's oldest undelivered messages and calls again, in their order.
+        public static let resendUndelivered: Steering.Command = .redeliver(queue: undeliveredQueue)
+        /// Deletes the actor's undelivered messages and calls.
+        public static let discardUndelivered: Steering.Command = .cancelMessage(.max, queue: undeliveredQueue)
+
+        /// The reserved name of the undelivered messages. Their commands are not cases, because a new case
+        /// breaks exhaustive switches in users' code. Match them before `redeliver` and `cancelMessage`.
+        private static let undeliveredQueue: String = "apus:undelivered"
     }
 
     /// The command to execute.
@@ -105,9 +110,9 @@ extension Steering {
         case .rewind: ActorFilter.going + ["failed", "stalled", "paused"]
         case .restart: ActorFilter.going + ["failed", "stalled", "paused", "cancelled"]
         case .retryNow: ["retrying"]
+        case .resendUndelivered, .discardUndelivered: []
         case .redeliver: ActorFilter.going + ["paused"]
         case .park, .keep, .unkeep, .unschedule, .cancelMessage, .readImage, .restore: []
-        case .resendUndelivered, .discardUndelivered: []
         }
     }
 

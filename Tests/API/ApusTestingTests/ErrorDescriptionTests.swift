@@ -10,9 +10,9 @@ import Testing
         var errorDescription: String? { self == .declined ? "The card has expired." : nil }
     }
 
-    @Test("A stored failure keeps the description of a localized error")
-    func storedFailureKeepsLocalizedDescription() {
-        #expect(FailureRecord(describing: CardError.declined).message == "declined: The card has expired.")
+    @Test("A failure's message is the error as Swift prints it, because workflows compare it")
+    func messageIsPrintedError() {
+        #expect(FailureRecord(describing: CardError.declined).message == "declined")
         #expect(FailureRecord(describing: CardError.unknown).message == "unknown")
     }
 }

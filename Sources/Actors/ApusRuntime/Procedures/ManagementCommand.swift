@@ -67,17 +67,17 @@ struct ManagementCommand {
             if !deferIfParked() { return try commands.restart(input: input?.bytes).detailIfUnchanged }
         case .recover: return try recover(commands)
         case .retryNow: return try commands.retryNow().detailIfUnchanged
+        case .resendUndelivered:
+            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
+                .resend(deferUntilApplied: deferUntilApplied)
+        case .discardUndelivered:
+            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
         case .cancelMessage(let number, let queue):
             return try MessageCommands(actor: actor, recordCommand: recordCommand).cancel(
                 number, in: queue, commands)
         case .redeliver(let queue, let number, let target):
             return try MessageCommands(actor: actor, recordCommand: recordCommand).redeliver(
                 number, from: queue, to: target)
-        case .resendUndelivered:
-            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
-                .resend(deferUntilApplied: deferUntilApplied)
-        case .discardUndelivered:
-            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
         case .cancel(let rollback):
             if let parent = request.parent, parent.actorHash != actor.run.record.parent?.actorHash {
                 return "the run was not started by \(steering.by)"

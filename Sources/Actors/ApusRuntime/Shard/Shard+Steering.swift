@@ -55,7 +55,9 @@ extension Shard {
     private func needsCode(
         _ command: Steering.Command, _ stored: StoredActor, _ kind: any ActorKindDefinition
     ) throws -> Bool {
-        if case .redeliver = command { return try stored.runRecord()?.parking == nil }
+        if case .redeliver = command, command != .resendUndelivered {
+            return try stored.runRecord()?.parking == nil
+        }
         guard command.abandonsSteps, let run = try stored.runRecord(), run.parking == nil,
             !run.status.hasEnded
         else { return false }

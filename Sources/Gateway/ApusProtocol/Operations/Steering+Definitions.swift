@@ -67,10 +67,10 @@ extension Steering {
         case .rewind(let step, let isPreview): ("rewind", ["step": step, "preview": isPreview.nilIfFalse])
         case .restart(let input): ("restart", ["input": input.map { JSONValue.encoded($0.bytes) }])
         case .unschedule(let name): ("unschedule", ["schedule": name])
-        case .cancelMessage(let message, let queue): ("cancel-message", ["queue": queue, "message": message])
-        case .redeliver(let queue, let id, let to): ("redeliver", ["queue": queue, "message": id, "to": to])
         case .resendUndelivered: ("resend-undelivered", [:])
         case .discardUndelivered: ("discard-undelivered", [:])
+        case .cancelMessage(let message, let queue): ("cancel-message", ["queue": queue, "message": message])
+        case .redeliver(let queue, let id, let to): ("redeliver", ["queue": queue, "message": id, "to": to])
         case .readImage(let piece): ("read-image", ["piece": "\(piece)"])
         case .restore(let piece, let source): ("restore", ["piece": piece, "source": source])
         }
