@@ -10,7 +10,7 @@ from typing import Annotated, Any, Self, TypedDict
 import pydantic
 import pytest
 
-from apus._codec import check_type, decode, encode
+from apus._codec import check_type, decode, decode_checkpoint, encode, encode_checkpoint, parse
 from apus._job import success
 
 CONTENT: bytes = b"\xfb\xff\0\1"
@@ -83,6 +83,24 @@ def test_text_that_is_not_base64_is_read_as_bytes_and_sent_back_as_text() -> Non
     model = decode({"item": "page 2"}, model_of(bytes))
     assert model.item == b"page 2"
     assert json.loads(encode(model)) == {"item": "page 2"}
+
+
+@pytest.mark.parametrize(
+    "value", [b"page", b"page 2", datetime(2026, 7, 1, 9), Decimal("19.90"), Decimal("7" * 50)]
+)
+def test_a_checkpoint_keeps_the_json_of_pydantic(value: object) -> None:
+    model = model_of(type(value))
+    saved = model(item=value)
+    released = saved.model_dump(mode="json")
+    assert parse(encode_checkpoint([saved])) == [released]
+    assert decode_checkpoint(released, model) == saved
+
+
+@pytest.mark.parametrize("config", [{}, {"ser_json_bytes": "base64"}])
+def test_a_checkpoint_keeps_bytes_that_are_not_text(config: dict[str, str]) -> None:
+    model = model_of(list[bytes], **config)
+    saved = model(item=[b"page", CONTENT])
+    assert decode_checkpoint(parse(encode_checkpoint(saved)), model) == saved
 
 
 def test_a_typed_task_sends_a_decimal_in_the_declared_form() -> None:

@@ -23,6 +23,7 @@ from ._codec import (
     decode_checkpoint,
     decode_input,
     encode,
+    encode_checkpoint,
     encode_forms,
     has_decimal_for_text,
 )
@@ -120,7 +121,9 @@ class AsyncJob(_JobFacts, Generic[Progress]):
         await self._report(None, checkpoint)
 
     async def _report(self, value: bytes | None, checkpoint: object) -> None:
-        saved = None if checkpoint is None else _encode_within(checkpoint, CHECKPOINT_BYTES_MAX, "checkpoint")
+        saved: bytes | None = None
+        if checkpoint is not None:
+            saved = _within(encode_checkpoint(checkpoint), CHECKPOINT_BYTES_MAX, "checkpoint")
         await self._perform("report", {"value": value, "checkpoint": saved})
 
     async def _perform(self, operation: str, members: dict[str, Any]) -> Any:
@@ -268,6 +271,10 @@ def _encode_within(value: object, limit: int, name: str, declared: Any = Any) ->
     content = forms.content
     if forms.with_text_decimals and has_decimal_for_text(value, declared):
         content = forms.with_text_decimals
+    return _within(content, limit, name)
+
+
+def _within(content: bytes, limit: int, name: str) -> bytes:
     if len(content) > limit:
         raise ValueError(f"the {name} has {len(content):,} bytes of JSON; the limit is {limit:,}")
     return content

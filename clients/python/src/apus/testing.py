@@ -9,7 +9,7 @@ from typing import Any
 from ._address import Address
 from ._blobs import PART_BYTES
 from ._blocking import BlobTransfers
-from ._codec import encode, parse
+from ._codec import encode, encode_checkpoint, parse
 from ._errors import NotFoundError
 from ._job import Assignment, AsyncJob, Handler, Job, lease_lost, success
 
@@ -31,7 +31,7 @@ class FakeStep:
     def __init__(self, *, checkpoint: object = None, cancel_after: int | None = None) -> None:
         # The values of all attempts, and the last checkpoint, as JSON values.
         self.emitted: list[Any] = []
-        self.checkpoint: Any = parse(encode(checkpoint))
+        self.checkpoint: Any = parse(encode_checkpoint(checkpoint))
         self.attempts: int = 0
         self._cancel_after: int | None = cancel_after
         self._reports: int = 0

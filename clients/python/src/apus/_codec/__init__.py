@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._errors import unexpected_response
 from .checks import check_members, check_type, has_decimal_for_text
+from .models import is_reading_checkpoint
 from .reading import read
 from .scalars import parse
-from .writing import Encoded, encode, encode_forms
+from .writing import Encoded, encode, encode_checkpoint, encode_forms
 
 __all__ = [
     "Encoded",
@@ -19,6 +20,7 @@ __all__ = [
     "decode_checkpoint",
     "decode_input",
     "encode",
+    "encode_checkpoint",
     "encode_forms",
     "encode_with_bytes",
     "has_decimal_for_text",
@@ -56,4 +58,8 @@ def decode_input(value: Any, target: Any) -> Any:
 
 
 def decode_checkpoint(value: Any, target: type[Result]) -> Result | None:
-    return None if value is None else cast(Result, read(value, target, "the checkpoint"))
+    token = is_reading_checkpoint.set(True)
+    try:
+        return None if value is None else cast(Result, read(value, target, "the checkpoint"))
+    finally:
+        is_reading_checkpoint.reset(token)

@@ -12,6 +12,7 @@ import math
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from copy import deepcopy
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -19,7 +20,12 @@ from functools import lru_cache
 from typing import Annotated, Any
 
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, plain_spelling, resolve
-from .scalars import ExactNumber, TextBytes, read_scalar, remote_date
+from .scalars import ExactNumber, RemoteDate, TextBytes, read_scalar, remote_date
+
+# In a checkpoint, a model with bytes has Pydantic's JSON, as in release 0.5. If that cannot hold the model's
+# values, the codec's JSON is stored under this name, because text and base64 can look the same.
+EXACT_FORM: str = "apus:exact"
+is_reading_checkpoint: ContextVar[bool] = ContextVar("is_reading_checkpoint", default=False)
 
 
 def is_model(target: object) -> bool:
@@ -41,8 +47,38 @@ def dump_other(value: object) -> object:
     return to_jsonable_python(value)
 
 
+@lru_cache(maxsize=1024)
+def is_model_with_bytes(target: Any) -> bool:
+    return hasattr(target, "model_dump") and _declares_bytes(_adapter(target).core_schema)
+
+
+def _declares_bytes(schema: object) -> bool:
+    if isinstance(schema, dict):
+        return schema.get("type") == "bytes" or _declares_bytes(list(schema.values()))
+    return isinstance(schema, list | tuple) and any(map(_declares_bytes, schema))
+
+
+def pydantic_form(model: Any) -> Any:
+    """Returns Pydantic's own JSON value for a model, or `None` if that would lose something."""
+    members = dump_model(model)
+    if _leaves(members, ExactNumber) or _leaves(members, RemoteDate):
+        return None
+    config = _config(type(model))
+    if config.get("ser_json_bytes") == "base64" and "val_json_bytes" not in config:
+        return None
+    try:
+        return _dump(model, "json")
+    except ValueError:
+        return None
+
+
 def read_model(value: Any, target: Any, place: str) -> Any:
     adapter = _adapter(target)
+    if is_reading_checkpoint.get():
+        if isinstance(value, dict) and EXACT_FORM in value:
+            value = value[EXACT_FORM]
+        elif is_model_with_bytes(target):
+            return target.model_validate_json(json.dumps(value))
     try:
         prepared = _prepared(value, target, place)
     except NameError as error:
@@ -286,7 +322,7 @@ def _prepared(value: Any, target: Any, place: str) -> Any:
 
 
 def _read_bytes(text: str) -> bytes:
-    """Swift's `Data` is always base64, so other text is a `String`, or a checkpoint of release 0.5."""
+    """Swift's `Data` is always base64, so other text is a `String`."""
     try:
         return base64.b64decode(text, validate=True)
     except ValueError:

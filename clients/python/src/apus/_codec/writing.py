@@ -15,7 +15,7 @@ from typing import Any
 from uuid import UUID
 
 from .hints import json_name
-from .models import dump_model, dump_other, is_model
+from .models import EXACT_FORM, dump_model, dump_other, is_model, is_model_with_bytes, pydantic_form
 from .scalars import ExactNumber, Pairs, RemoteDate, TextBytes
 
 _ENCODER: json.JSONEncoder = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"))
@@ -37,6 +37,11 @@ def encode(value: object, place: str = "the value") -> bytes:
     return _Writer().encode(value, place)
 
 
+def encode_checkpoint(value: object) -> bytes:
+    """Swift never reads a checkpoint, so its models keep Pydantic's bytes, decimals and local times."""
+    return _Writer(is_checkpoint=True, uses_text_decimals=True).encode(value, "the checkpoint")
+
+
 def encode_forms(value: object, place: str = "the value") -> Encoded:
     writer = _Writer()
     content = writer.encode(value, place)
@@ -53,6 +58,7 @@ def dataclass_members(value: Any) -> dict[str, Any]:
 class _Writer:
     # Within a model, Pydantic converts the types that have no rule here, such as URLs.
     is_in_model: bool = False
+    is_checkpoint: bool = False
     uses_text_decimals: bool = False
     has_model_decimal: bool = False
 
@@ -102,10 +108,13 @@ class _Writer:
                 return self._write_model(value, place)
         return self.write(self._simplified(value, place), place)
 
-    def _write_model(self, model: object, place: str) -> str:
-        inner = _Writer(is_in_model=True, uses_text_decimals=self.uses_text_decimals)
+    def _write_model(self, model: Any, place: str) -> str:
+        inner = dataclasses.replace(self, is_in_model=True)
         text = inner.write(dump_model(model), place)
         self.has_model_decimal |= inner.has_model_decimal
+        if self.is_checkpoint and not self.is_in_model and is_model_with_bytes(model.__class__):
+            form = pydantic_form(model)
+            return f'{{"{EXACT_FORM}":{text}}}' if form is None else self.write(form, place)
         return text
 
     def _simplified(self, value: Any, place: str) -> object:
@@ -113,6 +122,8 @@ class _Writer:
         match value:
             case RemoteDate() if value.original is not None:
                 return value.original
+            case datetime() if self.is_in_model and self.is_checkpoint and value.tzinfo is None:
+                return value.isoformat()
             case datetime() if self.is_in_model:
                 # A Swift `String` or a dictionary's key keeps Pydantic's spelling of UTC.
                 return _date_text(value, place).replace("+00:00", "Z")
