@@ -28,7 +28,7 @@ package struct UnreadInput: Sendable {
     ]
     /// The names that would select some of those messages. In other commands, they can be annotations.
     private static let messageSelectors: Set<String> = Set(
-        ["id", "messageIds", "queues", "to", "target", "action", "error", "count", "max"])
+        ["id", "messageIds", "queues", "to", "target", "action", "count", "max"])
     private static let conditionPrefixes: [String] = [
         "if", "unless", "only", "except", "exclude", "expected",
     ]
@@ -86,7 +86,9 @@ package struct UnreadInput: Sendable {
 
     private static func option(resembling name: String, among options: Set<String>) -> String? {
         guard !annotations.contains(name) else { return nil }
-        let candidates: [String] = options.subtracting(annotations).sorted()
+        let length: Int = Spelling.normalized(name).count
+        let similar: Set<String> = options.filter { abs($0.utf8.count - length) <= 2 }
+        let candidates: [String] = similar.subtracting(annotations).sorted()
         return Spelling.nearest(to: name, among: candidates)
             ?? candidates.first { Spelling.isTransposition(name, of: $0) }
     }
