@@ -111,7 +111,7 @@ import Testing
 
     @Test(
         "A mutation's outcome remains unknown if its retry is rejected",
-        arguments: [ActorError.overloaded, .ownerUnavailable])
+        arguments: [ActorError.overloaded, .ownerUnavailable, .deadlineExceeded, .stoppingBeforeStart])
     func rejectedRetryLeavesOutcomeUnknown(rejection: ActorError) throws {
         var harness = CallRouterHarness(owner: 1)
         try harness.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))

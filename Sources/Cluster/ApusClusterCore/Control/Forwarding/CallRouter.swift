@@ -129,7 +129,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         } else if !error.isOwnedElsewhere, !call.isSubscription || error != .overloaded {
             // If an earlier attempt may have executed, report `moved` (unknown outcome) instead of
             // a rejection by the owner or a relay, which would imply that nothing was executed.
-            let isRejection: Bool = error.is(.nodeOverloaded) || error == .ownerUnavailable
+            let isRejection: Bool =
+                error.is(.nodeOverloaded) || error == .ownerUnavailable || error == .deadlineExceeded
+                || error == .stoppingBeforeStart
             let isUnknown = call.mayHaveExecuted && !call.isReadOnly && isRejection
             return effects.append(.reply(caller, .failure(isUnknown ? .moved : error)))
         }
