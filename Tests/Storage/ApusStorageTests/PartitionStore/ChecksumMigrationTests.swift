@@ -77,6 +77,36 @@ import Testing
         try expectIntact(node)
     }
 
+    private func zeroSecondHalf(of name: String) throws {
+        let url = URL(fileURLWithPath: scratch.subpath("data/parts/0000/" + name))
+        let file = try FileHandle(forUpdating: url)
+        let half: UInt64 = try file.seekToEnd() / 2
+        try file.seek(toOffset: half)
+        try file.write(contentsOf: Data(count: Int(half)))
+        try file.close()
+    }
+
+    @Test("Damage to the new file only postpones the migration")
+    func damagedTargetIsDiscarded() throws {
+        let node = try ModeledStore(scratch.subpath("data"), model: model)
+        node.run(rounds: 1)
+        try zeroSecondHalf(of: "state.db.next-wal")
+        node.run(rounds: 10)
+        try expectIntact(node)
+        #expect(try uncheckedCount() == 1)
+        node.run(rounds: MigrationSchedule.pauseRounds + 10)
+        #expect(try uncheckedCount() == 0)
+    }
+
+    @Test("A migration reports damage to the original")
+    func damagedOriginalIsReported() throws {
+        let node = try ModeledStore(scratch.subpath("data"), model: model)
+        node.run(rounds: 1)
+        try zeroSecondHalf(of: "state.db")
+        node.run(rounds: 10)
+        #expect(node.store.damage.contains(PartitionID(0)) && !isMigrating)
+    }
+
     @Test("A state store waits while its copy would not fit above the disk reserve")
     func migrationWaitsForDiskSpace() throws {
         let node = try ModeledStore(scratch.subpath("data"), model: model) { configuration in

@@ -385,7 +385,11 @@ final class StateStore: Sendable {
                 contents.migration = nil
                 ChecksumMigration.removeTarget(for: path)
                 // Only a failed checkpoint affects the original (D16).
-                guard error.isTransient, contents.file?.isPartlyCheckpointed != true else { throw error }
+                guard contents.file?.isPartlyCheckpointed != true else { throw error }
+                if error.isTransient { return false }
+                // The error may come from either file, so the original is damaged only if it fails a check.
+                guard let original = contents.file else { throw error }
+                try original.checkIntegrity()
                 return false
             }
             contents.migration = nil
