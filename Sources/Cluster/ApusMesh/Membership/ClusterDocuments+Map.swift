@@ -58,7 +58,7 @@ extension ClusterDocument {
         let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
         let advice: String = """
             data is damaged on \(names); a partition is rebuilt if it has an intact replica, and otherwise \
-            needs `apus backup restore`
+            needs a restart if the disk error was temporary, or `apus backup restore`
             """
         message = message.map { "\(advice); \($0)" } ?? advice
     }

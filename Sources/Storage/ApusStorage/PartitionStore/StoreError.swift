@@ -39,7 +39,8 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
         case .partitionDamaged(let partition, let detail):
             """
             the state store of partition \(partition.rawValue) is damaged (\(detail)); if it has no intact \
-            replica, restore a backup with `apus backup restore`
+            replica, restart the node in case the disk error was temporary, or else restore a backup \
+            with `apus backup restore`
             """
         case .newerFormat(let what, let found, let newest):
             """

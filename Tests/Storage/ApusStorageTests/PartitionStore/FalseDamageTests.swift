@@ -34,6 +34,33 @@ import Testing
         try expectRecovery()
     }
 
+    @Test("The journal keeps the records of damaged partitions, and stays bounded", arguments: [0, 2])
+    func journalKeepsLastCopy(restartCount: Int) throws {
+        var acknowledged: ModeledStore.Model = model
+        let folders: [String] = ["data/parts/0000", "data/parts/0001"].map { scratch.subpath($0) }
+        for run in 0...restartCount {
+            let node = try ModeledStore(scratch.subpath("data"), model: acknowledged)
+            for (partition, folder) in folders.enumerated() where run == 0 {
+                try node.write("checkpointed", in: partition)
+                node.checkpoint()
+                for number in 0..<3 { try node.write("k\(number)", in: partition) }
+                node.store.applier.storeSet[partition].markDamaged("a temporary error")
+                // Only the journal has the last records now, and the marker outlasts a restart.
+                try StoreFile.remove(folder + "/state.db-wal")
+                try StoreFile.replace(DamageMarker.torn.path(in: folder), with: [])
+            }
+            try node.turnOverJournal(rows: 33)
+            #expect(node.store.damage.reasons.count == 2)
+            acknowledged = node.model
+        }
+        for folder in folders { try StoreFile.remove(DamageMarker.torn.path(in: folder)) }
+        let node = try ModeledStore(scratch.subpath("data"), model: acknowledged)
+        node.expectNoWrongRead("after the restart")
+        #expect(node.store.damage.isEmpty)
+        let journal = try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data/lanes/0/journal.db")))
+        #expect(journal.count < 400_000)
+    }
+
     @Test("A restart recovers from a temporary read error in a checkpoint")
     func readErrorIsNotPermanent() throws {
         let methods = UnsafeMutablePointer<sqlite3_io_methods>.allocate(capacity: 1)

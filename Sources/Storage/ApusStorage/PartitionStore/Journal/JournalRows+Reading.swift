@@ -25,23 +25,40 @@ extension JournalRows {
     private func records(
         of partition: PartitionID, in span: LogIndex.Span
     ) throws(StoreError) -> [LogRecord] {
-        let row = try rowCache.row(span.sequence, now: now) { () throws(StoreError) in
-            guard let row = try journal.row(span.sequence) else {
-                throw .damaged(what: "the journal", detail: "row \(span.sequence) is missing")
+        var found: [LogRecord] = []
+        try replayRow(span.sequence, of: partition, onto: &found)
+        return found.filter { $0.mark.position >= span.first && $0.mark.position <= span.last }
+    }
+
+    /// Reads a partition's records after `start` without the index, which a single node may lack.
+    func records(after start: DurableMark, in groups: [Retention.RowGroup]) throws(StoreError) -> [LogRecord]
+    {
+        var found: [LogRecord] = []
+        for group in groups where group.extends(beyond: start) {
+            for sequence in group.first...group.last {
+                try replayRow(sequence, of: start.partition, onto: &found)
+            }
+        }
+        return found.filter { $0.mark.position > start.position }
+    }
+
+    private func replayRow(
+        _ sequence: UInt64, of partition: PartitionID, onto found: inout [LogRecord]
+    ) throws(StoreError) {
+        let row = try rowCache.row(sequence, now: now) { () throws(StoreError) in
+            guard let row = try journal.row(sequence) else {
+                throw .damaged(what: "the journal", detail: "row \(sequence) is missing")
             }
             return row
         }
-        var found: [LogRecord] = []
         for piece in row.entries[partition] ?? [] {
             switch piece {
             case .record(let mark, let previousHash, let bytes):
-                guard mark.position <= span.last else { continue }
                 found.append(
                     LogRecord(mark: mark, previousHash: previousHash, bytes: Array(row.bytes[bytes])))
             case .truncate(let last): found.removeAll { $0.mark.position > last }
             case .reset: found = []
             }
         }
-        return found.filter { $0.mark.position >= span.first && $0.mark.position <= span.last }
     }
 }

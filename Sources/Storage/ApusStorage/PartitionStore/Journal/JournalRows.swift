@@ -1,4 +1,5 @@
 import ApusBase
+import ApusReplicationCore
 
 /// Commits, reads and trims journal rows. It owns the journal database, the witness and the row being built.
 /// `JournalWriter` uses it on the journal thread only.
@@ -7,6 +8,8 @@ struct JournalRows {
     /// one node.
     private static let rowCacheBytesMax = 48 << 20
     private static let rowCacheIdleTimeout = Duration.seconds(1)
+    /// Keeps a row of rewritten records well below SQLite's size limit.
+    private static let rewriteBytesMax: Int = 512 << 20
 
     let journal: JournalDatabase
     private let witness: WitnessFile
@@ -109,9 +112,9 @@ struct JournalRows {
         guard isTrimming else { return nil }
         let targetBytes = max(target, retention.bytes - 2 * builder.row.count - 1)
         breakPins()
+        try rewriteDamagedRecords()
         let oldestPinned = pins.oldestPinned
-        // The records of a damaged partition are retained like pinned ones, in case its file is put back.
-        let gone = applier.withSyncedPositions(abandonsDamaged: exceedsPinLimit) { synced in
+        let gone = applier.withSyncedPositions { synced in
             Self.trim(&retention, to: targetBytes) { min(synced($0), oldestPinned[$0] ?? synced($0)) }
         }
         if retention.bytes <= target { isTrimming = false }
@@ -150,13 +153,39 @@ struct JournalRows {
             guard committed < end, !builder.hasPosition(of: partition),
                 let records = try records(of: partition, after: committed, bytesMax: .max)
             else { continue }
-            let entries =
-                [JournalEntry.control(ControlEntry(partition: partition, kind: .truncate(after: committed)))]
-                + records.map { .record(SealedRecord($0, in: partition)) }
-            for entry in entries {
-                builder.addIgnoringLimit(entry)
-                index.add(entry, sequence: sequence + 1)
-            }
+            rewrite(records, of: partition, after: committed)
+        }
+    }
+
+    /// Moves the records that one damaged state store may lack into the next row, so that the old rows can be
+    /// deleted. They may be the last copy, and a restart applies them if the damage was temporary (D100).
+    private mutating func rewriteDamagedRecords() throws(StoreError) {
+        guard exceedsPinLimit, let oldest = retention.groups.first else { return }
+        let damaged: [DurableMark] = applier.damagedPositions
+        guard let synced = damaged.first(where: oldest.extends), !builder.hasPosition(of: synced.partition)
+        else { return }
+        let retained: [Retention.RowGroup] = retention.groups.filter { damaged.contains(where: $0.extends) }
+        let bytes: Int = retained.reduce(0) { $0 + $1.bytes }
+        // The rewrite must free more than it writes, and fit on the disk. Otherwise the journal grows, until
+        // the disk reserve rejects writes.
+        guard bytes <= min(retention.bytes / 2, applier.disk.freeBytes / 3, Self.rewriteBytesMax) else {
+            return
+        }
+        let records: [LogRecord] = try records(after: synced, in: retained)
+        if let first = records.first?.mark.position {
+            rewrite(records, of: synced.partition, after: LogPosition(rawValue: first.rawValue - 1))
+        }
+        retention.release(synced.partition)
+    }
+
+    private mutating func rewrite(_ records: [LogRecord], of partition: PartitionID, after base: LogPosition)
+    {
+        let entries: [JournalEntry] =
+            [JournalEntry.control(ControlEntry(partition: partition, kind: .truncate(after: base)))]
+            + records.map { .record(SealedRecord($0, in: partition)) }
+        for entry in entries {
+            builder.addIgnoringLimit(entry)
+            index.add(entry, sequence: sequence + 1)
         }
     }
 

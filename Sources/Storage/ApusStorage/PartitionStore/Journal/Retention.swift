@@ -13,6 +13,10 @@ struct Retention {
         /// For each partition in the group, the position up to which it must be checkpointed before the group
         /// can be deleted. Zero if the partition has only epoch entries here.
         var endPositions: [PartitionID: LogPosition]
+
+        func extends(beyond mark: DurableMark) -> Bool {
+            endPositions[mark.partition, default: .zero] > mark.position
+        }
     }
 
     private let groupBytesMax: Int
@@ -50,6 +54,13 @@ struct Retention {
         groups[index].bytes += count
         for mark in marks { groups[index].endPositions[mark.partition] = mark.position }
         for partition in others where groups[index].endPositions[partition] == nil {
+            groups[index].endPositions[partition] = .zero
+        }
+    }
+
+    /// Stops retaining the existing rows for a partition whose records the next row repeats.
+    mutating func release(_ partition: PartitionID) {
+        for index in groups.indices where groups[index].endPositions[partition] != nil {
             groups[index].endPositions[partition] = .zero
         }
     }

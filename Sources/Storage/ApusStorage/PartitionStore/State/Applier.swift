@@ -138,17 +138,22 @@ final class Applier: Sendable {
     }
 
     /// Calls `body` with a function that returns a partition's checkpointed position.
-    /// - Parameter abandonsDamaged: Whether a damaged partition counts as completely checkpointed.
-    func withSyncedPositions<Result: Sendable>(
-        abandonsDamaged: Bool = false, _ body: ((PartitionID) -> LogPosition) -> Result
-    ) -> Result {
+    func withSyncedPositions<Result: Sendable>(_ body: ((PartitionID) -> LogPosition) -> Result) -> Result {
         progress.withLock { progress in
             body {
                 let index = Int($0.rawValue)
                 if progress.resettingPartitions.contains(index) { return .zero }
-                if abandonsDamaged, storeSet.damage.contains($0) { return LogPosition(rawValue: .max) }
                 return progress.syncedPositions[index]
             }
+        }
+    }
+
+    /// The checkpointed positions of the damaged partitions that no snapshot is about to replace.
+    var damagedPositions: [DurableMark] {
+        progress.withLock { progress in
+            storeSet.damage.reasons.keys.sorted()
+                .filter { !progress.resettingPartitions.contains(Int($0.rawValue)) }
+                .map { DurableMark(partition: $0, position: progress.syncedPositions[Int($0.rawValue)]) }
         }
     }
 
