@@ -20,7 +20,7 @@ extension Workflow {
     ///
     /// The wait can miss a change that another turn reverts at once. To handle every change, use a queue.
     /// It reserves nothing: all branches that await one condition continue together. To take a shared
-    /// resource, check the condition again in the turn that takes it.
+    /// resource, use ``wait(_:until:commit:)``.
     /// - Parameters:
     ///   - name: A name that is unique within its scope.
     ///   - isMet: The condition. It must be fast, and must depend only on the state and on constants.
@@ -35,6 +35,30 @@ extension Workflow {
         _ name: String, within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
     ) async throws -> Bool {
         try await waitForCondition(name, timeout: timeout, isMet)
+    }
+
+    /// Waits until a condition on the actor's state is true, and changes the actor while it is still true.
+    ///
+    /// ```swift
+    /// try await branch.wait("slot") { $0.busy < 2 } commit: { $0.state.busy += 1 }
+    /// ```
+    ///
+    /// `commit` takes effect exactly once. If another branch or an action makes the condition false first,
+    /// the wait continues. The history shows a loop with one iteration for each try. All waiting branches try
+    /// whenever the condition becomes true, so cap a wide `forEach` with `limit:` instead.
+    public mutating func wait(
+        _ name: String, until isMet: @escaping @Sendable (Definition.State) -> Bool,
+        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+    ) async throws {
+        _ = try await loop(name, state: NoOutput()) { (iteration, _) -> LoopStep<NoOutput> in
+            try await iteration.wait("condition", until: isMet)
+            let isCommitted: Bool = try await iteration.turn("commit") { turn in
+                guard isMet(turn.state) else { return false }
+                try commit(&turn)
+                return true
+            }
+            return isCommitted ? .done : .again
+        }
     }
 
     private func waitForCondition(

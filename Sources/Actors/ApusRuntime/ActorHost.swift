@@ -53,7 +53,12 @@ package final class ActorHost: ActorService {
         self.store = store
         self.logger = logger
         self.definitions = definitions
-        for kind in kinds { kind.skippedHooks.setHandler { logger.error("\($0)") } }
+        for kind in kinds {
+            kind.skippedHooks.setHandler { [audit = settings.replayAudit] warning in
+                logger.error("\(warning)")
+                audit?(warning)
+            }
+        }
         startedAt = clock.reading().wall
         stepStopTimeout = settings.stepStopTimeout
         let shards = (0..<settings.shards).map {

@@ -133,6 +133,70 @@ struct ConditionTests {
         #expect(try await node.tank.awaitRun() == [0, 7])
     }
 
+    /// Lets five branches compete for two slots, and returns the number of taken slots that each one saw.
+    private func compete(
+        take: @escaping @Sendable (inout Workflow<Tank>) async throws -> Void
+    ) async throws -> [Int] {
+        let node = try await start { workflow in
+            try await workflow.forEach("all", over: [1, 2, 3, 4, 5]) { branch, _ in
+                try await take(&branch)
+                let level = try await branch.read("level", \.level)
+                try await branch.sleep("work", for: .minutes(1))
+                try await branch.turn("release") { $0.state.level -= 1 }
+                return level
+            }
+        }
+        try await node.advance(by: .minutes(10))
+        return try await node.tank.awaitRun()
+    }
+
+    private func checkSlots() async throws {
+        let levels = try await compete { branch in
+            try await branch.wait("slot", until: { $0.level < 2 }, commit: { $0.state.level += 1 })
+        }
+        #expect(levels.count == 5 && levels.allSatisfy { (1...2).contains($0) })
+    }
+
+    @Test("A wait commits only while its condition is true", .replayingAfterEachOperation)
+    func commitIsAtomic() async throws { try await checkSlots() }
+
+    @Test("No crash separates a commit from its condition", .systemTier, .crashingAfterEachRecord)
+    func commitSurvivesCrashes() async throws { try await checkSlots() }
+
+    @Test("Branches that use a wait and a separate turn as a lock fail the test")
+    func separateTurnIsReported() async throws {
+        let test = try #require(Test.current)
+        try await withKnownIssue {
+            try await ReplayingTrait.replayingAfterEachOperation.provideScope(for: test, testCase: nil) {
+                _ = try await compete { branch in
+                    try await branch.wait("slot") { $0.level < 2 }
+                    try await branch.turn("take") { $0.state.level += 1 }
+                }
+            }
+        } matching: {
+            $0.comments.first?.rawValue.contains("wait(_:until:commit:)") == true
+        }
+    }
+
+    @Test("Correct turns after a shared wait are not reported", .replayingAfterEachOperation)
+    func correctTurnsAreNotReported() async throws {
+        _ = try await compete { branch in
+            try await branch.wait("empty") { $0.level <= 0 }
+            try await branch.turn("idempotent") { $0.state.level = 1 }
+        }
+        _ = try await compete { branch in
+            try await branch.wait("open") { $0.level >= 0 }
+            try await branch.turn("count") { $0.state.level += 1 }
+        }
+        _ = try await compete { branch in
+            try await branch.wait("slot") { $0.level < 2 }
+            _ = try await branch.turn("ticket") { turn -> Bool in
+                turn.state.level += 1
+                return turn.state.level <= 2
+            }
+        }
+    }
+
     @Test("A wait that loses a race records no outcome")
     func cancelledWaitEnds() async throws {
         let node = try await start { workflow in

@@ -94,6 +94,21 @@ struct DiagnosticTests {
         let warnings = try RegistryReader.kinds(of: Diagnosed.Kinds()).flatMap(\.diagnostics)
         #expect(warnings.map { $0.hasPrefix("ported: `onCancel` is never called") } == [true])
     }
+
+    @Test("A mutating run fails a test that replays")
+    func mutatingRunFailsTheTest() async throws {
+        let test = try #require(Test.current)
+        try await withKnownIssue {
+            try await ReplayingTrait.replayingAfterEachOperation.provideScope(for: test, testCase: nil) {
+                let node = try await TestNode(Diagnosed.Kinds(), logger: log.logger)
+                try await node.client.ported("a").create()
+                try await node.settle()
+            }
+        } matching: {
+            $0.comments.first?.rawValue.contains("is never called") == true
+        }
+        #expect(log.lines.contains { $0.hasPrefix("ported: `run`") })
+    }
     #endif
 
     @Test("The response and the log report an input for an actor that has none", arguments: [0, 60])

@@ -14,6 +14,7 @@ struct ReplayAudit {
         /// Whether a difference was found. The audit then stops, because another replay could stall the run
         /// and hang the test.
         fileprivate var hasFinding: Bool = false
+        let conditions: ConditionAudit = ConditionAudit()
     }
 
     /// Thrown inside a probed turn that has succeeded, to roll it back.
@@ -38,10 +39,21 @@ struct ReplayAudit {
         try await run.performImmediately { try compareOrReplay(name, in: scope, probe: probe) }
     }
 
+    /// Remembers a wait whose condition was met, to check the turn that follows it.
+    @concurrent func waitPassed(_ request: ConditionWaitRequest) async throws {
+        try await run.performImmediately {
+            guard run.isOpen(request.scope) else { return }
+            let state = run.state.audit ?? State()
+            run.state.audit = state
+            state.conditions.waitPassed(request, in: run.state.core.history.path(of: request.scope))
+        }
+    }
+
     /// On the first visit of a new operation, remembers it and replays. On the second, reports any
     /// difference. While another branch is busy, the operation is not checked.
     private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, probe: @escaping Probe) throws {
         try run.requireOpen(scope)
+        run.state.audit?.conditions.operationReached(name, in: run.state.core.history.path(of: scope))
         guard run.isNewOperation(name, in: scope), !run.state.core.history.hasPassed(name, in: scope) else {
             return
         }
@@ -74,18 +86,21 @@ struct ReplayAudit {
     /// Describes how the values of two executions differ, or returns nil if they match. Values that vary
     /// within one execution are ignored, because a turn may legitimately call `UUID()`.
     private func difference(between first: Probe, and second: Probe) -> String? {
-        // Ignore the order of array elements, because equal sets can encode differently.
-        func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
-            one == other || FanOutItems([one]).order(of: [other]) != nil
-        }
         // A probe that throws has no values. The operation itself passes the error to the workflow.
         guard let before = try? first(), let after = try? second() else { return nil }
-        guard let index = before.indices.first(where: { !same(before[$0], after[$0]) }) else { return nil }
+        guard let index = before.indices.first(where: { !Self.same(before[$0], after[$0]) }) else {
+            return nil
+        }
         // Repeat the first probe, to find out whether the value varies even without a replay.
         for _ in 0..<Self.stabilityChecks {
-            guard let again = try? first(), same(again[index], before[index]) else { return nil }
+            guard let again = try? first(), Self.same(again[index], before[index]) else { return nil }
         }
         return Self.describeChange(from: before[index], to: after[index])
+    }
+
+    /// Compares JSON values. Ignores the order of array elements, because equal sets can encode differently.
+    static func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
+        one == other || FanOutItems([one]).order(of: [other]) != nil
     }
 
     /// Quotes two JSON values around their first difference.

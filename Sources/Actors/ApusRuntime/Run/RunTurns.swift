@@ -27,6 +27,7 @@ struct RunTurns {
     private func execute(
         _ request: TurnRequest, at node: WorkflowCore.Node, resuming call: OpenOperation<OperationResult>
     ) throws {
+        let audited = run.state.audit?.conditions.beginTurn(request, of: run)
         let value: RecordedValue
         let turn: RecordableTurn
         do {
@@ -48,6 +49,7 @@ struct RunTurns {
         }
         run.host.record(turn, also: [entry] + reply.operations, reply.onCommit)
         if !turn.posts.isEmpty { run.outbox.refresh() }
+        if let audited { run.state.audit?.conditions.endTurn(audited, result: value.bytes, of: run) }
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }
     }
 

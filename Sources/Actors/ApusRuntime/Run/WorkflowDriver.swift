@@ -95,7 +95,9 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func wait(_ request: ConditionWaitRequest) async throws -> Bool {
         try await audit?.check(request.name, in: request.scope)
-        return try await run.performOperation { try self.run.conditions.wait(request, resuming: $0) }
+        let isMet = try await run.performOperation { try self.run.conditions.wait(request, resuming: $0) }
+        if isMet { try await audit?.waitPassed(request) }
+        return isMet
     }
 
     @concurrent func nextMessages(
