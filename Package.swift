@@ -224,7 +224,8 @@ let package = Package(
             name: "CApusSQLite", path: "Sources/Storage/CApusSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .brew(["sqlite"])]),
         .target(
-            name: "CApusVFS", dependencies: ["CApusSQLite", "CApusSupport"], path: "Sources/Storage/CApusVFS"),
+            name: "CApusVFS", dependencies: ["CApusSQLite", "CApusSupport"],
+            path: "Sources/Storage/CApusVFS"),
 
         // The client protocol, with its server and its transport
         module(

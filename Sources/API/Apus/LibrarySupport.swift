@@ -36,8 +36,8 @@ package enum OversizedTurn {
 extension Workflow {
     /// Returns the recorded operations of this scope that the replay has not reached yet, keyed by name.
     ///
-    /// A library uses them to skip operations that it no longer performs after a deploy. Waits for a condition
-    /// are omitted.
+    /// A library uses them to skip operations that it no longer performs after a deploy. Waits for a
+    /// condition are omitted.
     package func remainingOperations() async throws -> [String: RemovedOperation] {
         try await driver.remainingOperations(in: scope).compactMapValues { kind in
             RemovedOperation.allCases.first { $0.kind == kind }

@@ -103,7 +103,7 @@ struct ServeCommand: ParsableCommand {
     @Flag(
         name: .customLong("dev"),
         help:
-            "Log each request and step in a short form, and first check the stored actors against the program."
+            "Log each request and step briefly, and first check the stored actors against the program."
     )
     var isDevelopment: Bool = false
 

@@ -52,7 +52,7 @@ struct BlockedCallMonitor {
             sentences.append(explanation.hasSuffix(".") ? explanation : explanation + ".")
             sentences.append(Self.advice(for: run))
         }
-        return ActorError("run_blocked", sentences.joined(separator: " "), group: "test")
+        return ActorError(.runBlocked, sentences.joined(separator: " "))
     }
 
     private func describeRun(of actor: ActorAddress) async -> RunDocument? {

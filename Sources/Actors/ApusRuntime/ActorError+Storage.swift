@@ -11,7 +11,10 @@ extension ActorError {
     static func partitionLost(_ partition: PartitionID) -> ActorError {
         ActorError(
             .nodeUnavailable,
-            "the stored data of partition \(partition.rawValue) is damaged; restore it with `apus backup restore`"
+            """
+            the stored data of partition \(partition.rawValue) is damaged; restore it with \
+            `apus backup restore`
+            """
         )
     }
 

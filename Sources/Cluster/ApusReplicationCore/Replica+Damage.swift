@@ -4,8 +4,8 @@ import ApusBase
 ///
 /// A damaged owner stops serving, and transfers ownership to an in-sync replica that confirms that it is
 /// intact. Until one does, it removes no member and keeps sending its log, so that a learner can still become
-/// that replica. Any other damaged replica notifies the owner, which removes it from the in-sync set and sends
-/// a snapshot.
+/// that replica. Any other damaged replica notifies the owner, which removes it from the in-sync set and
+/// sends a snapshot.
 extension Replica {
     /// The confirmation round that only intact replicas confirm. The rounds of reads start at 1.
     static let successorRound: UInt64 = 0

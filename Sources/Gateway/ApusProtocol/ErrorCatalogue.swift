@@ -317,6 +317,10 @@ extension ActorError.Code {
     public static let suspectJob = Self(
         "lease.suspect", 409, "Start the job without `declineSuspect` when the worker runs no other suspect.")
 
+    /// A test waits for a run that cannot continue by itself.
+    public static let runBlocked = Self(
+        "test.run_blocked", 409, "Advance the time, or send what the run waits for.")
+
     /// The blob is incomplete, or it or its actor was deleted.
     public static let blobNotFound = Self(
         "blob.not_found", 404, "Check the reference. To keep a blob longer than its actor, copy it.")
@@ -365,6 +369,6 @@ extension ActorError.Code {
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,
         unknownPartition, unknownJoinToken, streamRequired, streamInterrupted, streamExpired, streamNotFound,
         connectionsUnsupported, connectionClosed, tooManyConnections, tooManySignals, streamEnded,
-        blobNotFound, uploadInterrupted, tooManyUploads, leaseLost, suspectJob,
+        blobNotFound, uploadInterrupted, tooManyUploads, leaseLost, suspectJob, runBlocked,
     ]
 }

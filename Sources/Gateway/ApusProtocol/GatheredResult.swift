@@ -20,12 +20,3 @@ extension ActorPage: GatheredResult {
     /// Without a `coverage`, only the partition map shows that every partition had an owner.
     package var isComplete: Bool { coverage.map { $0.listed == $0.total } ?? true }
 }
-
-extension ActorService {
-    /// Returns a page of actors, limits or tasks from all partitions.
-    package func completePage(
-        kind: String?, after: ActorAddress?, limit: Int
-    ) async throws(ActorError) -> ActorPage {
-        try ActorPage(await list(kind: kind, after: after, limit: limit)).requiringAllPartitions()
-    }
-}

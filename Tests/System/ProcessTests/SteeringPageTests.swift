@@ -57,7 +57,8 @@ struct SteeringPageTests {
         let terminal = try Terminal()
         defer { terminal.close() }
         _ = try await terminal.execute(
-            "APUS_NO_INSPECTOR=true APUS_NO_POLLING=false APUS_IDLE_SECONDS=5 shop-node --mesh 127.0.0.1:7500 &"
+            "APUS_NO_INSPECTOR=true APUS_NO_POLLING=false APUS_IDLE_SECONDS=5 "
+                + "shop-node --mesh 127.0.0.1:7500 &"
         )
         _ = try await terminal.execute("apus cluster init --wait 60 --partitions 4 --seed localhost:7420")
         let status: String = "curl -s -o /dev/null -w '%{http_code}\\n' localhost:7420"

@@ -13,7 +13,7 @@ public struct FormPart: Hashable, Sendable {
     public let bytes: [UInt8]
     /// The character set that the part or its form declares.
     fileprivate var charset: String?
-    /// The `Content-Transfer-Encoding` header, which RFC 7578 deprecates. ``bytes`` is still in this encoding.
+    /// The `Content-Transfer-Encoding` header, which RFC 7578 deprecates. ``bytes`` keeps this encoding.
     public private(set) var transferEncoding: String?
 
     /// The content as text, in the character set that the sender declared, or otherwise in UTF-8.

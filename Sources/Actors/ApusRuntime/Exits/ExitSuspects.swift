@@ -167,7 +167,7 @@ package struct ExitSuspects: Codable, Equatable {
         blame(mark, with: Strike(time: time, reason: "its code ran during \(count) exits"))
     }
 
-    /// Adds the active actors to the suspects. The exit points to the only actor on trial, or else to the only
+    /// Adds the active actors to the suspects. The exit points to the only actor on trial, or else the only
     /// active actor. If one actor is both, and the previous exit also pointed to it, both exits are strikes.
     private mutating func judgeSuspects(of exit: ExitEvidence, event: String, after earlier: Self) {
         let active = Set(exit.actors.keys)

@@ -1,8 +1,8 @@
 import ApusBase
 
 /// Decides from the nodes' health scores which nodes are slow, and when they have recovered (D45 to D47;
-/// `docs/internals/decisions/0048-moving-away-from-slow-nodes.md`). It also marks one end of each broken link,
-/// so that no partition depends on that link (D110).
+/// `docs/internals/decisions/0048-moving-away-from-slow-nodes.md`). It also marks one end of each broken
+/// link, so that no partition depends on that link (D110).
 ///
 /// Every voter runs a detector, so a new leader continues where a slow leader stopped. Only the leader acts
 /// on it, by changing `ClusterMap.slowNodes`.

@@ -93,7 +93,7 @@ struct VerifyCommand: NodeCommand {
         }
         if isIncomplete, program.check.hasPassed, !options.accept.contains("incomplete-backup") {
             throw OperatorFailure.ended(
-                "the backup is incomplete; to check only the data that it has, pass --accept incomplete-backup"
+                "the backup is incomplete; to check only its existing data, pass --accept incomplete-backup"
             )
         }
         try program.report(json: common.json)

@@ -190,12 +190,14 @@ struct TakeoverTests {
         let node = try MovingNode()
         for number in 0..<node.store.identity.ring.partitionCount {
             await #expect(throws: ActorError.moved) {
-                try await node.host.completePage(kind: kind, after: nil, limit: 5)
+                try ActorPage(await node.host.list(kind: kind, after: nil, limit: 5)).requiringAllPartitions()
             }
             node.store.becomeOwner(PartitionID(rawValue: UInt32(number)))
             await node.waitUntil { await node.host.servedPartitions().count == number + 1 }
         }
-        #expect(try await node.host.completePage(kind: kind, after: nil, limit: 5).actors.isEmpty)
+        #expect(
+            try ActorPage(await node.host.list(kind: kind, after: nil, limit: 5)).requiringAllPartitions()
+                .actors.isEmpty)
         try await node.host.stop()
     }
 

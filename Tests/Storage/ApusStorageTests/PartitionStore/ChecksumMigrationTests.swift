@@ -14,7 +14,7 @@ import Testing
     private let model: ModeledStore.Model
     private var isMigrating: Bool { StoreFile.exists(scratch.subpath("data/parts/0000/state.db.next")) }
 
-    /// Prepares a directory of format version 5, whose first partition uses every table and needs several steps.
+    /// Prepares a version 5 directory, whose first partition uses every table and needs several steps.
     init() throws {
         let node = try ModeledStore(scratch.subpath("data")) { $0.formatVersion = .v5 }
         try node.write("items", in: 0, Self.items.map { .put($0.space, id: $0.id, $0.body) } + [.wake(at: 7)])

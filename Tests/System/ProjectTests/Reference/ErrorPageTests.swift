@@ -6,7 +6,7 @@ import Testing
 struct ErrorPageTests {
     /// Maps each generated section of the error reference to the error groups that it lists.
     private static let sections = [
-        "actors": ["actor", "blob", "lease", "internal"],
+        "actors": ["actor", "blob", "lease", "internal", "test"],
         "queues": ["queue", "event", "stream", "outbox", "message"],
         "schedules": ["schedule"], "databases": ["database"],
         "requests": ["request", "session", "connection"],
@@ -36,7 +36,8 @@ struct ErrorPageTests {
             let rows = try ActorError.Code.all.filter { groups.contains($0.group) }.map { code in
                 let (constant, cause) = try #require(declarations[code.description])
                 // Leave the HTTP status empty for errors that originate in the client.
-                let status = [.outcomeUnknown, .tlsFailed].contains(code) ? "" : String(code.httpStatus)
+                let status =
+                    [.outcomeUnknown, .tlsFailed, .runBlocked].contains(code) ? "" : String(code.httpStatus)
                 let remedy = try #require(code.remedy)
                 return "| `\(code)` | `.\(constant)` | \(status) | \(cause) | \(remedy) |"
             }
