@@ -133,7 +133,10 @@ struct ActorRun {
     func endDueWaits(at time: Timestamp) -> Timestamp? { run.waits.endDue(at: time) }
 
     func offerMessages() { run.messages.offer() }
-    func isWaiting(on queue: String) -> Bool { run.messages.firstWait(on: queue) != nil }
+    /// Whether a message can be delivered directly. During a catch-up, it could overtake an earlier event.
+    func isWaiting(on queue: String) -> Bool {
+        !run.catchUp.isActive && run.messages.firstWait(on: queue) != nil
+    }
     /// Delivers a message directly to the waiting workflow without storing it in the queue. Calls `then`
     /// after the commit.
     func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {

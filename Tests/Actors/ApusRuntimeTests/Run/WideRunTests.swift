@@ -170,6 +170,44 @@ struct WideRunTests {
         }
     }
 
+    @Test("A message that arrives during a long replay does not overtake an earlier one")
+    func replayKeepsTheOrderOfMessages() async throws {
+        let probe: Probe = Probe()
+        try await runLive { workflow, log in
+            let winner: Int = try await workflow.race(
+                "approval",
+                Branch("earlier") { branch in
+                    for item in 0..<12 {
+                        if item == 6 { probe.onReplay.withLock { $0.take() }?() }
+                        _ = try await branch.step("load-\(item)") { String(repeating: "x", count: 300_000) }
+                    }
+                    return try await branch.next("wait", from: \.many).body
+                },
+                Branch("later") { try await $0.next("wait", from: \.numbers).body })
+            try await workflow.step("report") { log.record("\(winner)") }
+        } _: { node in
+            node.configure { $0.idleOverride = .seconds(30) }
+            node.crash()
+            try await node.create()
+            try await node.waitFor("the wait") { try await node.document().text.contains("earlier/wait") }
+            try await node.advance(seconds: 100)
+            try await node.waitFor("hibernation") { try await !node.describe("lab", "a").isAwake }
+            let later: ActorRequest = ActorRequest(
+                target: try #require(ActorAddress(path: "lab/a")),
+                operation: .send(queue: "numbers", body: Payload("2")))
+            probe.onReplay.withLock {
+                $0 = {
+                    node.clock.advance(by: .milliseconds(10))
+                    node.host.submit(later) { _ in }
+                }
+            }
+            try await node.send("lab", "a", "many", "1")
+            try await node.waitFor("the winner") { node.effects.entries.count == 1 }
+            #expect(node.effects.distinctNames == ["1"])
+            return true
+        }
+    }
+
     @Test("Branches that wait on one queue keep their order in a long replay")
     func replayKeepsTheOrderOfWaits() throws {
         let items = Array(0..<300)
