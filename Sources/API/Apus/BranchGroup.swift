@@ -39,12 +39,17 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
                 name: reader.name, scope: reader.scope, rule: rule, limit: limit, branches: branches,
                 isStoppable: isStoppable, items: items))
         for (index, result) in zip(order, results) { results[index] = result }
+        var lastDescription: String?
         let failures = zip(branches, results).compactMap { branch, result -> BranchesFailed.Branch? in
             guard case .failed(let failure) = result else { return nil }
+            lastDescription = failure.errorDescription
             return .init(name: branch.name, type: failure.type, message: failure.message)
         }
         let isLost = rule == .first ? failures.count == branches.count : !failures.isEmpty
-        guard !isLost else { throw BranchesFailed(operation: path.description, branches: failures) }
+        guard !isLost else {
+            throw BranchesFailed(
+                operation: path.description, branches: failures, causeDescription: lastDescription)
+        }
         return results
     }
 

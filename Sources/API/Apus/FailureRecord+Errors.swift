@@ -1,9 +1,11 @@
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
+import Foundation
 
 extension FailureRecord {
     private static let messageBytesMax: Int = 4_096
+    private static let descriptionBytesMax: Int = 1_024
 
     /// The storable form of an error: its type, its truncated message, and its value if it is `Codable`.
     package init(describing error: any Error) {
@@ -23,6 +25,19 @@ extension FailureRecord {
                 type: "\(Swift.type(of: error))", message: "\(error)".prefix(bytes: Self.messageBytesMax),
                 value: (error as? any Codable).flatMap { Self.value(of: $0) })
         }
+    }
+
+    /// Like `init(describing:)`, but also keeps the error's description unless the message contains it.
+    package init(withDescriptionOf error: any Error) {
+        self.init(describing: error)
+        let description: String? =
+            switch error {
+            case let failure as StepFailure: failure.causeDescription
+            case let failure as BranchesFailed: failure.causeDescription
+            default: (error as? any LocalizedError)?.errorDescription
+            }
+        guard let text = description?.prefix(bytes: Self.descriptionBytesMax), !text.isEmpty else { return }
+        if !message.contains(text) { errorDescription = text }
     }
 
     private static func value<Value: Codable>(of error: Value) -> ErrorValue? {

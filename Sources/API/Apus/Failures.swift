@@ -18,6 +18,8 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     public var history: [String]
     /// The last error as JSON.
     let value: ErrorValue?
+    /// The `errorDescription` of the last error.
+    let causeDescription: String?
     /// Reports to the deploy check that is replaying the run. It is nil in normal execution.
     let reportFinding: (@Sendable (DeployFinding) -> Void)?
 
@@ -49,7 +51,8 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
 
     package init(
         step: String, type: String, message: String, attempts: Int, timedOut: Bool, history: [String],
-        value: ErrorValue? = nil, reportFinding: (@Sendable (DeployFinding) -> Void)? = nil
+        value: ErrorValue? = nil, causeDescription: String? = nil,
+        reportFinding: (@Sendable (DeployFinding) -> Void)? = nil
     ) {
         (self.value, self.reportFinding) = (value, reportFinding)
         self.step = step
@@ -58,6 +61,7 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
         self.attempts = attempts
         self.timedOut = timedOut
         self.history = history
+        self.causeDescription = causeDescription
         // Report a missing type now, because the code may request the error after the end of the replay.
         if reportFinding != nil, value?.type.contains(where: "(<".contains) == false {
             _ = error(as: ActorError.self)
@@ -85,6 +89,8 @@ public struct BranchesFailed: Error, Sendable, CustomStringConvertible {
     public var operation: String
     /// The failed branches, in declaration order. Cancelled branches are not included.
     public var branches: [Branch]
+    /// The `errorDescription` of the last failed branch, with whose message `description` ends.
+    var causeDescription: String?
 
     public var description: String {
         "\"\(operation)\" failed: "

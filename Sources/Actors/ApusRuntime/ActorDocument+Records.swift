@@ -251,6 +251,7 @@ extension FailureRecord {
         FailureDocument {
             ($0.path, $0.type, $0.message) = (path, type, message)
             ($0.startedAt, $0.endedAt) = (attempt?.startedAt.instant, attempt?.endedAt.instant)
+            $0.description = errorDescription
             $0.task = attempt?.job?.task
             $0.worker = attempt?.job?.worker
             $0.traceback = attempt?.job?.traceback

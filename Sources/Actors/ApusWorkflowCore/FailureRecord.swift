@@ -6,14 +6,24 @@ package struct FailureRecord: Hashable, Sendable {
     package var message: String
     /// The encoded error, if it is encodable. It is stored only when a step or turn fails permanently.
     package var value: ErrorValue?
+    /// The description of a `LocalizedError`. It is separate from `message`, which programs compare.
+    package var errorDescription: String?
 
-    package init(type: String, message: String, value: ErrorValue? = nil) {
+    package init(type: String, message: String, value: ErrorValue? = nil, errorDescription: String? = nil) {
         self.type = type
         self.message = message
         self.value = value
+        self.errorDescription = errorDescription
     }
 
-    var withoutValue: FailureRecord { FailureRecord(type: type, message: message) }
+    /// The failure as the log shows it.
+    package var summary: String {
+        [type, message, errorDescription].compactMap { $0 }.joined(separator: ": ")
+    }
+
+    var withoutValue: FailureRecord {
+        FailureRecord(type: type, message: message, errorDescription: errorDescription)
+    }
 }
 
 /// The failure types that the engine itself records.
@@ -83,14 +93,29 @@ package struct AttemptRecord: Hashable, Sendable {
 }
 
 extension FailureRecord {
+    /// Precedes a description. It is not UTF-8, so it differs from every type name.
+    private static let descriptionMarker: [UInt8] = [0xFF]
+
     func write(to writer: inout ByteWriter) {
+        if let errorDescription {
+            writer.blob(Self.descriptionMarker)
+            writer.string(errorDescription)
+        }
         writer.string(type)
         writer.string(message)
     }
 
     static func read(_ reader: inout ByteReader) throws(WireError) -> FailureRecord {
+        let description: String? = try readDescription(&reader)
         let type = try reader.string()
-        return FailureRecord(type: type, message: try reader.string())
+        return FailureRecord(type: type, message: try reader.string(), errorDescription: description)
+    }
+
+    private static func readDescription(_ reader: inout ByteReader) throws(WireError) -> String? {
+        var lookahead: ByteReader = reader
+        guard try lookahead.blob() == descriptionMarker else { return nil }
+        reader = lookahead
+        return try reader.string()
     }
 
     /// Writes the failure, followed by its value if it has one.

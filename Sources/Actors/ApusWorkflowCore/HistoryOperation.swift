@@ -57,9 +57,29 @@ package enum HistoryOperation: Hashable, Sendable {
         }
     }
 
+    private var hasErrorDescription: Bool {
+        switch self {
+        case .step(let state, _, let log, _), .rollback(let state, _, let log, _):
+            switch state {
+            case .failed(let failure, _), .uncommitted(_, let failure):
+                if failure.errorDescription != nil { return true }
+            default: break
+            }
+            return log.failures.contains { $0.failure.errorDescription != nil }
+        case .turn(.failed(let failure)), .attempt(let failure?): return failure.errorDescription != nil
+        case .join(let branches), .race(let branches):
+            return branches.contains { branch in
+                guard case .failed(let failure) = branch.outcome else { return false }
+                return failure.errorDescription != nil
+            }
+        default: return false
+        }
+    }
+
     /// The oldest format version that can represent this operation.
     var version: UInt8 {
-        switch self {
+        if hasErrorDescription { return 14 }
+        return switch self {
         case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
         case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
         case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.deliveryCount != 1 } ? 2 : 1

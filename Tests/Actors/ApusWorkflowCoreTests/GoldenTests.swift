@@ -326,8 +326,8 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.headerBytes + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 12, newest: 11)) {
-            try RunRecord.decode([12])
+        #expect(throws: WireError.version(what: "run record", found: 13, newest: 12)) {
+            try RunRecord.decode([13])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {
             try RunRecord.decode([1, 13, 0, 0, 0, 0, 0])

@@ -67,6 +67,16 @@ struct RunTextTests {
             ])
     }
 
+    @Test("A failed attempt shows its error's description")
+    func attemptShowsDescription() throws {
+        let entry: String = """
+            {"sequence":1,"path":"pay","kind":"step","at":"2026-11-23T03:43:26.417Z","status":"running",
+            "failures":[{"type":"E","message":"no","description":"It expired."}]}
+            """
+        let lines = try Self.runText(run: Self.waitingRun, entries: entry).lines(now: Self.now, .plain)
+        #expect(lines.last == "    E: no: It expired.")
+    }
+
     @Test("W60: sends and calls show their target actors") func sendsShowTargets() throws {
         let runText = try Self.runText(
             run: Self.waitingRun,

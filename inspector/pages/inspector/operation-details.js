@@ -4,7 +4,7 @@ import { json } from "./json-view.js"
 import { actorLink, factList, icon } from "./parts.js"
 import { isOpen, wordOf } from "./statuses.js"
 import { durationOf } from "./tree-times.js"
-import { clock, count, duration, instant, several } from "./words.js"
+import { clock, count, duration, instant, messageOf, several } from "./words.js"
 
 const rewindableKinds = ["step", "turn", "next", "wait", "sleep", "call", "join", "race", "loop"]
 
@@ -28,7 +28,7 @@ export function details(operation, now, begin) {
   return [
     h("h2", icon(status), " ", labelOf(operation)),
     h("p.quiet", `${captionOf(operation) || kind}: ${wordOf(status)}`),
-    failure && h("p.error", h("b", failure.type), `: ${failure.message}`),
+    failure && h("p.error", h("b", failure.type), `: ${messageOf(failure)}`),
     entry.outcome === "unknown"
       && h("p.notice", "The step was interrupted, so its effect may have happened."),
     factList([
@@ -47,7 +47,7 @@ export function details(operation, now, begin) {
     messages.map(({ id, queue, body }) => [h("h3", `Message ${count(id)} from “${queue}”`), json(body)]),
     entry.value !== undefined && [h("h3", "Output"), json(entry.value)],
     branches.length > 0 && [h("h3", "Branches"), h("ul", branches.map(({ status, name, failure }) =>
-      h("li", icon(status), ` ${name}`, failure && `: ${failure.message}`)))],
+      h("li", icon(status), ` ${name}`, failure && `: ${messageOf(failure)}`)))],
     failedAttempts(entry, now),
     begin && isRewindable(operation) && h("p.buttons",
       status === "retrying" && h("button", { onclick: () => begin("retry", {}) }, "Retry now…"),
@@ -66,13 +66,13 @@ function failedAttempts({ failures = [], attempts = 0, status }, now) {
   failures.forEach((failure, place) => {
     const last = rows[rows.length - 1]
     const number = before + place + 1
-    const members = ["type", "message", "task", "worker", "traceback"]
+    const members = ["type", "message", "description", "task", "worker", "traceback"]
     if (last && members.every(name => last.failure[name] === failure[name])) last.last = number
     else rows.push({ failure, first: number, last: number })
   })
   return [h("h3", "Failed attempts"), h("ol.failures", rows.map(({ failure, first, last }) => h("li",
     h("span.number", first === last ? first : `${first} to ${last}`), " ", h("b", failure.type),
-    `: ${failure.message}`, failure.startedAt && h("small", ` ${clock(failure.startedAt, now)}`),
+    `: ${messageOf(failure)}`, failure.startedAt && h("small", ` ${clock(failure.startedAt, now)}`),
     failure.worker && h("small", ` task ${failure.task}, worker ${failure.worker}`),
     failure.traceback && h("pre", failure.traceback))))]
 }

@@ -1,7 +1,7 @@
 // What a run waits for, since when, and who can end that.
 
 import { needsRestart } from "./problems.js"
-import { brief, clock, duration, instant, several, since } from "./words.js"
+import { brief, clock, duration, instant, messageOf, several, since } from "./words.js"
 
 /**
  * @typedef {object} Explanation
@@ -41,7 +41,7 @@ export function explain({ run }, entries, now) {
     detail: [said.detail, ...errors.slice(0, 3)].filter(Boolean).join("\n") || undefined }
 }
 
-const failureText = failure => failure && `${failure.type}: ${failure.message}`
+const failureText = failure => failure && `${failure.type}: ${messageOf(failure)}`
 const took = run => duration((instant(run.since) ?? 0) - (instant(run.startedAt) ?? 0))
 const because = ({ reason }) => reason ? `; ${reason}` : ""
 /** The first of some times. @param {any[]} times */

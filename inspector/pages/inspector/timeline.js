@@ -6,7 +6,7 @@ import { groupOf, isOpen as isInProgress } from "./statuses.js"
 import { makeScale } from "./timescale.js"
 import { busyPeriodsOf, durationOf, hasAttempts, segmentsOf } from "./tree-times.js"
 import { View } from "./view.js"
-import { brief, clock, duration, several, short } from "./words.js"
+import { brief, clock, duration, messageOf, several, short } from "./words.js"
 import "./virtual-rows.js"
 
 /**
@@ -220,7 +220,7 @@ function drawRow({ depth, label, operation, period, isOpen }, scale, marks, now)
 /** What came out of an operation, or into it, as far as a row has room. @param {any} entry */
 function result({ failure, failures, retryAt, messages, until, value, branches, to }, status) {
   const error = failure ?? (retryAt && failures?.at(-1))
-  if (error) return brief(error.message)
+  if (error) return brief(messageOf(error))
   if (messages?.length > 0) return brief(messages.map(({ body }) => format(body)).join(", "))
   if (status === "sleeping") return `until ${clock(until, Date.now())}`
   return value === undefined || value === null || branches ? to : brief(format(value))

@@ -63,6 +63,15 @@ export function size(bytes) {
   return `${place === 0 ? bytes : bytes.toFixed(1)} ${names[place]}`
 }
 
+/**
+ * A failure's message, followed by its description if it has one.
+ * @param {{message?: string, description?: string}} failure
+ * @returns {string}
+ */
+export function messageOf({ message, description }) {
+  return description ? `${message}: ${description}` : `${message}`
+}
+
 /** One line of a text, of so many letters at the most. @param {unknown} text */
 export function brief(text, most = 120) {
   const line = String(text).replace(/\s+/g, " ").trim()

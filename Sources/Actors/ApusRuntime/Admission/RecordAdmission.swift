@@ -104,6 +104,7 @@ struct RecordAdmission {
             return (.v5, .runs)
         }
         switch operation {
+        case .set(.run, let value) where value.first == 12: return (.v6, .runs)
         case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
         case .put(.history, _, let value) where value.first == 14: return (.v6, .runs)
         case .put(.history, _, let value): return format(value, v1: 5, v2: 8, v3: 11, v4: 12)

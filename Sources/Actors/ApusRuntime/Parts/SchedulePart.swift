@@ -193,7 +193,7 @@ final class SchedulePart: ActorPart {
             host.logger.error(
                 """
                 action "\(firing.action)" of \(host.address), started by schedule "\(firing.schedule)", \
-                failed: \(reason)
+                failed: \(failure.summary)
                 """)
             host.record(advance + end(firing, .failed(reason), host)) {}
         }

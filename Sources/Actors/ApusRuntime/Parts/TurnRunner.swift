@@ -180,9 +180,11 @@ struct TurnRunner {
         let isBuiltIn = error is StepFailure || error is ActorError || error is CancellationError
         var failure =
             isBuiltIn
-            ? FailureRecord(describing: error) : host.runUserCode(.value) { FailureRecord(describing: error) }
+            ? FailureRecord(withDescriptionOf: error)
+            : host.runUserCode(.value) { FailureRecord(withDescriptionOf: error) }
         // Format version 1 stores only the type and the message of an error.
         if !host.admission.allows(.runs) { failure.value = nil }
+        if host.admission.version < .v6 { failure.errorDescription = nil }
         return failure
     }
 
@@ -202,7 +204,7 @@ struct TurnRunner {
             return ActorError(error.reason.rawValue, error.message, group: "database")
         }
         let failure = failureRecord(of: error)
-        host.logger.error("\(subject) of \(host.address) failed: \(failure.type): \(failure.message)")
+        host.logger.error("\(subject) of \(host.address) failed: \(failure.summary)")
         return .hostFailure(error)
     }
 }

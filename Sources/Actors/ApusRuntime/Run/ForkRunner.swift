@@ -367,7 +367,9 @@ extension Fork.Rule {
 
 extension BranchOutcome {
     fileprivate func truncated(to bytes: Int) -> BranchOutcome {
-        guard case .failed(var failure) = self, failure.message.utf8.count > bytes else { return self }
+        guard case .failed(var failure) = self else { return self }
+        let spareBytes: Int = bytes - failure.message.utf8.count
+        failure.errorDescription = spareBytes > 0 ? failure.errorDescription?.prefix(bytes: spareBytes) : nil
         failure.message = String(decoding: failure.message.utf8.prefix(bytes), as: UTF8.self)
         return .failed(failure)
     }

@@ -308,7 +308,7 @@ struct RunExecution {
             host.report(.ended(ended))
         }
         if let failure {
-            host.logger.warning("the run of \(host.address) failed: \(failure.type): \(failure.message)")
+            host.logger.warning("the run of \(host.address) failed: \(failure.summary)")
         }
         host.touch()
         host.armTimer()

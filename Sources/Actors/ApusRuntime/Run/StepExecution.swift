@@ -99,7 +99,7 @@ final class StepExecution: @unchecked Sendable {
         let address = run.host.address
         let message = """
             step "\(path)" of \(address) failed on attempt \(progress.attempts); retrying in \
-            \(Timestamp(rawValue: progress.retryAt).since(run.now)): \(last.type): \(last.message)
+            \(Timestamp(rawValue: progress.retryAt).since(run.now)): \(last.summary)
             """
         guard isWarning else {
             run.host.logger.debug("\(message)")
@@ -116,7 +116,7 @@ final class StepExecution: @unchecked Sendable {
         switch state {
         case .completed: run.host.logger.debug("\(subject) completed")
         case .failed(let failure, _), .uncommitted(_, let failure):
-            run.host.logger.debug("\(subject) failed: \(failure.type): \(failure.message)")
+            run.host.logger.debug("\(subject) failed: \(failure.summary)")
         case .started, .retrying, .leased: break
         }
     }

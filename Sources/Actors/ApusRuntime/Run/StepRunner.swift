@@ -445,7 +445,7 @@ struct StepRunner {
             step: run.state.core.history.path(of: node).description, type: failure.type,
             message: failure.message, attempts: Int(clamping: attempts), timedOut: timedOut,
             history: failures.map { "\($0.failure.type): \($0.failure.message)" }, value: failure.value,
-            reportFinding: run.host.replayCheck?.report)
+            causeDescription: failure.errorDescription, reportFinding: run.host.replayCheck?.report)
     }
 
     // MARK: Interruption

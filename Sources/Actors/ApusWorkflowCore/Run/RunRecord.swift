@@ -27,7 +27,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 package struct RunRecord: Hashable, Sendable {
     /// The newest version of the record's encoding. A record is written in the oldest version that can
     /// represent it.
-    package static let version: UInt8 = 11
+    package static let version: UInt8 = 12
     package static let outputBytesMax = 256 << 10
 
     package var status: StoredRunStatus
@@ -90,6 +90,10 @@ package struct RunRecord: Hashable, Sendable {
         WorkflowCore(startedAt: startedAt, from: lineage.nextSequence, input: inputDigest)
     }
 
+    private var hasErrorDescription: Bool {
+        failure?.errorDescription != nil || lineage.previous?.failure?.errorDescription != nil
+    }
+
     package func encoded() -> [UInt8] {
         var version: UInt8 = !recentCommands.isEmpty ? 3 : parking != nil || !strikes.isEmpty ? 2 : 1
         if lineage != RunLineage() { version = 4 }
@@ -102,6 +106,7 @@ package struct RunRecord: Hashable, Sendable {
         if !links.isEmpty { version = 9 }
         if !diagnosis.isEmpty { version = 10 }
         if linkedChildCount > 0 { version = 11 }
+        if hasErrorDescription { version = 12 }
         var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
@@ -189,7 +194,8 @@ package struct RunRecord: Hashable, Sendable {
 
     private mutating func readVersion11(_ reader: inout ByteReader) throws(WireError) {
         if try reader.bool() { diagnosis = try RunDiagnosis(from: &reader) }
-        guard let count = Int(exactly: try reader.varint()), count > 0, count <= children.count else {
+        let countMin: Int = hasErrorDescription ? 0 : 1
+        guard let count = Int(exactly: try reader.varint()), count >= countMin, count <= children.count else {
             throw .invalid("the number of a run's linked children is out of range")
         }
         linkedChildCount = count

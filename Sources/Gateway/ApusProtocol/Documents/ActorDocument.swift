@@ -79,6 +79,8 @@ package struct FailureDocument: WireDocument {
     package var path: String?
     package var type: String = ""
     package var message: String = ""
+    /// The `errorDescription` of a `LocalizedError`.
+    package var description: String?
     package var startedAt: Instant?
     package var endedAt: Instant?
     /// The task, worker and traceback of an attempt that failed on a worker.

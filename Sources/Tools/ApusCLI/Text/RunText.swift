@@ -75,7 +75,8 @@ package struct RunText: Sendable {
     }
 
     static func failureSummary(_ failure: FailureDocument) -> String {
-        Phrases.truncated(Phrases.oneLine("\(failure.type): \(failure.message)"), 160)
+        let parts: [String] = ["\(failure.type): \(failure.message)", failure.description].compactMap { $0 }
+        return parts.map { Phrases.truncated(Phrases.oneLine($0), 160) }.joined(separator: ": ")
     }
 
     private func table(_ now: Instant, _ style: Style) -> TextTable {
