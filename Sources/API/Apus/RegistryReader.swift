@@ -46,7 +46,7 @@ package enum RegistryReader {
         return type == Void.self || type == Never.self || type is any (Codable & Sendable).Type
     }
 
-    private static func kind<Definition: DurableActor>(
+    package static func kind<Definition: DurableActor>(
         _ definition: Definition, named name: String
     ) -> any ActorKindDefinition {
         KindDefinition(name: name, definition: definition)

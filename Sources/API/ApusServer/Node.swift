@@ -103,6 +103,12 @@ extension NodeConfiguration {
             logger.info("kind \(kind.name) uses a custom `authorize` method")
             gateway.access.authorizers[kind.name] = { authorizer.authorize($0, $1, $2) }
         }
+        if !gateway.access.authorizers.isEmpty || !gateway.access.searchAuthorizers.isEmpty {
+            // A holder may keep the messages of a kind that restricts its readers.
+            gateway.access.authorizers[UndeliveredHolder.kindName] = { _, _, reply in
+                reply(ActorError(.forbidden, "kind \(UndeliveredHolder.kindName) requires the operate scope"))
+            }
+        }
         return gateway
     }
 }

@@ -223,6 +223,7 @@ package final class ActorHost: ActorService {
     }
 
     package func events(of kind: ActorKind) throws(ActorError) -> [String] {
+        if kind.isUndeliveredHolder { return [] }
         guard let definition = definitions[kind.name] else { throw .kindNotFound(kind.name, known: kinds) }
         return Array(definition.events)
     }

@@ -13,6 +13,11 @@ struct KindAdmission {
     /// needs no input.
     func checkCreation(of address: ActorAddress, by operation: ActorRequest.Operation?) throws(ActorError) {
         let kind = try shard.kind(address)
+        if address.kind.isUndeliveredHolder {
+            guard case .message(let message, _, _)? = shard.caller, message.isReturnedToHolder else {
+                throw .notFound(address)
+            }
+        }
         guard kind.options.creation == .explicit else { return }
         var needsInput: Bool { kind.declaration { _ in .unknown }.input != nil }
         if let operation, operation.definition == .getOrCreate {

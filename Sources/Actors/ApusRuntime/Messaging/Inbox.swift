@@ -300,7 +300,7 @@ final class Inbox {
     ) -> DeliveryOutcome {
         do {
             guard let stored = try shard.store.actor(at: message.target, in: partition.id),
-                stored.id == message.actorID
+                !stored.isTombstone, stored.id == message.actorID || message.isReturnedToHolder
             else {
                 return drop(message, place)
             }
@@ -349,8 +349,20 @@ final class Inbox {
         shard.counters.messagesUndelivered += 1
     }
 
+    /// Returns the actor that a response is for, or nil if it no longer exists. Creates a missing holder.
+    private func recipient(of message: ActorMessage) throws -> LiveActor? {
+        switch try partition.actors.find(message.target) {
+        case .actor(let actor): return actor.id == message.actorID || message.isReturnedToHolder ? actor : nil
+        case .none(let tombstone):
+            guard message.isReturnedToHolder else { return nil }
+            return try create(message.target, for: nil, replacing: tombstone)
+        }
+    }
+
     private func receiveResponse(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
-        if case .actor(let actor) = try partition.actors.find(message.target), actor.id == message.actorID {
+        // Another node may learn of the new format version before this one.
+        if message.isReturnedToHolder, shard.store.formatVersion < .v6 { return .failed }
+        if let actor = try recipient(of: message) {
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             switch message.content {
             case .answer(let number, let reply):
@@ -372,8 +384,18 @@ final class Inbox {
         return drop(message, place)
     }
 
-    /// Discards a response whose caller no longer exists or has timed out.
+    /// Discards a response whose caller no longer exists or has timed out. A returned message goes to an
+    /// `UndeliveredHolder` instead.
     private func drop(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
+        if message.isReturnedToHolder { return .failed }
+        if case .returned = message.content, shard.store.formatVersion >= .v6 {
+            let redirected: ActorMessage = UndeliveredHolder.redirect(message)
+            shard.logger.warning(
+                "\(message.target) no longer exists; \(redirected.target) keeps its undelivered message")
+            // Do not wait for room, because two partitions could then block each other's responses.
+            partition.record([markApplied(place), partition.outbox.post(redirected).operation])
+            return .performed
+        }
         shard.counters.answersDropped += 1
         if case .returned(let queue, _, _, _) = message.content {
             let (noun, name) = UndeliveredMessage.destination(queue)

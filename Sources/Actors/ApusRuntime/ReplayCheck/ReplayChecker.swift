@@ -73,6 +73,7 @@ package final class ReplayChecker {
     func findings(
         of stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader
     ) async throws -> [DeployFinding] {
+        if stored.address.kind.isUndeliveredHolder { return [] }
         let name = stored.address.kind.name
         guard let kind = kinds.first(where: { $0.name == name }) else { return [Self.missingKind(name)] }
         func activate(_ actor: StoredActor) async -> [DeployFinding] {

@@ -83,6 +83,7 @@ final class Shard: @unchecked Sendable {
 
     func kind(_ address: ActorAddress) throws(ActorError) -> any ActorKindDefinition {
         guard let kind = kinds[address.kind.name] else {
+            if address.kind.isUndeliveredHolder { return UndeliveredHolder.definition }
             throw .kindNotFound(address.kind.name, known: Array(kinds.keys))
         }
         return kind
