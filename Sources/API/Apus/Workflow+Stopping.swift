@@ -112,7 +112,6 @@ private struct StoredFailure: Codable {
     var history: [String]
     var errorType: String?
     var errorJSON: String?
-    var causeDescription: String?
 
     init(_ failure: StepFailure) {
         step = failure.step
@@ -121,7 +120,6 @@ private struct StoredFailure: Codable {
         attempts = failure.attempts
         timedOut = failure.timedOut
         history = failure.history
-        causeDescription = failure.causeDescription
         errorType = failure.value?.type
         errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
     }
@@ -131,6 +129,6 @@ private struct StoredFailure: Codable {
             step: step, type: type, message: message, attempts: attempts, timedOut: timedOut,
             history: history,
             value: errorJSON.map { ErrorValue(type: errorType ?? "", json: Array($0.utf8)) },
-            causeDescription: causeDescription, reportFinding: reportFinding)
+            reportFinding: reportFinding)
     }
 }
