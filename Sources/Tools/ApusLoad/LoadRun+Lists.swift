@@ -11,7 +11,11 @@ extension LoadRun {
     func checkLists() async {
         for round in 0... {
             await checkList(through: httpClients[round % httpClients.count])
-            do { try await Task.sleep(for: .milliseconds(500)) } catch { return }
+            do {
+                try await Task.sleep(for: .milliseconds(500))
+            } catch {
+                return
+            }
         }
     }
 

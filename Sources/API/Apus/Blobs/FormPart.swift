@@ -174,7 +174,7 @@ extension ActorHTTPRequest {
         // SendGrid declares a character set for each text field. The others, such as a raw mail, are bytes.
         let isSendGrid: Bool = parts.contains { $0.name == "charsets" && Payload($0.bytes).members != nil }
         return try parts.map { part in
-            let isBytes: Bool = part.isBinary || isSendGrid && part.charset == nil
+            let isBytes: Bool = part.isBinary || (isSendGrid && part.charset == nil)
             return (part.name, isBytes ? part.text : try part.validatedText())
         }
     }

@@ -106,7 +106,11 @@ struct ReplayReview {
         let inputHash: UInt64? = try? run.host.runUserCode(.value) { job.hashInput(try job.encodeInput()) }
         guard changesTask || origin.inputHash != inputHash else { return }
         let change = "changes its \(changesTask ? "task" : "input")"
-        let isLeased: Bool = if case .leased = state { true } else { false }
+        let isLeased: Bool =
+            switch state {
+            case .leased: true
+            default: false
+            }
         if isLeased, origin.isSingleAttempt {
             doubt(name, "\(change) while a worker is running its only attempt, and fails")
         } else if isLeased, changesTask {

@@ -1,4 +1,4 @@
-// What a new user sees first: the template's counter, and a step that keeps failing.
+// A new user's first pages: the template's counter, and a step that keeps failing.
 
 import assert from "node:assert/strict"
 import { after, before, test } from "node:test"
