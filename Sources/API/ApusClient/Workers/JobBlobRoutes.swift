@@ -89,10 +89,8 @@ final class JobBlobRoutes: Sendable {
     }
 
     private func target(_ route: String, _ parameters: [String: String]) -> String {
-        let kind = ActorKey.percentEncoded(lease.actor.kind.name)
-        let key = lease.actor.key.parts.map(ActorKey.percentEncoded).joined(separator: ",")
         var target =
-            "/v2/actors/\(kind)/\(key)\(route)?lease=\(ActorKey.percentEncoded(lease.id.description))"
+            "\(lease.actor.requestPath)\(route)?lease=\(ActorKey.percentEncoded(lease.id.description))"
         for (name, value) in parameters {
             target += "&\(name)=\(ActorKey.percentEncoded(value))"
         }

@@ -180,6 +180,13 @@ public struct ActorAddress: Hashable, Comparable, Sendable, CustomStringConverti
 
     public var description: String { kind.name + "/" + key.description }
 
+    package static let requestPathPrefix: String = "/v2/actors/"
+
+    /// The actor's path in an HTTP request.
+    package var requestPath: String {
+        "\(Self.requestPathPrefix)\(kind)/" + key.parts.map(ActorKey.percentEncoded).joined(separator: ",")
+    }
+
     /// Parses the `kind/key` form that `description` returns. Returns nil for an invalid path.
     public init?(path: some StringProtocol) {
         guard let slash = path.utf8.firstIndex(of: UInt8(ascii: "/")),

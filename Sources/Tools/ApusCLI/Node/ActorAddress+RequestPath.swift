@@ -1,21 +1,14 @@
 import ApusBase
 
 extension ActorAddress {
-    private static let pathPrefix = "/v2/actors/"
-
-    /// The actor's path in an HTTP request.
-    package var requestPath: String {
-        "\(Self.pathPrefix)\(kind)/" + key.parts.map(ActorKey.percentEncoded).joined(separator: ",")
-    }
-
     /// Converts a `/v2/actors/` path to the form that nodes before release 0.3 expect. Returns nil for any
     /// other path.
     ///
     /// Those nodes could mistake a key part for a route segment such as `actions`. To prevent that, each
     /// all-lowercase part after the first has its first letter percent-encoded.
     package static func legacyPath(of path: String) -> String? {
-        guard path.hasPrefix(pathPrefix) else { return nil }
-        var segments = path.dropFirst(pathPrefix.count).split(
+        guard path.hasPrefix(requestPathPrefix) else { return nil }
+        var segments = path.dropFirst(requestPathPrefix.count).split(
             separator: "/", omittingEmptySubsequences: false)
         let parts = segments[1].split(separator: ",", omittingEmptySubsequences: false).enumerated()
         let escaped = parts.map { index, part -> Substring in
