@@ -97,8 +97,8 @@ public enum ApusNode {
         }
         if command.isDevelopment, configuration.gateway.servesInspector {
             let scheme = command.listen.address == nil ? "https" : "http"
-            let host = listen.host.contains(":") ? "[\(listen.host)]" : listen.host
-            printLine("the inspector is at \(scheme)://\(host):\(port)/")
+            let address = ListenAddress(host: listen.host, port: port).meshAddress
+            printLine("the inspector is at \(scheme)://\(address)/")
         }
         let name = await signals.next()
         printLine("\(name): stopping")
