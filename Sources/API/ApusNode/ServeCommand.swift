@@ -135,7 +135,7 @@ struct ServeCommand: ParsableCommand {
         }
         _ = try servesInspector
         _ = try idleOverride
-        _ = try Self.flag(threads.noPolling, "APUS_NO_POLLING")
+        _ = try threads.allowsPolling
     }
 
     var servesInspector: Bool { get throws { try !Self.flag(noInspector, "APUS_NO_INSPECTOR") } }
@@ -144,7 +144,9 @@ struct ServeCommand: ParsableCommand {
         get throws {
             if let idleSeconds { return .seconds(idleSeconds) }
             guard let text = Self.environment("APUS_IDLE_SECONDS") else { return nil }
-            do { return .seconds(try Quantity.secondsOrDuration(text)) } catch {
+            do {
+                return .seconds(try Quantity.secondsOrDuration(text))
+            } catch {
                 throw ValidationError("APUS_IDLE_SECONDS is \"\(text)\": \(error)")
             }
         }

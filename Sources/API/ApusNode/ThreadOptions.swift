@@ -26,6 +26,8 @@ struct ThreadOptions: ParsableArguments {
             """)
     var noPolling = false
 
+    var allowsPolling: Bool { get throws { try !ServeCommand.flag(noPolling, "APUS_NO_POLLING") } }
+
     private static func number(_ flag: Int?, _ name: String) throws -> Int? {
         guard let number = try ServeCommand.number(flag, name) else { return nil }
         guard 1...256 ~= number else {
@@ -42,7 +44,7 @@ struct ThreadOptions: ParsableArguments {
     func apply(to configuration: inout NodeConfiguration) throws {
         configuration.sizeThreadPools()
         configuration.settings.usesBusyPolling =
-            try !ServeCommand.flag(noPolling, "APUS_NO_POLLING") && configuration.cluster == nil
+            try allowsPolling && configuration.cluster == nil
             && GatewayConfiguration.processorCount > 1
         if let shards = try Self.number(shards, "APUS_SHARDS") { configuration.settings.shards = shards }
         if let threads = try Self.number(clientThreads, "APUS_CLIENT_THREADS") {
