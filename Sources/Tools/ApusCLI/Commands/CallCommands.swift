@@ -15,11 +15,7 @@ struct CallArguments: ParsableArguments {
 
     /// Parses the JSON value of an option.
     static func json(_ text: String) throws -> Payload {
-        do throws(JSONError) {
-            return try JSONSlice.payload(checking: Array(text.utf8).span)
-        } catch {
-            throw ValidationError("the value is \(error); write a string as '\"text\"'")
-        }
+        try Payload.parse(option: text) { "the value is \($0); write a string as '\"text\"'" }
     }
 
     /// Sends a request to a route of the actor, and prints the JSON response. Retries take effect once.
@@ -28,6 +24,17 @@ struct CallArguments: ParsableArguments {
         let key = idempotencyKey ?? UUID().uuidString
         try await common.perform { node in
             Console.print(json: try await node.sendWithRetries(method, path, body?.bytes ?? [], key: key))
+        }
+    }
+}
+
+extension Payload {
+    /// Parses the JSON text of an option, or throws a usage error with the given message.
+    static func parse(option text: String, message: (JSONError) -> String) throws -> Payload {
+        do throws(JSONError) {
+            return try JSONSlice.payload(checking: Array(text.utf8).span)
+        } catch {
+            throw ValidationError(message(error))
         }
     }
 }

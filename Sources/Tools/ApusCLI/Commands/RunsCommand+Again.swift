@@ -75,10 +75,6 @@ extension RunsCommand {
 
     static func validateJSON(input: String?) throws {
         guard let input else { return }
-        do throws(JSONError) {
-            _ = try JSONSlice.payload(checking: Array(input.utf8).span)
-        } catch {
-            throw ValidationError("the input is \(error)")
-        }
+        _ = try Payload.parse(option: input) { "the input is \($0)" }
     }
 }
