@@ -317,7 +317,7 @@ extension ActorError.Code {
     public static let suspectJob = Self(
         "lease.suspect", 409, "Start the job without `declineSuspect` when the worker runs no other suspect.")
 
-    /// A test waits for a run that cannot continue by itself.
+    /// A test waits for a run that is blocked until the test acts.
     public static let runBlocked = Self(
         "test.run_blocked", 409, "Advance the time, or send what the run waits for.")
 
