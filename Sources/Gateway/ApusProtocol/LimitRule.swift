@@ -18,6 +18,8 @@ package struct LimitRule: Hashable, Sendable {
     package static let ratesMax: Int = 4
     /// The valid periods, from one millisecond to 366 days.
     package static let validPeriodMicros: ClosedRange<UInt64> = 1_000...31_622_400_000_000
+    /// The members of an override's JSON form.
+    package static let memberNames: [String] = ["concurrency", "rate", "periodSeconds"]
 
     package var concurrency: UInt64?
     /// The rate limits, in declaration order. A step must satisfy all of them.
@@ -160,9 +162,4 @@ extension ActorAddress {
     package var isLimit: Bool { kind.name == Self.limitKind || kind.name == Self.taskKind }
     package var limitKey: String { taskName.map { Self.taskKeyPrefix + $0 } ?? key.parts.first ?? "" }
     package var taskName: String? { kind.name == Self.taskKind ? key.parts.first : nil }
-}
-
-extension LimitRule {
-    /// The members of an override's JSON form.
-    package static let memberNames: [String] = ["concurrency", "rate", "periodSeconds"]
 }
