@@ -242,7 +242,11 @@ actor PeerExchange {
 
     private func cancel(_ id: UInt64, _ token: RequestToken, for node: NodeID) {
         let wasRelayed = servingStates[node]?.relayedCalls.remove(id) != nil
-        if wasRelayed { relay?.abandon(token) } else { host.abandon(token) }
+        if wasRelayed {
+            relay?.abandon(token)
+        } else {
+            host.abandon(token)
+        }
     }
 
     private func serveStream(_ id: UInt64, _ start: StreamStart, for node: NodeID) -> ReplyChannel {
@@ -289,9 +293,8 @@ actor PeerExchange {
     ) {
         guard callTable.mayServe(node) else { return respond(id, .ending(.overloaded), to: node) }
         do throws(ActorError) {
-            let token = try chooseService(id, for: node).subscribe(
-                to: event, of: actor, after: start?.lastPosition
-            ) {
+            let service: any ActorService = chooseService(id, for: node)
+            let token = try service.subscribe(to: event, of: actor, after: start?.lastPosition) {
                 [weak self, loop] delivery in
                 loop.post { [weak self] in
                     self?.assumeIsolated {
