@@ -44,8 +44,9 @@ package struct SQLiteError: Error, Hashable, Sendable, CustomStringConvertible {
     package var isIOError: Bool { code == SQLITE_IOERR }
     /// Whether the disk failed to read a page (`SQLITE_IOERR_CORRUPTFS`, which Swift does not import).
     var isUnreadablePage: Bool { isIOError && extendedCode >> 8 == 33 }
-    /// Whether a page is unreadable or has a wrong checksum (`SQLITE_IOERR_DATA`).
-    var isDamagedPage: Bool { isUnreadablePage || isIOError && extendedCode >> 8 == 32 }
+    /// Whether a page failed verification (`SQLITE_IOERR_DATA`).
+    private var isChecksumMismatch: Bool { isIOError && extendedCode >> 8 == 32 }
+    var isDamagedPage: Bool { isUnreadablePage || isChecksumMismatch }
     /// Whether the file could not be opened, because it is missing or inaccessible or too many files are
     /// open.
     package var isOpenFailure: Bool { code == SQLITE_CANTOPEN }
