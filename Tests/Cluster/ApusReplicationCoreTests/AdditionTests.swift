@@ -137,7 +137,7 @@ import Testing
         #expect(changes == [.drop(damaged.replica)])
     }
 
-    @Test("A learner's acknowledgements from before its snapshot do not let it join (R9)")
+    @Test("A learner cannot join based on acknowledgements from before its snapshot (R9)")
     func snapshotDiscardsAcknowledgements() {
         var pair = Pair()
         let learner: NodeIncarnation = Pair.instance(2, 1)
