@@ -269,7 +269,10 @@ final class Applier: Sendable {
             reclaimer.withLock { $0.recordChange(of: index) }
             storeSet.closeIdle()
             if !marks.isEmpty, clock() >= reportTime {
-                progress.withLock { $0.onApplied }?(exchange(&marks, with: []))
+                if let onApplied = progress.withLock({ $0.onApplied }) {
+                    onApplied(marks)
+                    marks = []
+                }
                 reportTime = clock() + Self.reportInterval
             }
             yieldCPU(until: yieldsUntil)
