@@ -186,8 +186,9 @@ package final class ClusterAdministrator: ClusterAdministration {
                 document.partitionsLowOnDisk = upgrade.partitionsLowOnDisk(in: map).count
                 document.message = "disk space is low on \(low); free or add space"
             }
-            document.reportRepairProblems(map, reports: upgrade.reports(in: map))
-            document.reportDamage(upgrade.reports(in: map))
+            let reports: [NodeID: NodeReport] = upgrade.reports(in: map)
+            document.reportRepairProblems(map, reports: reports)
+            document.reportDamage(reports)
         }
         if let time = await control.timeWithoutMajority() {
             document.isOutdated = true
