@@ -18,7 +18,8 @@ SETTINGS: dict[str, Any] = json.loads(sys.argv[1])
 
 
 def handle(job: apus.Job, order: dict[str, Any]) -> dict[str, Any]:
-    gate, copy = Path(order["gate"]), None
+    gate = Path(order["gate"])
+    copy: apus.Blob | None = None
     print(f"began {job.key[0]}")
     match order["action"]:
         case "wait":

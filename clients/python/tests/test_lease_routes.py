@@ -13,7 +13,8 @@ CHUNK: bytes = bytes(256 << 10)
 def test_a_lease_opens_only_the_blobs_of_its_job_while_it_runs(node: Node, client: apus.Client) -> None:
     task = uuid.uuid4().hex
     files = client.actor("remoteFiles", task).blobs
-    given, foreign = files.store(b"given"), files.store(b"foreign")
+    given = files.store(b"given")
+    foreign = files.store(b"foreign")
     run = client.actor("remoteJob", task)
     run.create({"task": task, "input": given})
     actor = f"/v2/actors/remoteJob/{task}"
@@ -22,11 +23,13 @@ def test_a_lease_opens_only_the_blobs_of_its_job_while_it_runs(node: Node, clien
         lease = next(json.loads(line[5:])["lease"] for line in offers.iter_lines() if "offer" in line)
 
     def status(path: str, body: bytes | None = None, token: str = own, **query: object) -> int:
-        method, headers = "GET" if body is None else "POST", {"Authorization": f"Bearer {token}"}
+        method = "GET" if body is None else "POST"
+        headers = {"Authorization": f"Bearer {token}"}
         parameters = {"lease": lease} | query
         return node.http.request(method, path, params=parameters, headers=headers, content=body).status_code
 
-    upload, download = f"{actor}/blobs", f"{actor}/blobs/{given.id}"
+    upload = f"{actor}/blobs"
+    download = f"{actor}/blobs/{given.id}"
     assert (status(download), status(upload, b"early")) == (409, 409)
     node.post(f"{actor}/job/start", {"lease": lease, "declineSuspect": True})
     assert (status(download), status(upload, CHUNK * 5)) == (200, 201)

@@ -334,7 +334,8 @@ def test_a_job_that_waits_for_a_shared_slot_moves_to_a_free_worker(fleet: Fleet)
 def test_blobs_need_base64_only_if_the_routes_fail(fleet: Fleet) -> None:
     def copy(size: int) -> None:
         content = random.Random(size).randbytes(size)
-        parameters, headers = {"name": "a+b &ü.csv"}, {"Content-Type": "text/csv"}
+        parameters = {"name": "a+b &ü.csv"}
+        headers = {"Content-Type": "text/csv"}
         files = fleet.client.actor("remoteFiles", uuid.uuid4().hex)
         path = f"/v2/actors/remoteFiles/{files.key[0]}/blobs"
         fleet.node.http.post(path, params=parameters, headers=headers, content=content).raise_for_status()

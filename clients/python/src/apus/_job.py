@@ -207,12 +207,12 @@ class Handler:
         return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
 
     def run(self, job: Job, assignment: Assignment) -> Outcome:
-        process, status = os.getpid(), 0
+        process = os.getpid()
+        status = 0
         try:
             return success(self.call(job, assignment), self._declared_output)
         except BaseException as error:
-            code = (error.code or 0) if isinstance(error, SystemExit) else 1
-            status = code if isinstance(code, int) else 1
+            status = _exit_status(error)
             return failure(error, job)
         finally:
             # A child from `os.fork` must not report an outcome for its parent.
@@ -264,6 +264,13 @@ def lease_lost() -> ApusError:
 
 def is_lease_lost(error: ApusError) -> bool:
     return (error.group, error.code) == ("lease", "lost")
+
+
+def _exit_status(error: BaseException) -> int:
+    if not isinstance(error, SystemExit):
+        return 1
+    code = error.code or 0
+    return code if isinstance(code, int) else 1
 
 
 def _encode_within(value: object, limit: int, name: str, declared: Any = Any) -> bytes:

@@ -128,7 +128,8 @@ class _Child:
         """Also returns if the process ends, which then fails its job."""
         if self._is_loaded:
             return
-        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        readable = asyncio.Event()
         loop.add_reader(self._pipe, readable.set)
         try:
             await readable.wait()
@@ -213,7 +214,8 @@ def _serve(handler: Handler, pipe: Connection) -> None:
 
 
 def _serve_job(handler: Handler, pipe: Connection, cancelled: threading.Event) -> None:
-    lock, has_ended = threading.Lock(), False
+    lock = threading.Lock()
+    has_ended = False
 
     async def call(operation: str, members: dict[str, Any]) -> Any:
         if cancelled.is_set():
