@@ -22,14 +22,16 @@ package struct SavedRunFile {
         }
         // Split only at line feeds, because a JSON string can contain other line separators.
         let lines: [Data] = content.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
-        var checkers: [ClusterID: ReplayChecker] = [:]
+        var latest: (cluster: ClusterID, checker: ReplayChecker)?
         for (number, line) in zip(1..., lines) where line.contains(where: { $0 > UInt8(ascii: " ") }) {
             guard let run = try? SavedRun(line: String(decoding: line, as: UTF8.self)) else {
                 let advice: String = "create the file with `apus runs save`"
                 throw UnreadableFile(description: "line \(number) of \(path) is not a saved run; \(advice)")
             }
-            let checker = try checkers[run.clusterID] ?? ReplayChecker(kinds, cluster: run.clusterID)
-            checkers = [try run.clusterID: checker]
+            let cluster: ClusterID = try run.clusterID
+            let reusable: ReplayChecker? = latest?.cluster == cluster ? latest?.checker : nil
+            let checker: ReplayChecker = try reusable ?? ReplayChecker(kinds, cluster: cluster)
+            latest = (cluster, checker)
             try await body(run, checker)
         }
     }
