@@ -139,10 +139,7 @@ struct JobRuleTests {
         let saved: String = try await runLive(Self.script(retries: 0)) { node in
             try await node.create()
             _ = try await node.take(as: "w")
-            guard case .document(let saved) = try await node.perform("lab", "a", .read(ReadSavedRun())) else {
-                return ""
-            }
-            return saved.text
+            return try await node.document(.read(ReadSavedRun())).text
         }
         let run = try SavedRun(line: saved)
         func reasons(_ script: @escaping LabActor.Script) async throws -> String {

@@ -35,17 +35,10 @@ struct FailureDescriptionTests {
                 #expect(failure?["message"]?.string == "declined")
                 #expect(failure?["description"]?.string == expected)
             }
-            let failure: Payload? = try await node.describedRun()?["failure"]
+            let failure: Payload? = try await node.document()["run"]?["failure"]
             #expect(failure?["message"]?.string?.hasSuffix("declined)") == true)
             #expect(failure?["description"]?.string == expected)
             return true
         }
-    }
-}
-
-extension HarnessNode where R == Lab {
-    fileprivate func describedRun() async throws -> Payload? {
-        guard case .document(let document) = try await perform("lab", "a", .describe) else { return nil }
-        return document["run"]
     }
 }

@@ -293,10 +293,3 @@ struct WideRunTests {
         }
     }
 }
-
-extension HarnessNode where R == Lab {
-    fileprivate func document(_ operation: ActorRequest.Operation = .describe) async throws -> Payload {
-        guard case .document(let document) = try await perform("lab", "a", operation) else { return .null }
-        return document
-    }
-}

@@ -199,6 +199,11 @@ extension HarnessNode where R == Lab {
     /// Waits until the run ends or waits indefinitely, and returns its status.
     func settledStatus(_ key: String = "a") async throws -> String { try await settle("lab", key).status }
     func create(_ key: String = "a") async throws { try await create("lab", key) }
+
+    func document(_ operation: ActorRequest.Operation = .describe) async throws -> Payload {
+        guard case .document(let document) = try await perform("lab", "a", operation) else { return .null }
+        return document
+    }
 }
 
 func quietLogger() -> Logger {
