@@ -2,12 +2,12 @@ import Simulator
 import Testing
 
 @Suite("Broken links and the in-sync minimum in virtual time") struct RepairTests {
-    @Test("D110: the cluster recovers while one link stays broken", arguments: 0..<6 as Range<UInt64>)
+    @Test("D110: the cluster recovers while one link stays broken", arguments: 0..<12 as Range<UInt64>)
     func clusterAvoidsBrokenLink(seed: UInt64) throws {
         var settings = SimulationSettings(seed: seed)
         settings.machineCount = 3 + Int(seed % 3)
         settings.replicaCount = 2 + Int(seed % 2)
-        settings.inSyncMin = 1 + Int(seed / 3)
+        settings.inSyncMin = 1 + Int(seed / 6)
         settings.clientCount = 2
         settings.breakOneLink()
         let report = try Simulation.run(settings)
@@ -32,9 +32,9 @@ import Testing
         settings.voterCount = 5
         settings.replicaCount = 3
         settings.inSyncMin = 2
-        settings.partitionCount = 16
+        settings.partitionCount = 32
         settings.extremes.awaitTicks = 200
-        settings.faultyMicros = 40_000_000
+        settings.faultyMicros = 55_000_000
         settings.script = [
             ScriptedEvent(.stop(followers), atMicros: 12_000_000),
             ScriptedEvent(.stop([owner]), atMicros: 19_000_000),

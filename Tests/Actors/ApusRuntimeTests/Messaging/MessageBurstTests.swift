@@ -122,7 +122,7 @@ struct MessageBurstTests {
 
     @Test(
         "W60: each message arrives once and in order, or is reported and arrives when it is resent",
-        arguments: 1...UInt64(TestTier.choose(quick: 2, system: 12)))
+        arguments: 1...UInt64(TestTier.choose(quick: 2, system: 36)))
     func sentEqualsReceivedPlusReported(seed: UInt64) async throws {
         // Half of the seeds reach the limit of the backlog, and half hibernate between messages.
         let nodes = try TwoNodes(

@@ -19,7 +19,7 @@ import Testing
 
     @Test("D112: no node receives a replica that does not fit, and a rebuild resumes with more space")
     func rebuildRespectsSpace() {
-        for seed in 0..<8 as Range<UInt64> {
+        for seed in 0..<16 as Range<UInt64> {
             var random = SplitMix64(seed: seed)
             var fleet = Fleet(nodes: .random(in: 3...5, using: &random), partitions: 16, seed: seed)
             var reports = reports(of: fleet) { .random(in: 0...6, using: &random) }
