@@ -36,6 +36,11 @@ struct CommandHelp: Decodable {
         }
     }
 
+    /// The visible arguments of this command and of all commands below it, including duplicates.
+    var argumentsOfAllCommands: [Argument] {
+        documentedArguments + (subcommands ?? []).flatMap(\.argumentsOfAllCommands)
+    }
+
     /// Returns the options of a titled group, once for each command in this tree that accepts the group.
     func uses(ofGroup title: String) -> [[Argument]] {
         let options = documentedArguments.filter { $0.sectionTitle == title }
@@ -80,8 +85,8 @@ extension CommandHelp.Argument {
         }
     }
 
-    /// The synopsis, the default value and the description, as a table row.
-    var row: [String] {
+    /// The synopsis, the description and the default value, as a list item.
+    var listItem: String {
         let hasDefault = kind != "flag" && defaultValue?.isEmpty == false
         var text = abstract ?? ""
         var fallback = hasDefault ? "`\(defaultValue ?? "")`" : ""
@@ -90,11 +95,11 @@ extension CommandHelp.Argument {
             fallback = CommandHelp.markdown(String(stated.1))
             text.removeSubrange(stated.range)
         }
-        return [synopsis, fallback, CommandHelp.markdown(text)]
+        let item = "- \(synopsis): \(CommandHelp.markdown(text))"
+        return fallback.isEmpty ? item : "\(item) Default: \(fallback)."
     }
 
-    static func table(_ arguments: [Self]) -> [String] {
-        arguments.isEmpty
-            ? [] : ReferencePage.table(["Argument", "Default", "Description"], arguments.map(\.row))
+    static func list(_ arguments: [Self]) -> [String] {
+        arguments.isEmpty ? [] : arguments.map(\.listItem) + [""]
     }
 }

@@ -7,9 +7,6 @@ import Testing
 
 @Suite("The CLI and configuration pages match the programs' help", .serialized)
 struct CommandPageTests {
-    /// The titles of the option groups that the page lists once, instead of under each command.
-    private static let sharedGroups: [String] = ["Filter", "Backup storage"]
-
     @Test("The reference matches the apus commands")
     func referenceMatchesCommands() throws {
         let root = try CommandHelp.of(OperatorCommand.self)
@@ -17,18 +14,19 @@ struct CommandPageTests {
         let common = try #require(root.subcommands?.first { $0.commandName == "status" }).documentedArguments
         let page = ReferencePage("cli")
         try page.expect(section: "overview", toBe: overview(of: root) + root.discussionLines)
-        try page.expect(section: "common options", toBe: CommandHelp.Argument.table(common))
-        for group in Self.sharedGroups {
+        try page.expect(section: "common options", toBe: CommandHelp.Argument.list(common))
+        for group in CommandSections.sharedGroups {
             let uses = root.uses(ofGroup: group)
             let options = try #require(uses.first)
             #expect(uses.allSatisfy { $0 == options }, "the \(group) options differ between commands")
             try page.expect(
-                section: "\(group.lowercased()) options", toBe: CommandHelp.Argument.table(options))
+                section: "\(group.lowercased()) options", toBe: CommandHelp.Argument.list(options))
         }
         let actorArguments = try argumentsThatNameAnActor(in: root)
-        try page.expect(section: "actor arguments", toBe: CommandHelp.Argument.table(actorArguments))
-        let commands = try subcommands(
-            of: OperatorCommand.self, root, path: "apus", omitting: common + actorArguments)
+        try page.expect(section: "actor arguments", toBe: CommandHelp.Argument.list(actorArguments))
+        let sections = CommandSections(root: root, omitting: common + actorArguments)
+        try page.expect(section: "shared options", toBe: CommandHelp.Argument.list(sections.sharedOptions))
+        let commands = try sections.subcommands(of: OperatorCommand.self, root, path: "apus")
         try page.expect(section: "commands", toBe: commands)
     }
 
@@ -37,7 +35,7 @@ struct CommandPageTests {
         let help = try CommandHelp.of(LoadCommand.self)
         let lines =
             [help.abstract ?? "", ""] + help.discussionLines
-            + CommandHelp.Argument.table(help.documentedArguments)
+            + CommandHelp.Argument.list(help.documentedArguments)
         try ReferencePage("cli").expect(section: "apus-load", toBe: lines)
     }
 
@@ -50,7 +48,7 @@ struct CommandPageTests {
         }
         let lines = titles.flatMap { title in
             ["### \(title)", ""]
-                + CommandHelp.Argument.table(arguments.filter { $0.sectionTitle ?? "General" == title })
+                + CommandHelp.Argument.list(arguments.filter { $0.sectionTitle ?? "General" == title })
         }
         try ReferencePage("configuration").expect(section: "options", toBe: lines)
     }
@@ -89,44 +87,5 @@ struct CommandPageTests {
         return ["kind", "actor-kind", "key"].compactMap { name in
             arguments.first { $0.valueName == name }
         }
-    }
-
-    /// Returns a table of a command's own arguments, followed by a link to each shared group that it accepts.
-    private func describe(_ arguments: [CommandHelp.Argument]) -> [String] {
-        let ownArguments = arguments.filter { !Self.sharedGroups.contains($0.sectionTitle ?? "") }
-        var lines = CommandHelp.Argument.table(ownArguments)
-        let titles = arguments.compactMap(\.sectionTitle)
-        for group in Self.sharedGroups where titles.contains(group) {
-            let heading = "\(group.lowercased()) options"
-            let anchor = heading.replacing(" ", with: "-")
-            lines += ["Accepts the [\(heading)](#\(anchor)).", ""]
-        }
-        return lines
-    }
-
-    private func subcommands(
-        of parent: any ParsableCommand.Type, _ help: CommandHelp, path: String,
-        omitting common: [CommandHelp.Argument]
-    ) throws -> [String] {
-        var lines: [String] = []
-        for (command, help) in zip(parent.configuration.subcommands, help.subcommands ?? []) {
-            let name = "\(path) \(help.commandName)"
-            lines += [
-                (path == "apus" ? "## " : "### ") + name, "", CommandHelp.markdown(help.abstract ?? ""), "",
-            ]
-            if command.configuration.subcommands.isEmpty {
-                let usage = OperatorCommand.usageString(for: command)
-                    .replacing(
-                        /\s\[--(?:node <url>|ca-file <file>|access-token-file <file>|json)\]/, with: "")
-                lines += ["```", usage, "```", ""]
-            }
-            if let subcommand = command.configuration.defaultSubcommand {
-                lines += try ["The default subcommand is `\(CommandHelp.of(subcommand).commandName)`.", ""]
-            }
-            lines += help.discussionLines
-            lines += describe(help.documentedArguments.filter { !common.contains($0) })
-            lines += try subcommands(of: command, help, path: name, omitting: common)
-        }
-        return lines
     }
 }

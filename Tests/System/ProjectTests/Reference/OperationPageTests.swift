@@ -11,8 +11,7 @@ struct OperationPageTests {
             let name = OperationDefinition.reserved.contains(operation) ? operation.action : operation.name
             let route = operation.route.map { "`\($0.method)\($0.target.isEmpty ? "" : " ")\($0.target)`" }
             return [
-                operation.summary
-                    + (operation.firstVersion > .v1 ? " (format version \(operation.firstVersion))" : ""),
+                operation.summary,
                 route ?? "", frames[operation] ?? "`\(name)`", operation.example.map { "`\($0)`" } ?? "",
                 "`\(operation.scope.names.joined())`",
                 operation.activation == .creates ? "Creates" : operation.activation == .wakes ? "Loads" : "",
