@@ -11,6 +11,7 @@ public struct ActorHTTPRequest: Sendable {
     /// Whether the request is a webhook delivery. For webhooks, `decode` also accepts a form as
     /// the body, and reads numeric dates as Unix times.
     var isWebhook: Bool = false
+    let formTextCheck: FormTextCheck = FormTextCheck()
 
     /// Creates a request from its head and body.
     public init(head: HTTPRequest, body: [UInt8] = []) {
@@ -105,8 +106,10 @@ extension KindDefinition {
 
 extension TypedInstance {
     @concurrent package func respond(to request: RawRequest, _ driver: any ActionDriver) async throws {
-        let context = ActionContext(instance: self, driver: driver)
-        let output = try await definition.onRequest(context, try ActorHTTPRequest(request))
+        let request = try ActorHTTPRequest(request)
+        let check = request.formTextCheck
+        let context = ActionContext(instance: self, driver: driver, formTextCheck: check)
+        let output = try await check.run { try await definition.onRequest(context, request) }
         try await (output as? ActorHTTPResponse ?? ActorHTTPResponse(status: .notFound)).send(to: driver)
     }
 }

@@ -94,6 +94,8 @@ extension ActorAsyncAction where Output == NoOutput {
 public struct ActionContext<Definition: DurableActor>: Sendable {
     let instance: TypedInstance<Definition>
     let driver: any ActionDriver
+    /// Keeps an HTTP handler from storing garbled text. Actions have none.
+    var formTextCheck: FormTextCheck?
 
     /// The actor's key.
     public var key: ActorKey { instance.key }
@@ -138,8 +140,12 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
         let (instance, caller) = (instance, caller)
-        let result = try await driver.runTurn(name) { now in
-            let (value, effects) = try instance.runTurn(now: now, caller: caller) { turn in try body(&turn) }
+        let result = try await driver.runTurn(name) { [formTextCheck] now in
+            let (value, effects) = try instance.runTurn(now: now, caller: caller) { turn in
+                let value = try body(&turn)
+                try formTextCheck?.requireValidText()
+                return value
+            }
             return (try RecordedValue(encoding: value), effects)
         }
         switch result {
@@ -182,6 +188,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         action: (ActionsOf<Other>) -> ActionCall<Output>
     ) async throws -> Output? {
         let outgoing = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
+        try formTextCheck?.requireValidText()
         return try await driver.call(outgoing, within: timeout).map {
             try PayloadCoding.decode(Output.self, from: $0)
         }

@@ -98,7 +98,9 @@ public struct Webhook<Definition: DurableActor>: Sendable {
         guard try await signature.check?(request) ?? true else {
             throw ActorError(.invalidSignature, "the request's signature is invalid")
         }
-        return (try await handler(request), try await respond?(request)?.webhookResponse())
+        return try await request.formTextCheck.run {
+            (try await handler(request), try await respond?(request)?.webhookResponse())
+        }
     }
 }
 

@@ -204,6 +204,9 @@ extension StepAttempt {
 extension ActionContext {
     /// The actor's blobs. If a retried request stores the same content again, it gets the existing blob.
     public var blobs: BlobStore {
-        BlobStore(isBinary: true) { [driver] in try await driver.perform($0, at: $1) }
+        BlobStore(isBinary: true) { [driver, formTextCheck] in
+            if case .write = $0 { try formTextCheck?.requireValidText() }
+            return try await driver.perform($0, at: $1)
+        }
     }
 }

@@ -13,13 +13,21 @@ public struct FormPart: Hashable, Sendable {
     public let bytes: [UInt8]
     /// The character set that the part or its form declares.
     fileprivate var charset: String?
+    /// Whether the form declares a character set for each text field, but none for this part.
+    fileprivate var isRaw: Bool = false
+    fileprivate var textCheck: FormTextCheck.Reference = .init()
     /// The `Content-Transfer-Encoding` header, which RFC 7578 deprecates. ``bytes`` keeps this encoding.
     public private(set) var transferEncoding: String?
 
     /// The content as text, in the character set that the sender declared, or otherwise in UTF-8.
     ///
-    /// Invalid bytes are replaced with U+FFFD. To reject them instead, use ``validatedText()``.
-    public var text: String { validText ?? String(decoding: bytes, as: UTF8.self) }
+    /// Invalid bytes are replaced with U+FFFD. If a handler reads an invalid text field or an encoded part,
+    /// its later turns and calls throw, and its request fails with status 400. To handle that error yourself,
+    /// use ``validatedText()``.
+    public var text: String {
+        if !isBinary { textCheck.value?.noteRead(of: self) }
+        return validText ?? String(decoding: bytes, as: UTF8.self)
+    }
 
     var validText: String? { Charset.decode(bytes, as: charset) }
 
@@ -49,7 +57,9 @@ public struct FormPart: Hashable, Sendable {
 
     /// Whether the field is meant as bytes. Python's `requests` sends binary data without a type.
     fileprivate var isBinary: Bool {
+        if isRaw { return true }
         guard !isEncoded else { return false }
+        if fileName != nil { return true }
         if let contentType { return !contentType.lowercased().hasPrefix("text/") }
         return charset == nil && bytes.contains { $0 < 0x09 }
     }
@@ -165,18 +175,19 @@ extension ActorHTTPRequest {
     ///   than 1,000 parts or 10,000 URL-encoded fields.
     public func formParts() throws -> [FormPart] {
         guard isForm else { throw invalid("is not a URL-encoded form or multipart/form-data") }
-        return try uncheckedFormParts()
+        var parts: [FormPart] = try uncheckedFormParts()
+        for index in parts.indices { parts[index].textCheck.value = formTextCheck }
+        // SendGrid declares a character set for each text field. The others, such as a raw mail, are bytes.
+        if parts.contains(where: { $0.name == "charsets" && Payload($0.bytes).members != nil }) {
+            for index in parts.indices { parts[index].isRaw = parts[index].charset == nil }
+        }
+        return parts
     }
 
     /// Returns the names and texts of the parts that are not files. Throws if a text would be garbled.
     func formFields() throws -> [(String, String)] {
         let parts: [FormPart] = try formParts().filter { $0.fileName == nil }
-        // SendGrid declares a character set for each text field. The others, such as a raw mail, are bytes.
-        let isSendGrid: Bool = parts.contains { $0.name == "charsets" && Payload($0.bytes).members != nil }
-        return try parts.map { part in
-            let isBytes: Bool = part.isBinary || (isSendGrid && part.charset == nil)
-            return (part.name, isBytes ? part.text : try part.validatedText())
-        }
+        return try parts.map { ($0.name, $0.isBinary ? $0.text : try $0.validatedText()) }
     }
 
     /// Parses the body as a form, and returns the text of the first field with the given name.
