@@ -59,9 +59,11 @@ struct ValueRelay: DurableActor {
     typealias Input = Sample
 
     let convert: RemoteTask<Sample, Sample> = RemoteTask("convert")
+    let drafts: DurableStream<Sample> = DurableStream("drafts")
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Sample {
         let input = try workflow.input ?? Sample()
-        return try await workflow.step("convert", on: convert, input: input, retry: .upTo(2))
+        return try await workflow.step(
+            "convert", on: convert, input: input, progress: drafts, retry: .upTo(2))
     }
 }

@@ -59,8 +59,12 @@ struct RemoteSteps {
     ///
     /// An input can also change without a deploy, if the workflow reads the actor's state. A local attempt
     /// would then continue until the end of the epoch, so only the first replay of an epoch compares inputs.
+    ///
+    /// A step's only attempt keeps its input, because a failover would otherwise fail an unchanged program.
+    /// The run then continues as if the job had ended just before the replay.
     private func isOutdated(_ claim: StepClaim, of step: StepExecution) -> Bool {
         if claim.record.task != step.request.job?.task { return true }
+        guard step.request.retry.retries != 0 else { return false }
         guard claim.isInherited, let origin = run.state.core.steps[step.ticket]?.log.origin else {
             return false
         }
@@ -217,6 +221,7 @@ struct RemoteSteps {
             "checkpoint": try usableCheckpoint(of: step)?.verbatim,
             "timeoutMs": job.hasTimeout ? job.timeoutMillis : nil,
             "traceparent": claim.jobState?.span?.trace?.traceparent,
+            "stream": step.request.job?.progress?.settings.name,
         ])
     }
 

@@ -112,7 +112,8 @@ struct ReplayReview {
             default: false
             }
         if isLeased, origin.isSingleAttempt {
-            doubt(name, "\(change) while a worker is running its only attempt, and fails")
+            let fate: String = changesTask ? "fails" : "can receive the result for the old input"
+            doubt(name, "\(change) while a worker is running its only attempt, and \(fate)")
         } else if isLeased, changesTask {
             doubt(name, "\(change) while a worker is running it, and starts again")
         } else if isLeased || log.checkpoint != nil {

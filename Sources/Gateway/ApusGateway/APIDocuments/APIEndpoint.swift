@@ -174,7 +174,7 @@ struct APIEndpoint {
 /// The output of `job/start`.
 private struct JobAssignment: Codable {
     var input: JSONValue, step: String, attempt: Int, idempotencyKey: String, leaseMs: Int
-    var checkpoint: JSONValue?, timeoutMs: Int?, traceparent: String?
+    var checkpoint: JSONValue?, timeoutMs: Int?, traceparent: String?, stream: String?
 }
 
 private struct JobError: Codable {

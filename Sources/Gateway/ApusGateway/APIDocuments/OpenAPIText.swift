@@ -23,8 +23,16 @@ package struct OpenAPIText {
                 "output": text.schema(task.output ?? .unknown, task.name + " output"),
             ]
         }
+        var streams: JSONValue = [:]
+        for kind in kinds {
+            for stream in kind.streams {
+                let name: String = "\(kind.name)/\(stream.name)"
+                streams[name] = text.schema(stream.output ?? .unknown, "\(kind.name) \(stream.name) value")
+            }
+        }
         let document: JSONValue = [
             "openapi": "3.1.0", "info": ["title": "Actors", "version": "2"], "x-tasks": tasks,
+            "x-streams": streams,
             // The empty alternative is for nodes without authentication.
             "security": [["token": []], [:]], "paths": .object(text.paths.mapValues(JSONValue.object)),
             "components": [
