@@ -63,7 +63,7 @@ struct BlockedCallMonitor {
 
     private static func advice(for run: RunDocument) -> String {
         switch run.status {
-        case .stalled, .parked: "Fix the actor's code, or call `deploy(_:)` with compatible code."
+        case .stalled, .parked: "Fix the actor's code, or call `deploy(_:)` with corrected code."
         case .sleeping: "Time is frozen, so first call `advance(by:)` to end \"\(run.step ?? "the sleep")\"."
         case .paused: "Call `steer(.resume)` first."
         case .waiting:

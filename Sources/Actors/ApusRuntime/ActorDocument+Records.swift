@@ -13,7 +13,8 @@ extension ActorDocument {
         attributes = actor.parts.attributes.record?.json
         add(actor.run.record, actor.parking, actor.parts.schedules.table, next: actor.run.nextEventTime)
         run?.id = actor.run.record.identifier(of: actor.id)
-        add(actor.parts.queues.mailbox, actor.parts.outbox.undeliveredMessages(actor))
+        let mailbox = actor.kind.omittingExpired(actor.parts.queues.mailbox, at: actor.shard.reading.wall)
+        add(mailbox, actor.parts.outbox.undeliveredMessages(actor))
     }
 
     /// Describes a hibernated actor, omitting its messages and retention status.

@@ -16,6 +16,8 @@ actor RunCountCache {
         var attention: [String: [String: Double]] = [:]
         /// The time at which the oldest queued message became available, by kind and queue.
         var oldestMessages: [String: [String: UInt64]] = [:]
+        /// The time after which a counted message has expired, which changes the counts without a record.
+        var nextExpiry: Timestamp = Timestamp(rawValue: .max)
     }
 
     /// A result is cached for this multiple of the time it took to compute, which bounds CPU usage.
@@ -39,7 +41,7 @@ actor RunCountCache {
                 let found = try? await Thread.run(name: "apus-census") {
                     // Skip unreadable partitions. Requests to their actors report the error.
                     partitions.reduce(into: [PartitionID: PartitionCounts]()) {
-                        $0[$1] = try? Self.partitionCounts($1, store, kinds, known[$1])
+                        $0[$1] = try? Self.partitionCounts($1, store, kinds, known[$1], at: now)
                     }
                 }
                 countsByPartition = found ?? [:]
@@ -54,22 +56,28 @@ actor RunCountCache {
 
     private static func partitionCounts(
         _ partition: PartitionID, _ store: any HostStore, _ kinds: [String: any ActorKindDefinition],
-        _ last: PartitionCounts?
+        _ last: PartitionCounts?, at now: Timestamp
     ) throws(StoreError) -> PartitionCounts {
         var partitionCounts = PartitionCounts(position: store.appliedPosition(of: partition))
-        if let last, last.position == partitionCounts.position { return last }
+        if let last, last.position == partitionCounts.position, now <= last.nextExpiry { return last }
         let index = try store.index(of: partition)
         partitionCounts.runs = try index.counts(with: []).counts.byStatus
         for kind in partitionCounts.runs.keys {
             for reason in AttentionReason.allCases {
-                let count = try AttentionFilter(reason: reason, kinds: kinds).actors(of: kind, in: index)
-                    .count
+                let count = try AttentionFilter(reason: reason, kinds: kinds, now: now).actors(
+                    of: kind, in: index
+                )
+                .count
                 if count > 0 {
                     partitionCounts.attention[kind, default: [:]][reason.rawValue] = Double(count)
                 }
             }
             try index.forEachMessage(of: kind) { _, bytes in
                 guard let message = try? QueuedMessage.decode(bytes) else { return }
+                if let expiry = kinds[kind]?.expiry(of: message) {
+                    guard now <= expiry else { return }
+                    partitionCounts.nextExpiry = min(partitionCounts.nextExpiry, expiry)
+                }
                 let known = partitionCounts.oldestMessages[kind]?[message.queue] ?? .max
                 partitionCounts.oldestMessages[kind, default: [:]][message.queue] = min(
                     known, max(message.enqueuedAt, message.visibleAt))

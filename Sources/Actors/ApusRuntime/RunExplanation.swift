@@ -67,8 +67,7 @@ enum RunExplanation {
         case .paused:
             return "The run has been paused since \(since) and continues when you resume it: \(run.detail)"
         case .stalled:
-            return "The run has been stalled since \(since) and needs code that is compatible with its "
-                + "history: \(run.detail)"
+            return "The run has been stalled since \(since): \(run.detail)"
         case .completed: return "The run completed at \(since)."
         case .cancelled: return "The run was cancelled at \(since)."
         case .failed:

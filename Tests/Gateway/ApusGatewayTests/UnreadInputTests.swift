@@ -146,6 +146,32 @@ struct UnreadInputTests {
         }
     }
 
+    @Test("A81: every command lists a condition that has no value")
+    func emptyConditionsAreListed() throws {
+        for definition in Steering.definitions + [.delete] {
+            let example = Payload(try #require(definition.example))
+            for name in ["ifRun", "ifMatch", "ifStatus", "dryRun", "message"] where example[name] == nil {
+                let body = Payload(example.text.dropLast() + #","\#(name)":null,"ticket":null}"#)
+                #expect(try definition.ignoredNames(body: body) == [name], "\(definition.name)")
+            }
+        }
+        #expect(try Steering.cancel.ignoredNames(body: Payload(#"{"ifStatus":[]}"#)) == ["ifStatus"])
+    }
+
+    @Test(
+        "A rejection suggests only options that can replace the member",
+        arguments: [
+            ("discard-undelivered", "message", "all undelivered"),
+            ("resend-undelivered", "to", "all undelivered"),
+            ("discard-undelivered", "status", "use ifRun"), ("pause", "delayMs", "remove it"),
+            ("cancel", "message", "remove it"),
+        ])
+    func adviceFitsTheMember(command: String, name: String, advice: String) {
+        let body: Payload = name == "to" ? .object([name: "a"]) : .object([name: 1])
+        let error = #expect(throws: ActorError.self) { try Steering(name: command, document: body) }
+        #expect(error?.message.contains(advice) == true)
+    }
+
     @Test("A81: a command over WebSocket rejects and lists the same names")
     func webSocketCommandIsChecked() async throws {
         try await RunningGateway.with { running in

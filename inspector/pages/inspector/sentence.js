@@ -118,7 +118,7 @@ const sayings = {
   parked: ({ run, ago }) => say(`Parked for ${ago}${because(run)}.`,
     "None of the actor's code runs until you release it.", ["release"]),
   stalled: ({ ago, detail }) => say(`Stalled for ${ago}: the run cannot continue with the deployed code.`,
-    "Deploy compatible code to continue. No data was lost.", ["recover"],
+    "Fix the cause to continue. No data was lost.", ["recover"],
     { detail }),
   quarantined: ({ ago, detail }) =>
     say(`Quarantined for ${ago}: the actor's code repeatedly trapped or blocked a thread.`,

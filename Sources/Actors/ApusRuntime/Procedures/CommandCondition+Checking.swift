@@ -17,7 +17,7 @@ extension CommandCondition {
         guard let filter else { return nil }
         let shard = actor.partition.shard
         if let reason = try filter.attentionReason(),
-            try !AttentionFilter(reason: reason, kinds: shard.kinds).matches(actor)
+            try !AttentionFilter(reason: reason, kinds: shard.kinds, now: shard.reading.wall).matches(actor)
         {
             return .skipped("the actor no longer matches the filter")
         }

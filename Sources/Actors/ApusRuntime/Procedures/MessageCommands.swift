@@ -36,7 +36,8 @@ struct MessageCommands {
     /// nil, moves as many of the oldest messages as fit in the queue and in one batch.
     func redeliver(_ number: UInt64?, from queue: String, to named: String?) throws(ActorError) -> String? {
         let (target, rules) = try source(of: queue, named: named)
-        let letters = queues.mailbox.messages(in: queue).filter { number == nil || $0.number == number }
+        let mailbox = actor.kind.omittingExpired(queues.mailbox, at: actor.now)
+        let letters = mailbox.messages(in: queue).filter { number == nil || $0.number == number }
         guard !letters.isEmpty else {
             return number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty"
         }

@@ -240,7 +240,7 @@ struct RunExecution {
             stall(
                 """
                 the run's result is \(output.count) bytes, which exceeds the limit of \
-                \(RunRecord.outputBytesMax)
+                \(RunRecord.outputBytesMax); deploy code that returns less, such as a blob
                 """)
             return
         }

@@ -14,7 +14,7 @@ extension ActorHost: ActorSearching {
             throw .upgradePending("searching by attribute", needs: .v3)
         }
         let attention = try search.filter.attentionReason().map {
-            AttentionFilter(reason: $0, kinds: shards[0].kinds)
+            AttentionFilter(reason: $0, kinds: shards[0].kinds, now: shards[0].time.clock.reading().wall)
         }
         if let reason = attention?.reason, store.formatVersion < reason.firstVersion {
             throw .needsUpgrade(reason)

@@ -8,6 +8,7 @@ import ApusStorage
 struct AttentionFilter: Sendable {
     let reason: AttentionReason
     let kinds: [String: any ActorKindDefinition]
+    let now: Timestamp
 
     func actors(of name: String, in index: any PartitionIndex) throws(StoreError) -> Set<ActorID> {
         guard reason == .deadLetters else {
@@ -20,7 +21,9 @@ struct AttentionFilter: Sendable {
         var found: Set<ActorID> = []
         try index.forEachMessage(of: name) { actor, bytes in
             guard !found.contains(actor), let message = try? QueuedMessage.decode(bytes) else { return }
-            if kind.isDeadLetterQueue(message.queue) { found.insert(actor) }
+            if kind.isDeadLetterQueue(message.queue), !kind.hasExpired(message, at: now) {
+                found.insert(actor)
+            }
         }
         return found
     }

@@ -44,7 +44,15 @@ enum DescribedActor {
         return try store.item(RetentionItem.exemptionID, of: id, in: partition.id, space: .retention) != nil
     }
 
+    /// The queued messages that have not expired.
     func mailbox() throws -> MailboxCore {
+        let all = try mailboxWithExpiredMessages()
+        let shard = partition.shard
+        guard all.count > 0, let kind = try? kind else { return all }
+        return kind.omittingExpired(all, at: shard.reading.wall)
+    }
+
+    private func mailboxWithExpiredMessages() throws -> MailboxCore {
         try liveActor?.parts.queues.mailbox
             ?? storedItems(.message).reduce(into: MailboxCore()) {
                 $0.restore(try QueuedMessage.decode($1.body))

@@ -17,11 +17,18 @@ package struct UnreadInput: Sendable {
         ActorFilter.parameterNames + [
             "attr", "attributes", "filter", "filters", "where", "query", "search", "match", "selector",
             "condition", "conditions", "precondition", "preconditions", "options", "statuses", "state",
-            "kinds", "key", "keys", "keyPrefix", "actor", "actors", "ids", "run", "runId", "olderThan",
+            "kinds", "key", "keys", "keyPrefix", "actor", "actors", "run", "runId", "olderThan",
             "olderSeconds", "newerThan", "newerSeconds", "isFailing", "before", "after", "since", "until",
-            "limit", "queue", "message", "messages", "messageId", "schedule", "node", "nodes", "partition",
-            "partitions", "delay", "delayMs", "ifRun", "ifMatch", "ifStatus",
-        ])
+            "ifRun", "ifMatch", "ifStatus",
+        ]
+    ).union(partSelectors).union(placesAndDelays)
+    /// The selectors for some of an actor's messages or schedules. No condition or filter replaces them.
+    private static let partSelectors: Set<String> = [
+        "ids", "limit", "queue", "message", "messages", "messageId", "schedule",
+    ]
+    private static let placesAndDelays: Set<String> = [
+        "node", "nodes", "partition", "partitions", "delay", "delayMs",
+    ]
     /// The commands that change all messages by default.
     private static let messageCommands: Set<String> = [
         "redeliver", "resend-undelivered", "discard-undelivered",
@@ -72,7 +79,16 @@ package struct UnreadInput: Sendable {
             }
             try rejectRestriction(name, value: value, noun: "query parameter")
         }
-        return Set(Array(unread.keys) + parameters.map(\.name)).map { $0.prefix(bytes: 256) }.sorted()
+        let empty = members.filter { isEmptyRestriction($0.key, value: $0.value) }
+        let names = Set(unread.keys).union(empty.keys).union(parameters.map(\.name))
+        return names.map { $0.prefix(bytes: 256) }.sorted()
+    }
+
+    /// Whether a condition, a filter or a switch has no value, and therefore restricts nothing. It cannot be
+    /// rejected, because released clients send `null` for an option that their caller has not set.
+    private func isEmptyRestriction(_ name: String, value: Payload) -> Bool {
+        if name == "ifStatus", value.strings == [] { return true }
+        return value == .null && (Self.selectors.contains(name) || Self.switches.contains(name))
     }
 
     /// Splits a query string, and omits the token, which every route reads.
@@ -115,16 +131,25 @@ package struct UnreadInput: Sendable {
             guard value != "false" else { return }
             advice = self.advice(forSwitch: flag)
         } else if isSelector(stem) {
-            advice =
-                readNames.contains("ifMatch")
-                ? "use ifRun or ifMatch for one actor, or a filter in the query of a bulk command"
-                : "remove it"
+            advice = self.advice(forSelector: stem)
         } else {
             return
         }
         let hint: String = operation == "destroy" ? "for conditions, use POST /delete" : advice
         throw .validation(
             "\(operation) does not support the \(noun) \"\(name.prefix(64))\"; \(hint)", field: stem)
+    }
+
+    private func advice(forSelector name: String) -> String {
+        let messageNames: Set<String> = Self.messageSelectors.union(Self.partSelectors)
+        let selectsPart: Bool = Self.option(resembling: name, among: messageNames) != nil
+        if selectsPart, readNames.contains("message") { return "select one message with \"message\"" }
+        if selectsPart, Self.messageCommands.contains(operation) {
+            return "it applies to all undelivered messages of the actor"
+        }
+        let isUnrelated: Bool = Self.option(resembling: name, among: Self.placesAndDelays) != nil
+        guard readNames.contains("ifMatch"), !selectsPart, !isUnrelated else { return "remove it" }
+        return "use ifRun or ifMatch for one actor, or a filter in the query of a bulk command"
     }
 
     private func advice(forSwitch name: String) -> String {

@@ -36,8 +36,8 @@ extension ActorsCommand {
             let search = try search
             let bytes = try await node.get(search.path)
             let counts: CountsDocument = try node.decode(from: bytes)
+            try await node.checkKinds(of: search.filter, foundNone: counts.count == 0, isJSON: common.json)
             if common.json { return Console.print(json: bytes) }
-            if counts.count == 0 { try await node.checkKinds(of: search.filter) }
             Console.print(counts.lines(search.groupings ?? [], now: .now, .automatic))
             ActorText.warn(unindexed: counts.unindexed)
         }

@@ -63,8 +63,8 @@ struct ActorsCommand: AsyncParsableCommand {
             do throws(ActorError) { try page.checkApplied(search) } catch {
                 throw OperatorFailure.refused(error)
             }
+            try await node.checkKinds(of: search.filter, foundNone: list.actors.isEmpty, isJSON: common.json)
             if common.json { return Console.print(json: bytes) }
-            if list.actors.isEmpty { try await node.checkKinds(of: search.filter) }
             Console.print(ActorText.list(list, search.filter, now: .now, .automatic))
             ActorText.warn(unindexed: page.unindexed)
         }

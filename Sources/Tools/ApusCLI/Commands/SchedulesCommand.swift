@@ -18,17 +18,20 @@ struct SchedulesCommand: AsyncParsableCommand {
             var table = TextTable("ACTOR", "SCHEDULE", "ACTION", "RULE", "NEXT")
             var search = ActorSearch(ActorFilter(fields: ["schedules"]), limit: 500)
             if let kind { search.filter.kinds = [kind] }
+            var hasActors = false
             repeat {
                 let bytes = try await node.get(search.path)
                 let page: RunsDocument<RunDocument> = try node.decode(from: bytes)
                 if common.json { Console.print(json: bytes) }
                 for actor in page.actors {
+                    hasActors = true
                     for schedule in actor.schedules ?? [] {
                         table.add([ActorText.name(kind: actor.kind, actor.key)] + schedule.cells)
                     }
                 }
                 search.cursor = try page.nextCursor
             } while search.cursor != nil
+            try await node.checkKinds(of: search.filter, foundNone: !hasActors, isJSON: common.json)
             guard !common.json else { return }
             Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))
         }

@@ -62,18 +62,22 @@ extension NodeConnection {
             search.cursor = try page.nextCursor
         } while search.cursor != nil
         ActorText.warn(unindexed: unindexed)
-        if isNone { try await checkKinds(of: filter) }
+        try await checkKinds(of: filter, foundNone: isNone)
     }
 
-    /// Throws if the filter names a kind that the node does not have.
-    func checkKinds(of filter: ActorFilter) async throws {
+    /// Reports each kind of the filter that the node does not have. That is an error if no actor matched, and
+    /// otherwise a warning. It is also a warning with `--json`, because scripts rely on an empty list.
+    func checkKinds(of filter: ActorFilter, foundNone: Bool, isJSON: Bool = false) async throws {
+        guard foundNone || filter.kinds.count > 1 else { return }
         for kind in filter.kinds.sorted().compactMap({ try? ActorKind($0) }) {
             // Look up a dummy actor to test whether the kind exists. This works even with a token that is
             // restricted to the kind.
             do throws(OperatorFailure) {
                 _ = try await fetchActor(ActorAddress(kind: kind, key: ActorKey(unchecked: [""])))
             } catch {
-                if case .refused(let cause) = error, cause.is(.kindNotFound) { throw error }
+                guard case .refused(let cause) = error, cause.is(.kindNotFound) else { continue }
+                if foundNone, !isJSON { throw error }
+                Console.printError("warning: \(cause.message)")
             }
         }
     }

@@ -55,6 +55,20 @@ struct CommandTests {
         }
     }
 
+    @Test("A list fails for an unknown kind, but not for a kind without actors")
+    func unknownKindIsAnError() async throws {
+        try await withWorld(format: .v4) { world in
+            let port: Int? = world.deployment.ports[0]
+            for command in [["schedules", "list"], ["actors", "list"], ["actors", "count"]] {
+                try await world.runCLI(command + ["--kind", "piece"], port: port)
+                try await world.runCLI(command + ["--kind", "other", "--json"], port: port)
+                await #expect(throws: Violation.self) {
+                    try await world.runCLI(command + ["--kind", "other"], port: port)
+                }
+            }
+        }
+    }
+
     @Test(
         "A planned deletion removes only previewed actors that are unchanged",
         arguments: [FormatVersion.v3, .v4])
