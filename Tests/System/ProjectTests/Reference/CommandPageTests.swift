@@ -46,9 +46,17 @@ struct CommandPageTests {
         for title in arguments.compactMap(\.sectionTitle) where !titles.contains(title) {
             titles.append(title)
         }
-        let lines = titles.flatMap { title in
-            ["### \(title)", ""]
-                + CommandHelp.Argument.list(arguments.filter { $0.sectionTitle ?? "General" == title })
+        let storage = try #require(CommandHelp.of(OperatorCommand.self).uses(ofGroup: "Backup storage").first)
+        let storageItems = Set(storage.map(\.listItem))
+        #expect(storageItems.isSubset(of: arguments.map(\.listItem)))
+        var lines: [String] = []
+        for title in titles {
+            let options = arguments.filter { ($0.sectionTitle ?? "General") == title }
+            let ownOptions = options.filter { !storageItems.contains($0.listItem) }
+            lines += ["### \(title)", ""] + CommandHelp.Argument.list(ownOptions)
+            if ownOptions != options {
+                lines += ["Nodes also accept the [S3 and key options](cli.md#backup-storage-options).", ""]
+            }
         }
         try ReferencePage("configuration").expect(section: "options", toBe: lines)
     }

@@ -31,11 +31,15 @@ struct CommandSections {
         var lines: [String] = []
         for (command, help) in zip(parent.configuration.subcommands, help.subcommands ?? []) {
             let name = "\(path) \(help.commandName)"
-            lines += [
-                (path == "apus" ? "## " : "### ") + name, "", CommandHelp.markdown(help.abstract ?? ""), "",
-            ]
+            let isTopLevel = path == "apus"
+            let isGroup = !command.configuration.subcommands.isEmpty
+            lines += [(isTopLevel ? "## " : "### ") + name, ""]
+            // The summary of a group would repeat those of its subcommands.
+            if !isGroup {
+                lines += [CommandHelp.markdown(help.abstract ?? ""), ""]
+            }
             let usage = shortUsage(of: command)
-            if command.configuration.subcommands.isEmpty, usage != name {
+            if !isGroup, usage != name {
                 lines += ["`\(usage)`", ""]
             }
             if let subcommand = command.configuration.defaultSubcommand {
