@@ -172,6 +172,8 @@ extension Replica {
     }
 
     mutating func linkChanged(_ node: NodeID, _ now: UInt64) {
+        // The node may have restarted with an intact replica, which the log check must not skip (R20).
+        if damagedOwner?.replica.node == node { damagedOwner = nil }
         guard let count = owner?.peers.count else { return }
         discardLogCheckResult(of: node)
         for index in 0..<count where owner?.peers[index].replica.node == node {

@@ -119,8 +119,10 @@ import Testing
         #expect(pair.effects.contains(.handOver(to: learner, revision: 2)) && pair.owner.servingEpoch == nil)
     }
 
-    @Test("The successor of a damaged owner proposes its removal before a handover can return to it (D101)")
-    func successorDropsDamagedOwner() {
+    @Test(
+        "The successor of a damaged owner proposes its removal at once, unless it may have restarted (D101)",
+        arguments: [false, true])
+    func successorDropsDamagedOwner(hasReconnected: Bool) {
         var pair = Pair()
         let damaged: NodeIncarnation = Pair.instance(2, 1)
         let members: [ReplicaID] = [Pair.instance(1, 1).replica, damaged.replica]
@@ -128,13 +130,14 @@ import Testing
             epoch: Epoch(rawValue: 2), revision: 2, owner: damaged, inSync: members)
         pair.handle(.configured(configuration))
         pair.handle(.received(.confirm(epoch: configuration.epoch, round: 0), from: damaged))
+        if hasReconnected { pair.handle(.linkChanged(damaged.node)) }
         configuration.epoch = Epoch(rawValue: 3)
         configuration.owner = Pair.instance(1, 1)
         pair.handle(.configured(configuration))
         let changes: [InSyncChange] = pair.effects.compactMap {
             if case .propose(let request) = $0 { request.change } else { nil }
         }
-        #expect(changes == [.drop(damaged.replica)])
+        #expect(changes == (hasReconnected ? [] : [.drop(damaged.replica)]))
     }
 
     @Test("A learner cannot join based on acknowledgements from before its snapshot (R9)")
