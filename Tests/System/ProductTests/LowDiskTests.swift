@@ -30,6 +30,8 @@ struct LowDiskTests {
         try await deployment.bootstrap()
         for key in keys { try await expect(200, .PUT, key) }
         await deployment.crash([2])
+        // These writes commit only after the node has left the in-sync sets, so it must catch up.
+        for key in keys { try await expect(200, .PUT, "missed-\(key)") }
         deployment.diskReserveBytes = 1 << 60
         try await deployment.start([2])
         try await deployment.awaitReplicas()

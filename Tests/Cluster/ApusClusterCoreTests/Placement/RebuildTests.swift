@@ -17,6 +17,15 @@ import Testing
         return reports
     }
 
+    private func restartNode(at index: Int, in fleet: inout Fleet) {
+        let node = fleet.map.nodes[index]
+        let registration = Registration(
+            cluster: fleet.map.constants.cluster, node: node.id, store: node.store,
+            lastIncarnation: node.incarnation, profile: node.profile, formats: fleet.map.constants.formats)
+        fleet.run([.register(registration)])
+        fleet.run([.confirm(fleet.map.nodes[index].instance)])
+    }
+
     @Test("D112: no node receives a replica that does not fit, and a rebuild resumes with more space")
     func rebuildRespectsSpace() {
         for seed in 0..<16 as Range<UInt64> {
@@ -64,15 +73,32 @@ import Testing
         fleet.planner.limits.transfersMax = 0
         fleet.declareDown(node.id)
         fleet.settle()
-        let registration = Registration(
-            cluster: fleet.map.constants.cluster, node: node.id, store: node.store,
-            lastIncarnation: node.incarnation, profile: node.profile, formats: fleet.map.constants.formats)
-        fleet.run([.register(registration)])
-        fleet.run([.confirm(fleet.map.nodes[2].instance)])
+        restartNode(at: 2, in: &fleet)
         fleet.planner.limits.transfersMax = 64
         fleet.hints.returnedNodes = [node.id]
         let work = fleet.settle()
         #expect(work.copies == 0 && fleet.map.partitions.map(\.inSync) == before)
+    }
+
+    @Test("D112: a returning node without spare space keeps its replicas, and rejoins once its records fit")
+    func fullNodeRejoins() {
+        var fleet = Fleet(nodes: 2, partitions: 4)
+        let node = fleet.map.nodes[1].id
+        fleet.declareDown(node)
+        fleet.settle()
+        restartNode(at: 1, in: &fleet)
+        var reports = reports(of: fleet) { 0 }
+        reports[node]?.rejectedPartitions = [PartitionID(1)]
+        fleet.hints.space = SpaceLimits(reports, partitionCount: 4)
+        for _ in 0..<2 { fleet.run(fleet.planner.plan(fleet.map, hints: fleet.hints).commands) }
+        #expect(fleet.map.partitions.map { $0.targets.contains(node) } == [true, false, true, true])
+        #expect(fleet.map.partitions[1].learners.includes(node))
+        #expect(fleet.hints.space.blockedPartitionCount(in: fleet.map) == 1)
+
+        reports[node]?.rejectedPartitions = []
+        fleet.hints.space = SpaceLimits(reports, partitionCount: 4)
+        let work = fleet.settle()
+        #expect(work.copies == 0 && !fleet.map.partitions.contains(where: fleet.map.isAtRisk))
     }
 
     @Test("D111: growth from 3 to 12 nodes marks no sender, unless it alone is slow for a minute")

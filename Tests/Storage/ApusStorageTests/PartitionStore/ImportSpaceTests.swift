@@ -8,9 +8,9 @@ import Testing
 @Suite("Snapshots and starts on nearly full disks") struct ImportSpaceTests {
     private let directory: String = NSTemporaryDirectory() + "apus-space-\(UUID())"
 
-    private func open(freeMiB: Int) throws -> PartitionStore {
+    private func open(freeMiB: Int, reserveMiB: Int = 20) throws -> PartitionStore {
         var configuration = StoreConfiguration.snapshots(directory)
-        configuration.diskReserveBytes = 20 << 20
+        configuration.diskReserveBytes = reserveMiB << 20
         configuration.keepsBallast = true
         configuration.diskSpace = { _ in DiskSpace(freeBytes: freeMiB << 20, totalBytes: 1 << 30) }
         return try PartitionStore.open(configuration)
@@ -53,6 +53,25 @@ import Testing
         #expect(admits(mib: 15, isNew: true) && !admits(mib: 16, isNew: true))
         #expect(admits(mib: 22, isNew: false) && !admits(mib: 23, isNew: false))
         #expect(store.partitionsLackingSpace() == [PartitionID(0)])
+        try store.close()
+    }
+
+    @Test("D112: far below the reserve, only existing replicas catch up", arguments: [1 << 10, 1 << 40])
+    func existingReplicaCatchesUpBelowReserve(reserveMiB: Int) throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let store = try open(freeMiB: 200, reserveMiB: reserveMiB)
+        let partition = PartitionID(0)
+        #expect(store.admitsRecords(of: partition, byteCount: 18 << 20, isNewReplica: false))
+        #expect(!store.admitsRecords(of: partition, byteCount: 19 << 20, isNewReplica: false))
+        #expect(!store.admitsRecords(of: partition, byteCount: 1, isNewReplica: true))
+        #expect(throws: SnapshotError.noSpace(byteCount: 1)) {
+            try store.checkSpace(for: partition, byteCount: 1, isReplacement: false)
+        }
+        #expect(throws: SnapshotError.noSpace(byteCount: 2 << 20)) {
+            try store.checkSpace(for: partition, byteCount: 2 << 20, isReplacement: true)
+        }
+        try store.checkSpace(for: partition, byteCount: 1 << 20, isReplacement: true)
+        #expect(store.partitionsLackingSpace().isEmpty)
         try store.close()
     }
 
