@@ -179,9 +179,21 @@ final class ActorCluster {
         var page = ActorPage()
         repeat {
             let after = page.actors.last?.address
-            page = try ActorPage(try await service.list(kind: "counter", after: after, limit: 7))
+            page = try ActorPage(await listPage(service, after: after))
             keys += page.actors.flatMap(\.address.key.parts)
         } while page.hasMore
         return keys
+    }
+
+    /// Retries node errors, because a list fails while any partition changes its owner.
+    private static func listPage(_ service: ClusterService, after: ActorAddress?) async throws -> Payload {
+        while true {
+            do throws(ActorError) {
+                return try await service.list(kind: "counter", after: after, limit: 7)
+            } catch {
+                guard error.group == "node" else { throw error }
+            }
+            try await Task.sleep(for: .milliseconds(20))
+        }
     }
 }

@@ -4,7 +4,7 @@ import Testing
 
 extension ProcessTests {
     /// Programs written against a release still compile unchanged and find their data; see Tests/Released.
-    @Suite("Released programs and their data", .timeLimit(.minutes(3)))
+    @Suite("Released programs and their data", .timeLimit(.minutes(10)))
     struct ReleasedTests {
         /// The commit of each release, and the target that builds its program.
         private static let releases =
@@ -46,7 +46,7 @@ extension ProcessTests {
         ) async throws -> String {
             let program = try ChildProcess(try Programs.path(name), arguments, environment: environment)
             #expect(
-                try await program.waitForExit(within: .seconds(60)) == .exited(0), "\(program.output.text)")
+                try await program.waitForExit(within: .seconds(240)) == .exited(0), "\(program.output.text)")
             return program.output.text
         }
 

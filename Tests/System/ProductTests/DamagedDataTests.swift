@@ -4,6 +4,7 @@ import ApusTransport
 import FaultyDisk
 import Foundation
 import NIOHTTP1
+import TestSupport
 import Testing
 
 @Suite("Nodes with damaged files", .serialized, .timeLimit(.minutes(10)))
@@ -95,6 +96,12 @@ struct DamagedDataTests {
         do {
             try await counters.create()
             for (node, damage) in zip(deployment.nodes, [FileDamage.flippedBit, .zeroedPage, .truncation]) {
+                try await waitUntil("every partition has a state store", every: .milliseconds(50)) {
+                    (0..<deployment.partitionCount).allSatisfy { partition in
+                        let path = "\(deployment.directories[node])/parts/000\(partition)/state.db"
+                        return FileManager.default.fileExists(atPath: path)
+                    }
+                }
                 // Stop all nodes, so that the damaged replicas stay in their in-sync sets.
                 await deployment.crash(deployment.nodes)
                 let paths: [String] = try counters.exposeStateStores(of: node)

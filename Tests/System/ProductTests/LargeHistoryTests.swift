@@ -25,7 +25,7 @@ struct LargeHistoryTests {
             try await deployment.bootstrap()
             let world = World(deployment, isReference: false)
             _ = try await world.send(.PUT, "/actors/pipeline/a")
-            _ = try await world.send(.POST, "/actors/pipeline/a/await")
+            try await deployment.settle()
             // Consecutive requests go to different nodes, so at least one is forwarded.
             for _ in 0..<2 {
                 let count = try await world.get("/actors/pipeline/a/history").body["entries"]?.array?.count

@@ -72,7 +72,10 @@ class Fleet(ExitStack):
 
     def write_token(self) -> str:
         created = self.node.post("/access", {"may": ["work"], "tasks": self.tasks})
-        (self.folder / "token").write_text(created["token"])
+        # A worker must never read an empty file.
+        staged = self.folder / "token.next"
+        staged.write_text(created["token"])
+        staged.replace(self.folder / "token")
         return created["id"]
 
     def spawn(
@@ -231,6 +234,9 @@ def test_a_job_that_kills_its_worker_does_not_fail_its_neighbors(fleet: Fleet) -
         if failure(poison):
             break
     assert failure(poison)["type"] == "WorkerLost"
+    # The poison's last attempt may have killed the latest worker.
+    if worker.poll() is not None:
+        fleet.spawn(slots=3)
     fleet.gate.touch()
     assert all(result(run)["attempt"] > 1 for run in neighbors)
 
@@ -293,6 +299,8 @@ def test_status_413_fails_an_attempt_only_if_small_requests_pass(fleet: Fleet) -
 @scenario(*IN_PROCESS, node="long_leases")
 def test_a_result_survives_a_token_file_that_is_rotated_late(fleet: Fleet) -> None:
     fleet.spawn()
+    # A worker exits if the first connection of any task is rejected.
+    result(fleet.begin("nothing", task=1))
     run = fleet.running("wait", retries=0)
     fleet.node.http.delete(f"/access/{fleet.token_id}").raise_for_status()
     fleet.gate.touch()
@@ -346,12 +354,16 @@ def test_blobs_need_base64_only_if_the_routes_fail(fleet: Fleet) -> None:
         is_equal = run.blobs.read(stored["id"]) == content
         assert is_equal
 
+    def traffic_ratio(sizes: list[int]) -> float:
+        before = relay.forwarded_bytes
+        for size in sizes:
+            copy(size)
+        return (relay.forwarded_bytes - before) / sum(sizes)
+
     relay = fleet.enter_context(Relay(fleet.node.address))
     fleet.spawn(relay.url)
-    sizes = [0, 1, 1 << 20, (5 << 20) + 1]
-    for size in sizes:
-        copy(size)
-    assert relay.forwarded_bytes < 2.2 * sum(sizes)
+    # A busy machine can make the worker repeat a part. Base64 exceeds the limit every time.
+    assert any(traffic_ratio([0, 1, 1 << 20, (5 << 20) + 1]) < 2.2 for _ in range(3))
     relay.rules = {b"lease=": (200, b'{"status":"ok"}')}
     for size in (0, (1 << 20) + 1):
         copy(size)

@@ -74,12 +74,14 @@ extension Deployment {
         try await settle()
     }
 
-    /// Waits until each node has a replica of each partition and rebalancing has finished.
+    /// Waits until each node has an intact replica of each partition and rebalancing has finished.
     func awaitReplicas() async throws {
         guard isCluster else { return }
         let deadline = ContinuousClock.now + Self.timeout
         while true {
             if let failure { throw Violation("a node keeps running", failure) }
+            // A damaged replica stays in the in-sync set until its owner learns of the damage.
+            let isIntact = await areReplicasIntact()
             var readyNodes = 0
             var body = [UInt8]()
             for port in ports {
@@ -91,10 +93,20 @@ extension Deployment {
                 }
                 if isReady == true { readyNodes += 1 }
             }
-            if readyNodes == nodes.count { return }
+            if isIntact, readyNodes == nodes.count { return }
             try verify(.now < deadline, "replicas catch up", String(decoding: body, as: UTF8.self))
             try await Task.sleep(for: .milliseconds(50))
         }
+    }
+
+    private func areReplicasIntact() async -> Bool {
+        for port in ports {
+            let caller = HTTPCaller(host: "127.0.0.1", port: port, token: Self.operatorToken)
+            let reply = try? await caller.send(.GET, "/metrics")
+            let metrics = String(decoding: reply?.body ?? [], as: UTF8.self)
+            if !metrics.contains("\napus_replicas_damaged 0") { return false }
+        }
+        return true
     }
 }
 

@@ -51,7 +51,7 @@ final class Deployment {
     /// Whether even small database changes are split across several records.
     var splitsDatabaseChanges = false
     /// The free disk space to reserve. A change affects only nodes that start afterward.
-    var diskReserveBytes: Int?
+    var diskReserveBytes: Int? = 16 << 20
     private let folder: String
     private let idleTimeout: Duration
     private let failures = FailureLog()
