@@ -19,7 +19,7 @@ struct ActorView {
     var lineage: RunLineage { run?.lineage ?? RunLineage() }
     var runStatus: StoredRunStatus { run?.statusOfEntries ?? .pending }
     /// Reads the whole history.
-    var history: () throws -> [HistoryEntry] = { [] }
+    var history: () throws -> HistoryChanges = { HistoryChanges(history: []) }
 }
 
 /// A notification for observers: the actor's description and the history entries that they have not seen.
@@ -30,74 +30,48 @@ struct ChangeReport {
     /// exceeds `bytesMax`.
     private static let entryBytesMin = 64 << 10
 
-    var view: ActorView
-    /// Unmodified entries that must be resent because their branch was cancelled.
-    var cancelledEntries: [HistoryEntry] = []
-    /// The changed entries, oldest change first.
-    var entries: [HistoryEntry]
-    var cancelledBranches: Set<[PathComponent]>
-    /// The sequence numbers that are still in the history.
-    var retainedSequences: RangeSet<UInt64>
-    /// The cursor that the observer has after it receives the whole report.
-    var endCursor: ChangeCursor
+    private let view: ActorView
+    private var changes: HistoryChanges
 
-    /// Creates a report of the history `entries` that observers have not received yet. `newest` is the time
-    /// of the history's last change.
-    init(
-        _ view: ActorView, _ entries: [HistoryEntry], cancelled: Set<[PathComponent]>,
-        retained: RangeSet<UInt64>, newest: UInt64
-    ) {
+    /// Creates a report for observers that have received everything but `changes`.
+    init(_ view: ActorView, changes: HistoryChanges) {
         self.view = view
-        self.entries = entries.sorted { ($0.recordedAt, $0.sequence) < ($1.recordedAt, $1.sequence) }
-        self.cancelledBranches = cancelled
-        self.retainedSequences = retained
-        endCursor = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
-        // Keep the cursor at `newest` while more entries can still get that timestamp. This may resend
-        // entries, but never skips one.
-        endCursor.time = view.hasPendingOperations || newest >= view.now ? newest : newest + 1
+        self.changes = changes
+        self.changes.removeHiddenSequences()
     }
 
     /// Builds the report for an observer that resumes at `place`, or the full history if that is nil.
-    init(_ view: ActorView, history: [HistoryEntry], after place: ChangeCursor?) {
-        let newest = history.map(\.recordedAt).max() ?? 0
-        let cancelled = BranchCancellation.cancelledBranches(history)
-        let retained = ObservedActor.sequences(of: history)
-        let here = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
-        guard let place, place.hasSameHistory(as: here) else {
-            self.init(view, history, cancelled: cancelled, retained: retained, newest: newest)
-            return
-        }
-        let new = history.filter(place.isBefore)
-        self.init(view, new, cancelled: cancelled, retained: retained, newest: newest)
-        let ended = BranchCancellation.cancelledBranches(new)
-        cancelledEntries = history.filter {
-            $0.operation.isOpen && !place.isBefore($0) && BranchCancellation.isInside($0, of: ended)
-        }
-        removeHiddenEntries()
+    init(_ view: ActorView, history: HistoryChanges, after place: ChangeCursor?) {
+        self.view = view
+        changes = history
+        guard let place, place.hasSameHistory(as: endCursor) else { return }
+        changes.removeChanges(upTo: place)
+        changes.removeHiddenSequences()
     }
 
-    /// Removes loop iteration entries, which are hidden from observers, from `retainedSequences`. A hidden
-    /// entry can reuse a deleted entry's sequence number, which would make observers keep the deleted entry.
-    mutating func removeHiddenEntries() {
-        for entry in entries where entry.operation.kind.isHidden {
-            retainedSequences.remove(contentsOf: entry.sequence..<entry.sequence + 1)
-        }
+    /// The cursor that the observer has after it receives the whole report.
+    private var endCursor: ChangeCursor {
+        var cursor = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
+        // Keep the cursor at `newest` while more entries can still get that timestamp. This may resend
+        // entries, but never skips one.
+        let newest = changes.newestTime
+        cursor.time = view.hasPendingOperations || newest >= view.now ? newest : newest + 1
+        return cursor
     }
 
     func delivery(of address: ActorAddress) -> EventDelivery {
-        let ranges = Payload(encoding: retainedSequences.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
+        let ranges = Payload(
+            encoding: changes.retainedSequences.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
         let room = max(Self.bytesMax - view.document.count - ranges.bytes.count - 200, Self.entryBytesMin)
-        let always = cancelledEntries.map(encode)
-        let shown = entries.filter { !$0.operation.kind.isHidden }
-        let page = shown.lazy.map(encode).prefix(encodedWithin: room - Payload(encoding: always).bytes.count)
-        let isPartial = page.count < shown.count
+        let page = changes.shown.lazy.map { encode($0.entry) }.prefix(encodedWithin: room)
+        let isPartial = page.count < changes.shown.count
         var place = endCursor
-        if isPartial, let last = shown.prefix(page.count).last {
-            place.time = last.recordedAt
-            place.sequence = last.sequence
+        if isPartial, let last = changes.shown.prefix(page.count).last {
+            place.time = last.time
+            place.sequence = last.entry.sequence
         }
         let payload = Payload.object([
-            "actor": Payload(view.document).verbatim, "entries": always + page, "retained": ranges.verbatim,
+            "actor": Payload(view.document).verbatim, "entries": page, "retained": ranges.verbatim,
             "at": place.description, "more": isPartial.nilIfFalse,
         ])
         return EventDelivery(
@@ -107,7 +81,8 @@ struct ChangeReport {
 
     private func encode(_ entry: HistoryEntry) -> Payload.Verbatim {
         let name = view.lineage.stepKeySeed(runName: view.runName, sequence: entry.sequence)
-        let shown = EntryDocument(entry, run: name, cancelled: cancelledBranches, runStatus: view.runStatus)
+        let shown = EntryDocument(
+            entry, run: name, cancelled: changes.cancelledBranches, runStatus: view.runStatus)
         return Payload(encoding: shown, depth: 2).verbatim
     }
 }

@@ -48,8 +48,8 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
 
     var description: String { "\(actorID).\(lastCommandTime).\(time).\(sequence)" }
 
-    func isBefore(_ entry: HistoryEntry) -> Bool {
-        (time, sequence) < (entry.recordedAt, entry.sequence)
+    func isBefore(_ change: HistoryChanges.Change) -> Bool {
+        (time, sequence) < (change.time, change.entry.sequence)
     }
 
     /// Whether both cursors refer to the same history, so that an incremental update is enough.

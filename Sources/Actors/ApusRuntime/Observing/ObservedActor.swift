@@ -21,16 +21,16 @@ final class ObservedActor {
     /// The actor's JSON description, as sent in the last notification.
     var document: [UInt8] = []
     /// The sequence numbers that are still in the history.
-    private(set) var retainedSequences = RangeSet<UInt64>()
+    private var retainedSequences = RangeSet<UInt64>()
     /// The paths of the cancelled branches.
-    private(set) var cancelledBranches: Set<[PathComponent]> = []
+    private var cancelledBranches: Set<[PathComponent]> = []
     /// The entries recorded since the last notification, by sequence number.
     private var changedEntries: [UInt64: HistoryEntry] = [:]
     /// Whether entries were deleted since the last notification.
     private var hasDeletions = false
     var hasChanged: Bool { hasDeletions || !changedEntries.isEmpty }
     /// The time of the newest entry.
-    private(set) var newestEntryTime: UInt64 = 0
+    private var newestEntryTime: UInt64 = 0
     /// Whether a record could not be applied incrementally, so that the history must be read again.
     var needsReload = false
     /// The position of the actor's last record.
@@ -39,19 +39,13 @@ final class ObservedActor {
     init(actorID: UInt64) { self.actorID = actorID }
 
     /// Discards pending changes and restarts change tracking from the full history.
-    func reset(_ history: [HistoryEntry]) {
+    func reset(_ history: HistoryChanges) {
         changedEntries = [:]
         hasDeletions = false
         needsReload = false
-        retainedSequences = Self.sequences(of: history)
-        cancelledBranches = BranchCancellation.cancelledBranches(history)
-        newestEntryTime = history.map(\.recordedAt).max() ?? 0
-    }
-
-    static func sequences(of history: [HistoryEntry]) -> RangeSet<UInt64> {
-        var sequences = RangeSet<UInt64>()
-        for entry in history { sequences.insert(contentsOf: entry.sequence..<entry.sequence + 1) }
-        return sequences
+        retainedSequences = history.retainedSequences
+        cancelledBranches = history.cancelledBranches
+        newestEntryTime = history.newestTime
     }
 
     /// Tracks a newly recorded entry.
@@ -77,8 +71,10 @@ final class ObservedActor {
     }
 
     /// Returns and clears the changes since the last notification.
-    func takeChanges() -> [HistoryEntry] {
+    func takeChanges() -> HistoryChanges {
         hasDeletions = false
-        return Array(exchange(&changedEntries, with: [:]).values)
+        let entries = Array(exchange(&changedEntries, with: [:]).values)
+        return HistoryChanges(
+            entries, cancelled: cancelledBranches, retained: retainedSequences, newestTime: newestEntryTime)
     }
 }

@@ -14,8 +14,8 @@ final class Observers {
     private let shard: Shard
     private var observedActors: [ActorAddress: ObservedActor] = [:]
     private var addresses: [ActorID: ActorAddress] = [:]
-    /// The history of a hibernated actor, cached while an observer fetches it page by page.
-    private var cachedHistory: (id: ActorID, history: [HistoryEntry])?
+    /// A history that an observer fetches page by page, cached until its actor's next record.
+    private var cachedHistory: (id: ActorID, history: HistoryChanges)?
     private var cacheVersion = 0
 
     init(_ partition: OwnedPartition) {
@@ -34,7 +34,7 @@ final class Observers {
             let delivery = ChangeReport(view, history: history, after: place).delivery(of: address)
             send(delivery, to: [observer])
             guard !delivery.isPartial else {
-                if partition.actors[address] == nil { cache(history, of: ActorID(rawValue: view.actorID)) }
+                if !view.hasPendingOperations { cache(history, of: ActorID(rawValue: view.actorID)) }
                 return
             }
             partition.subscriptions.add(observer)
@@ -52,7 +52,7 @@ final class Observers {
         }
     }
 
-    private func track(_ view: ActorView, _ history: [HistoryEntry], at address: ActorAddress) {
+    private func track(_ view: ActorView, _ history: HistoryChanges, at address: ActorAddress) {
         stopTracking(address)
         let actor = ObservedActor(actorID: view.actorID)
         actor.reset(history)
@@ -64,7 +64,7 @@ final class Observers {
 
     /// Caches an actor's history for five seconds, so that it is not read again for each page that an
     /// observer requests.
-    private func cache(_ history: [HistoryEntry], of id: ActorID) {
+    private func cache(_ history: HistoryChanges, of id: ActorID) {
         cachedHistory = (id, history)
         cacheVersion += 1
         runAfter(.seconds(5)) { [cacheVersion] in
@@ -168,7 +168,7 @@ final class Observers {
     /// Sends the actor's pending changes to its observers. Returns false if there were none.
     private func sendChanges(of actor: ObservedActor, at address: ActorAddress) throws -> Bool {
         let view = try view(of: address)
-        var report: ChangeReport
+        let report: ChangeReport
         if view.actorID != actor.actorID || view.lastCommandTime != actor.lastCommandTime || actor.needsReload
         {
             let history = try view.history()
@@ -176,11 +176,7 @@ final class Observers {
             track(view, history, at: address)
         } else {
             guard view.document != actor.document || actor.hasChanged else { return false }
-            report = ChangeReport(
-                view, actor.takeChanges(), cancelled: actor.cancelledBranches,
-                retained: actor.retainedSequences,
-                newest: actor.newestEntryTime)
-            report.removeHiddenEntries()
+            report = ChangeReport(view, changes: actor.takeChanges())
             actor.document = view.document
         }
         let delivery = report.delivery(of: address)
@@ -231,10 +227,12 @@ final class Observers {
         let lineage = view.lineage
         view.runName = LiveActor.runName(shard.store.identity, address, id, lineage)
         view.history = { [self] in
-            // The history is not in memory if the run has ended or the actor is still loading.
-            if let actor, actor.run.history.entryCount > 0 { return Self.recordedHistory(of: actor) }
             if let cachedHistory, cachedHistory.id == id { return cachedHistory.history }
-            return try shard.store.history(of: id, in: partition.id, lineage)
+            // The history is not in memory if the run has ended or the actor is still loading.
+            if let actor, actor.run.history.entryCount > 0 {
+                return HistoryChanges(history: Self.recordedHistory(of: actor))
+            }
+            return HistoryChanges(history: try shard.store.history(of: id, in: partition.id, lineage))
         }
         return view
     }
