@@ -51,7 +51,7 @@ package struct FanOutItems: Hashable, Sendable {
         for path in all.keys.sorted().prefix(Self.membersMax) { columns[path] = all[path] }
     }
 
-    var count: Int { identities.count }
+    package var count: Int { identities.count }
 
     /// Returns, for each recorded branch, the index of its item in `items`. Returns nil unless `items` is a
     /// permutation of the recorded items.

@@ -25,8 +25,7 @@ final class StepClaim {
     var phase = Phase.removed
     /// The step or wait that uses the claim; nil until the current execution of the run has reached it.
     var ticket: RunCore.Ticket? { didSet { index?.update(self) } }
-    /// When the claim was offered, in microseconds since 1970.
-    var offeredAt: UInt64 = 0
+    var offerTimeout: OfferTimeout = OfferTimeout(startingAt: Timestamp(rawValue: 0))
     /// Whether the claim was loaded from an earlier epoch and the run has not yet replayed up to its step.
     var isInherited: Bool = false
     /// The step's group within its limits. A loaded claim has the default group until replay reaches its

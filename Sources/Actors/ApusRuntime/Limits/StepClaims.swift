@@ -14,8 +14,6 @@ import ApusWorkflowCore
 /// - Its attempt is running in this epoch.
 /// - Its attempt is leased to a worker, and `Leases` ends it unless the worker renews the lease.
 final class StepClaims {
-    /// How long an offer remains valid while the run replays up to the claimed step.
-    private static let offerTimeoutMicros: UInt64 = 10_000_000
     private static let redeliveryMicros: UInt64 = 1_000_000
     /// The outbox space that one message to a limit is assumed to need.
     private static let limitMessageBytes: Int = 1_024
@@ -356,7 +354,7 @@ final class StepClaims {
     /// Delivers a claim to its step until `needsStep` is false. Removes the claim if the run does not reach
     /// the step.
     func wakeStep(of claim: StepClaim) {
-        claim.offeredAt = shard.reading.wall.rawValue
+        claim.offerTimeout = OfferTimeout(startingAt: shard.reading.wall)
         if offeredClaims.isEmpty { scheduleRedelivery() }
         offeredClaims.append(claim)
         deliverSoon(claim)
@@ -419,6 +417,7 @@ final class StepClaims {
 
     /// Removes a claim whose step the replay has not reached, unless it still may.
     private func removeIfUnreachable(_ claim: StepClaim, of actor: LiveActor) {
+        claim.offerTimeout.update(replayProgress: actor.runState.replayProgress, at: shard.reading.wall)
         let mayStillReachStep = !actor.run.isStopped && !hasOfferTimedOut(claim)
         if mayStillReachStep {
             // This removes the claim early if the replay has finished without its step.
@@ -431,7 +430,7 @@ final class StepClaims {
     }
 
     private func hasOfferTimedOut(_ claim: StepClaim) -> Bool {
-        shard.reading.wall.rawValue >= claim.offeredAt + Self.offerTimeoutMicros
+        claim.offerTimeout.hasExpired(at: shard.reading.wall)
     }
 
     /// Removes the claim of an actor that no longer exists or cannot be loaded, and marks the latter for

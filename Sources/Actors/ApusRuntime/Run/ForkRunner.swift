@@ -33,6 +33,8 @@ struct ForkRunner {
         var scopes: [Int: Node] = [:]
         var results: [Int: RecordedValue] = [:]
         var resultBytes = 0
+        /// Whether the history shows that an earlier execution has reached this fork.
+        var isReplayed: Bool = false
 
         init(
             _ request: ForkRequest, at node: Node, ticket: RunCore.Ticket, recorded: [BranchResult]?,
@@ -84,6 +86,7 @@ struct ForkRunner {
     /// Starts or replays a join or race. Stalls the run if its branches differ from the recorded ones.
     func start(_ request: ForkRequest, resuming call: OpenOperation<ForkResult>) throws {
         run.review?.fork(request, isRace: request.rule.isRace)
+        let isReplayed = run.state.core.history.node(named: request.name, in: request.scope) != nil
         let (node, recorded) = try run.visit(
             request.name, kind: request.rule.isRace ? .race : .join, in: request.scope)
         let asked = request.branches.map(\.name)
@@ -99,6 +102,7 @@ struct ForkRunner {
         }
         let execution = Execution(
             request, at: node, ticket: run.state.core.newTicket(), recorded: recordedResults, resuming: call)
+        execution.isReplayed = isReplayed
         run.state.forks.activeForks[node] = execution
         // Hold back new work until the first branch has checked for a stop message.
         if request.isStoppable, recordedResults == nil { run.stopGate.block(node) }
@@ -176,6 +180,7 @@ struct ForkRunner {
         run.host.executor.post {
             for _ in 0..<min(Self.launchBatchSize, run.state.forks.unlaunched.count) {
                 let (fork, index) = run.state.forks.unlaunched.removeFirst()
+                if fork.isReplayed { run.state.replayProgress += 1 }
                 launch(index, of: fork)
             }
             run.replayAdvanced()

@@ -15,7 +15,7 @@ struct RunConditions {
     }
 
     struct State {
-        fileprivate var waits: [RunCore.Ticket: Condition] = [:]
+        fileprivate var waits: OrderedTable<RunCore.Ticket, (RunCore.Ticket, Condition)> = OrderedTable()
         /// Whether the state has changed since the conditions were last checked.
         fileprivate(set) var needsCheck: Bool = false
 
@@ -56,7 +56,7 @@ struct RunConditions {
         let callbacks = RunWaits.Wait(call: condition.call, onDeadline: { finish(condition, as: .timedOut) })
         let ticket = run.waits.add(
             .condition, at: condition.node, until: condition.deadline, callbacks: callbacks)
-        run.state.conditions.waits[ticket] = condition
+        run.state.conditions.waits.append((ticket, condition), forKey: ticket)
         run.host.report(.waitBegan)
     }
 
@@ -71,7 +71,7 @@ struct RunConditions {
     /// Ends the waits whose conditions have become true, oldest first.
     func checkIfNeeded() {
         guard run.state.conditions.needsCheck, run.host.isAwake else { return }
-        for (ticket, condition) in run.state.conditions.waits.sorted(by: { $0.key < $1.key }) {
+        for (ticket, condition) in run.state.conditions.waits.values {
             let isMet = evaluate(condition)
             guard isMet else { continue }
             let ended = run.waits.end(ticket)
@@ -82,7 +82,7 @@ struct RunConditions {
 
     /// Forgets the condition of a wait that has ended, if it had one.
     func remove(_ ticket: RunCore.Ticket) {
-        if run.state.conditions.hasWaits { run.state.conditions.waits[ticket] = nil }
+        if run.state.conditions.hasWaits { run.state.conditions.waits.removeValue(forKey: ticket) }
     }
 
     private func evaluate(_ condition: Condition) -> Bool {

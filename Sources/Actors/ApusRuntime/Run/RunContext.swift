@@ -31,6 +31,8 @@ final class RunState: @unchecked Sendable {
     var receivers: MessageReceivers.State = MessageReceivers.State()
     /// The number of operations and KiB of results replayed since the run last yielded the shard.
     fileprivate var replayStreak: Int = 0
+    /// Increases while the code replays recorded operations and branches, but not with new work.
+    var replayProgress: Int = 0
     var traces = RunTraces.State()
     var catchUp: CatchUp.State?
     var previousEntries: [HistoryEntry]?
@@ -51,6 +53,8 @@ struct RunContext: Sendable {
 
     /// The `replayStreak` after which the shard serves its other actors.
     private static let replayStreakMax: Int = 256
+    /// The number of loaded entries or matched items that count as one replayed operation.
+    private static let itemsPerOperation: Int = 8
 
     let host: any RunHost
     let state: RunState
@@ -114,6 +118,10 @@ struct RunContext: Sendable {
         endReplayStreak()
         host.executor.postToNextRound { host.whenOutsideTurn(body) }
     }
+
+    /// Counts the loading of entries or the matching of a `forEach`'s items, so that the next operation
+    /// yields after many of them.
+    func countReplayedItems(_ count: Int) { state.replayStreak += count / Self.itemsPerOperation }
 
     /// Lets a short branch replay without yielding, which would put its wait behind those of later branches.
     /// The branch has a job of its own, so the shard could already serve other work.
@@ -220,7 +228,10 @@ struct RunContext: Sendable {
             review?.stop(at: name, in: scope)
             throw RunClosed()
         }
-        if let recorded = place.recorded { state.replayStreak += 1 + recorded.resultBytes / 1_024 }
+        if let recorded = place.recorded {
+            state.replayStreak += 1 + recorded.resultBytes / 1_024
+            state.replayProgress += 1
+        }
         publishPosition(at: place.node)
         return place
     }

@@ -48,6 +48,7 @@ struct RunExecution {
     func loadHistory() throws {
         if run.state.core.history.entryCount == 0 {
             run.state.core.history.restore(all: try host.storedHistory())
+            run.countReplayedItems(run.state.core.history.entryCount)
         }
     }
 

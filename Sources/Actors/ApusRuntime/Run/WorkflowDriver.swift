@@ -196,7 +196,11 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func recordedItems(of name: String, in scope: Node) async throws -> FanOutReplay? {
-        try await run.performImmediately { self.run.state.core.history.recordedItems(of: name, in: scope) }
+        try await run.performImmediately {
+            let replay = self.run.state.core.history.recordedItems(of: name, in: scope)
+            if let replay { self.run.countReplayedItems(replay.items.count) }
+            return replay
+        }
     }
 
     @concurrent func endIfQueuesAreEmpty(_ name: String, in scope: Node, output: [UInt8]) async throws {

@@ -243,6 +243,76 @@ struct WideRunTests {
         }
     }
 
+    @Test(
+        "A step keeps its grant during a slow replay that makes progress", .systemTier,
+        arguments: [false, true])
+    func slowReplayKeepsItsGrant(isWide: Bool) async throws {
+        let probe: Probe = Probe()
+        let limit: StepLimit = .rate("slow", 1, per: .days(1))
+        try await runLive { workflow, log in
+            try await workflow.step("first", limit: limit) {}
+            for item in 0..<(isWide ? 0 : 12) {
+                probe.onReplay.withLock { $0 }?()
+                _ = try await workflow.step("load-\(item)") { String(repeating: "x", count: 300_000) }
+            }
+            let items: [Int] = Array(0..<(isWide ? 2_000 : 1))
+            try await workflow.forEach("items", over: items) { branch, item in
+                if item % 100 == 99 { probe.onReplay.withLock { $0 }?() }
+                if item == items.last {
+                    try await branch.step("second", limit: limit) { log.record("second") }
+                }
+            }
+        } _: { node in
+            node.configure { $0.idleOverride = .seconds(30) }
+            node.crash()
+            try await node.create()
+            try await node.waitFor("the limit") {
+                try await node.describe("lab", "a").waitingFor.contains("second")
+            }
+            try await node.waitFor("hibernation") {
+                try await node.advance(seconds: 60)
+                return try await !node.describe("lab", "a").isAwake
+            }
+            probe.onReplay.withLock { $0 = { node.clock.advance(by: .seconds(3)) } }
+            // A step that lost this grant would wait for another day.
+            try await node.advance(seconds: 86_400)
+            try await node.waitFor("the step") { node.effects.entries.count == 1 }
+            return true
+        }
+    }
+
+    @Test("An observer receives each entry of many cancelled branches once", arguments: [false, true])
+    func cancelledBranchesArePaged(isOneRace: Bool) async throws {
+        // Long names fill several pages with few entries.
+        let name: String = String(repeating: "x", count: 250)
+        let raceCount: Int = isOneRace ? 1 : 20
+        try await runLive { workflow, _ in
+            try await workflow.forEach(name, over: Array(0..<raceCount)) { item, _ in
+                _ = try await item.race(
+                    name, Branch("deadline") { try await $0.sleep("wait", for: .seconds(10)) },
+                    Branch(name) { work in
+                        try await work.forEach(name, over: Array(0..<300 / raceCount)) { branch, _ in
+                            try await branch.sleep(name, for: .days(1))
+                        }
+                    })
+            }
+        } _: { node in
+            try await node.create()
+            try await node.waitFor("all waits") {
+                try await node.document().text.contains("and \(300 + raceCount - 64) more")
+            }
+            try await node.advance(seconds: 11)
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
+            let observer = try Observer(node)
+            try await observer.waitUntilConsistent("about the cancelled branches")
+            let counts: [Int] = observer.events.compactMap { $0["entries"]?.elements?.count }
+            #expect(counts.count > 1)
+            #expect(counts.reduce(0, +) == observer.actor.entries.count)
+            #expect(observer.events.allSatisfy { $0.bytes.count <= 256 << 10 })
+            return true
+        }
+    }
+
     @Test("A join stalls at its first excess result, and continues with code that returns less")
     func oversizedJoinStalls() async throws {
         @Sendable func script(resultBytes: Int) -> LabActor.Script {
