@@ -69,11 +69,34 @@ final class World {
         }
     }
 
-    /// Returns the history of an actor's current or previous execution as text.
+    /// Returns the history of an actor's current or previous execution as text. It reads small pages, so
+    /// that every feature's entries cross page boundaries.
     func history(of key: String, previous: Bool) async throws -> String {
-        let route = previous ? "/history?run=previous" : "/history"
-        return try await inspect(key, previous ? .read(ReadPreviousHistory()) : .history, route: route)
-            .description
+        let limit: Int = 25
+        let route = "/history?paged=true&limit=\(limit)" + (previous ? "&run=previous" : "")
+        var text = ""
+        var cursor: String?
+        var restarts = 0
+        while true {
+            let operation = ReadHistoryPage(previous ? .previous : .current, after: cursor, limit: limit)
+            let after = cursor.map { "&after=\($0)" } ?? ""
+            let page = try await inspect(key, .read(operation), route: route + after)
+            if page.errorCode == "upgrade_pending" {
+                let whole = previous ? "/history?run=previous" : "/history"
+                return try await inspect(key, operation.subject.unpagedOperation, route: whole).description
+            }
+            if cursor != nil, !page.isSuccess {
+                // A cursor expires when its partition moves.
+                restarts += 1
+                try verify(restarts <= 3, "a history is readable in pages", "\(page)")
+                text = ""
+                cursor = nil
+                continue
+            }
+            text += page.description
+            cursor = page.body["next"]?.string
+            if cursor == nil { return text }
+        }
     }
 
     /// Sends a read-only request to an actor. On a single node it calls the host directly instead of using
