@@ -26,6 +26,9 @@ struct Notes: DurableActor {
         let edit = Action<Int, NoOutput> { turn, id in
             try turn.db.execute("UPDATE notes SET text = substr(text, 2) || 'e' WHERE id = \(id)")
         }
+        let read: Action<Int, Int> = Action { turn, count in
+            try turn.db.query(Int.self, "SELECT a.id FROM notes a, notes b LIMIT \(count)").count
+        }
         let last = Query<Int> { try $0.db.first(Int.self, "SELECT max(id) FROM notes") ?? 0 }
         let scan = Query<Int> { try $0.db.first(Int.self, "SELECT sum(length(text)) FROM notes") ?? 0 }
     }

@@ -4,13 +4,15 @@ import Foundation
 /// Opens one branch for each item, or grows in another way, as its input says.
 struct Fan: DurableActor {
     enum Work: String, Codable, Sendable {
-        case deadline, approval, limit, slowLimit, slowConsumer, remote, compensation, child, idle
+        case deadline, approval, limit, slowLimit, slowConsumer, remote, compensation, child, condition, idle
     }
 
     struct Input: Codable, Sendable {
         var work: Work
         var count: Int
     }
+
+    struct State: DurableState { var count: Int = 0 }
 
     struct Queues: Declarations {
         let approvals: Queue<Int> = Queue(capacity: 100_000)
@@ -30,6 +32,10 @@ struct Fan: DurableActor {
         }
         let broadcast: Action<Int, NoOutput> = Action { turn, count in
             for number in 0..<count { turn.broadcast(\.noted, number) }
+        }
+        let increment: Action<NoInput, NoOutput> = Action { turn in turn.state.count += 1 }
+        let storeBlobs: Action<Int, NoOutput> = Action { turn, count in
+            for number in 0..<count { _ = turn.blobs.store(Array("\(number)".utf8)) }
         }
         let openStreams: Action<Int, NoOutput> = Action { turn, count in
             for _ in 0..<count { turn.append(1, to: DurableStream<Int>(UUID().uuidString)) }
@@ -71,6 +77,7 @@ struct Fan: DurableActor {
         case .child:
             let key = branch.uuid()
             try await branch.start("child", \BenchRegistry.sleeper, key, endOfParent: .cancels)
+        case .condition: try await branch.wait("wait") { $0.count < 0 }
         case .idle: try await branch.sleep("wait", for: .days(1))
         }
     }

@@ -17,6 +17,10 @@ enum WideGrowth {
         Growth.Dimension("slow-consumer", 2_000, "queued") { try await slowStep(.slowConsumer, $0) },
         items("schedules", 100, action: "schedule"), items("messages", 100, action: "send"),
         items("events", 100, action: "broadcast"), items("streams", 25, action: "openStreams"),
+        items("blobs", 100, action: "storeBlobs"),
+        Growth.Dimension("conditions", 1_000, "branches", conditions),
+        Growth.Dimension("pages", 1_000, "branches", pages),
+        Growth.Dimension("rows", 100_000, "rows", rows),
     ]
 
     private static func start(
@@ -119,6 +123,64 @@ enum WideGrowth {
         }
     }
 
+    @Sendable private static func conditions(_ size: Int) async throws -> Growth.Costs {
+        try await Growth.withNode { bench in
+            try await start(.condition, size, as: "a", on: bench)
+            try await settle()
+            let turns = 200_000 / size
+            let micros = try await Growth.cost(on: bench, operations: turns * size) { _ in
+                for _ in 0..<turns {
+                    _ = try await bench.perform("fan", "a", .action("increment", input: .null))
+                }
+            }
+            return [("one state condition", micros)]
+        }
+    }
+
+    /// Reads a run whose branches have each cancelled a timer, as the inspector and `apus runs show` do.
+    @Sendable private static func pages(_ size: Int) async throws -> Growth.Costs {
+        try await Growth.withNode { bench in
+            try await start(.deadline, size, as: "a", on: bench)
+            _ = try await bench.perform("fan", "a", .awaitRun)
+            let observed = try await Growth.cost(on: bench, operations: size) { _ in
+                // A record discards the history that the previous round has cached.
+                _ = try await bench.perform("fan", "a", .action("increment", input: .null))
+                var page = try await changes(after: nil, on: bench.node.host)
+                while page.isPartial { page = try await changes(after: page.position, on: bench.node.host) }
+            }
+            let read = try await Growth.cost(on: bench, operations: size) { _ in
+                _ = try await bench.perform("fan", "a", .history)
+            }
+            return [("observing a branch", observed), ("reading a branch's history", read)]
+        }
+    }
+
+    private static func changes(after position: String?, on host: ActorHost) async throws -> EventDelivery {
+        let events = AsyncStream<EventDelivery>.makeStream()
+        let subscription = try host.subscribe(
+            to: ClientWire.changesEvent, of: BenchNode.address("fan", "a"), after: position
+        ) { events.continuation.yield($0) }
+        defer { host.abandon(subscription) }
+        let event = await events.stream.first { _ in true }
+        guard let event, event.ending == nil else { throw BenchError("the subscription has ended") }
+        return event
+    }
+
+    /// Compares the largest SQL result, and nearly the largest change of one turn, with a tenth of each.
+    @Sendable private static func rows(_ size: Int) async throws -> Growth.Costs {
+        try await Growth.withNode { bench in
+            let inserts = size / 12
+            let inserted = try await Growth.cost(on: bench, operations: inserts) { round in
+                _ = try await bench.perform(
+                    "notes", "\(round)", .action("fill", input: Payload("\(inserts)")))
+            }
+            let read = try await Growth.cost(on: bench, operations: size) { _ in
+                _ = try await bench.perform("notes", "0", .action("read", input: Payload("\(size)")))
+            }
+            return [("row of a result", read), ("insert of a twelfth in one turn", inserted)]
+        }
+    }
+
     /// Adds items to new actors, either all in one turn or one in each turn.
     private static func items(_ name: String, _ usual: Int, action: String) -> Growth.Dimension {
         Growth.Dimension(name, usual, name) { size in
@@ -177,7 +239,8 @@ enum WideGrowth {
         return [
             BenchResult(
                 "query beside a waking run of 10,000 branches, p99", latencies.percentile(0.99) / 1_000, "ms",
-                beside: (latencies.percentile(0.5) / 1_000, "p50"))
+                beside: (latencies.percentile(0.5) / 1_000, "p50")),
+            BenchResult("  max", latencies.percentile(1) / 1_000, "ms"),
         ]
     }
 }
