@@ -68,6 +68,12 @@ import Testing
         #expect(findings(in: "let box = injected\n" + steps) == [])
     }
 
+    @Test("A constant ends with its block or its case")
+    func scopesEnd() {
+        #expect(findings(in: "do { let id = UUID() }\n\(Self.captures[0])") == [])
+        #expect(findings(in: "switch a {\ncase 1: let id = UUID()\ndefault: \(Self.captures[0]) }") == [])
+    }
+
     @Test("Incomplete source has no findings")
     func incompleteSourceIsTolerated() {
         let source = Self.captures.joined(separator: "\n")

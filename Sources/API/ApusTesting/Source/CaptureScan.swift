@@ -47,6 +47,7 @@ struct CaptureScan {
                 index = scanStep(tokens, argumentsAt: index + 2, in: scope)
                 continue
             }
+            if Self.beginsCase(at: index, of: tokens) { scope = outer }
             let declared = step == nil ? constant(declaredAt: index, of: tokens, in: scope) : nil
             for name in Self.boundNames(at: index, of: tokens) { scope[name] = nil }
             if let declared { scope[tokens.text(at: index + 1)] = declared }
@@ -154,6 +155,11 @@ struct CaptureScan {
             return isStatic && !arguments.contains("using") ? "`workflow.random(in:)`" : nil
         default: return nil
         }
+    }
+
+    private static func beginsCase(at index: Int, of tokens: [SourceToken]) -> Bool {
+        let isPattern = ["if", "guard", "for", "while", ",", "."].contains(tokens.text(at: index - 1))
+        return !isPattern && ["case", "default"].contains(tokens[index].text)
     }
 
     /// Returns every name that a declaration or a pattern at `index` might bind.
