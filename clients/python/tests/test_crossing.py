@@ -6,6 +6,7 @@ import dataclasses
 import json
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
@@ -237,3 +238,84 @@ def test_the_decimal_of_a_model_also_reaches_a_string(values_client: apus.Client
     assert actor.describe().state["sample"] == {"text": "19.90"}
     with pytest.raises(apus.InvalidRequestError, match="flag"):
         actor.call("store", Price(text="1", flag=5))
+
+
+def model_with(**values: Any) -> Any:
+    fields = {name: (type(value), ...) for name, value in values.items()}
+    return pydantic.create_model("Fields", **fields)(**values)
+
+
+@seeded(40)
+@given(text=st.sampled_from([b"test", b"dGVzdA=="]) | TEXTS.map(str.encode) | DECIMALS | st.datetimes())
+def test_a_string_receives_the_text_of_pydantic(values_client: apus.Client, text: object) -> None:
+    model = model_with(text=text, data=b"test", amount=Decimal("1.5"))
+    actor = values_client.actor("echo", "text")
+    expected = {"text": model.model_dump(mode="json")["text"], "data": list(b"test"), "amount": 1.5}
+    assert json.loads(actor.call("show", model)) == expected
+    assert actor.call("echo", model, returns=type(model)) == model
+
+
+def test_a_string_receives_the_base64_that_a_model_has_chosen(values_client: apus.Client) -> None:
+    class File(pydantic.BaseModel, ser_json_bytes="base64"):
+        text: bytes
+        data: bytes
+
+    echoed = values_client.actor("echo", "text").call("echo", File(text=b"\xfb\xff", data=b"\xfb\xff"))
+    assert echoed == {"text": "-_8=", "data": "+/8="}
+
+
+@pytest.mark.parametrize("value", [pydantic.SecretStr("a"), b"\xff"])
+def test_a_lossy_value_is_rejected_only_if_swift_reads_it(values_client: apus.Client, value: object) -> None:
+    actor = values_client.actor("echo", "text")
+    assert actor.call("echo", model_with(password=value)) == {}
+    with pytest.raises((TypeError, ValueError), match=r"the value\.text"):
+        actor.call("echo", model_with(text=value))
+
+
+def test_a_naive_time_is_a_date_only_where_local_time_is_utc(values_client: apus.Client) -> None:
+    actor = values_client.actor("echo", "text")
+    model = model_with(date=datetime(2026, 7, 1, 9))
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("TZ", "UTC0")
+            time.tzset()
+            assert actor.call("echo", model) == {"date": "2026-07-01T09:00:00Z"}
+            patch.setenv("TZ", "JST-9")
+            time.tzset()
+            with pytest.raises(ValueError, match="no time zone"):
+                actor.call("echo", model)
+    finally:
+        time.tzset()
+
+
+class Page(pydantic.BaseModel):
+    text: bytes
+    data: bytes
+
+
+def repeat_page(job: apus.Job, page: Page) -> Page:
+    job.emit(page)
+    return Page(text=page.text + page.data, data=page.text)
+
+
+@pytest.mark.parametrize("process", [False, True])
+def test_a_job_tells_strings_from_data(values_node: Node, values_client: apus.Client, process: bool) -> None:
+    worker = apus.Worker(values_node.url, token=TOKEN)
+    worker.task("convert", process=process)(repeat_page)
+    actor = values_client.actor("relay", f"page-{process}")
+    page = Page(text=b"page", data=b"four")
+    actor.create(page)
+
+    async def relay() -> Page:
+        serving = asyncio.create_task(worker.serve())
+        try:
+            return await asyncio.to_thread(actor.result, returns=Page, timeout=120)
+        finally:
+            worker.stop()
+            await serving
+
+    assert asyncio.run(relay()) == Page(text=b"pagefour", data=b"page")
+    assert actor.result() == {"text": "pagefour", "data": "cGFnZQ=="}
+    for returns, expected in [(Page, page), (None, {"text": "page", "data": "Zm91cg=="})]:
+        with actor.stream("drafts", returns=returns) as events:
+            assert next(events.values()) == expected

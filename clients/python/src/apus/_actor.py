@@ -6,7 +6,8 @@ from typing import Any, Literal, TypeAlias
 
 from ._address import Address, path_segment
 from ._blobs import AsyncBlobs
-from ._codec import Encoded, Result, check_type, decode, encode_forms
+from ._codec import Result, decode
+from ._conversion import Reader, with_body
 from ._documents import ActorInfo, CommandResult, Event, StreamEvent
 from ._session import POLL_MILLISECONDS, Request, Session
 from ._session import idempotency_key as valid_key
@@ -42,8 +43,9 @@ class AsyncActor:
 
         If the token may not read the actor, the result has only the kind and the key.
         """
-        body = None if input is None else encode_forms(input)
-        request = self._change("PUT", "", body, timeout, idempotency_key)
+        request = self._change("PUT", "", timeout, idempotency_key)
+        if input is not None:
+            request = with_body(self._session, request, input)
         document = await self._session.fetch(request)
         return decode(document, ActorInfo) if document else ActorInfo(self.kind, self.key)
 
@@ -53,7 +55,7 @@ class AsyncActor:
 
     async def destroy(self, *, timeout: float | None = None, idempotency_key: str | None = None) -> None:
         """Deletes the actor and all of its data."""
-        await self._session.fetch(self._change("DELETE", "", None, timeout, idempotency_key))
+        await self._session.fetch(self._change("DELETE", "", timeout, idempotency_key))
 
     async def call(
         self,
@@ -65,20 +67,20 @@ class AsyncActor:
         idempotency_key: str | None = None,
     ) -> Result:
         """Calls an action or a query, and returns its output."""
-        check_type(returns)
         path = f"/actions/{path_segment(action)}"
-        document = await self._session.fetch(
-            self._change("POST", path, encode_forms(input), timeout, idempotency_key)
-        )
-        return decode(document["output"], returns)
+        reader = Reader(self._session, self._post(path, input, timeout, idempotency_key), returns)
+        document = await self._session.fetch(reader.request)
+        return reader.member(document["output"], "output")
 
     def call_stream(
         self, action: str, input: object = None, *, returns: type[Result] | None = None
     ) -> AsyncStream[Result]:
         """Calls a streaming action, and iterates over its values."""
-        check_type(returns)
-        request = self._change("POST", f"/actions/{path_segment(action)}", encode_forms(input), None, None)
-        return AsyncStream(follow(self._session, request, lambda event: decode(event.data, returns)))
+        request = self._post(f"/actions/{path_segment(action)}", input, None, None)
+        reader = Reader(self._session, request, returns)
+        return AsyncStream(
+            follow(self._session, reader.request, lambda event: reader.member(event.data, "output"))
+        )
 
     async def send(
         self,
@@ -94,7 +96,7 @@ class AsyncActor:
         """Sends a message, and returns its ID when it is durable. `delay` is in seconds."""
         delay_ms = None if delay is None else math.ceil(delay * 1000)
         message = _message(body, delayMs=delay_ms, priority=priority, dedupKey=dedup_key)
-        request = self._change("POST", f"/queues/{path_segment(queue)}", message, timeout, idempotency_key)
+        request = self._post(f"/queues/{path_segment(queue)}", message, timeout, idempotency_key)
         return decode((await self._session.fetch(request))["id"], int)
 
     async def request(
@@ -109,39 +111,41 @@ class AsyncActor:
         idempotency_key: str | None = None,
     ) -> Result:
         """Sends a message to a completable queue, and returns the reply. A timeout leaves it queued."""
-        check_type(returns)
         message = _message(
             body, wait=True, timeoutMs=POLL_MILLISECONDS, priority=priority, dedupKey=dedup_key
         )
-        request = self._change("POST", f"/queues/{path_segment(queue)}", message, timeout, idempotency_key)
-        return decode((await self._session.fetch(replace(request, is_poll=True))).get("response"), returns)
+        request = self._post(f"/queues/{path_segment(queue)}", message, timeout, idempotency_key)
+        reader = Reader(self._session, replace(request, is_poll=True), returns)
+        document = await self._session.fetch(reader.request)
+        return reader.member(document.get("response"), "response")
 
     async def result(self, *, returns: type[Result] | None = None, timeout: float | None = None) -> Result:
         """Waits for the run's output, by default without a time limit.
 
         Raises `RunFailedError` or `RunCancelledError` if the run ends without one.
         """
-        check_type(returns)
         path = f"/await?timeoutMs={POLL_MILLISECONDS}"
         request = self._read("POST", path, math.inf if timeout is None else timeout)
-        return decode((await self._session.fetch(replace(request, is_poll=True))).get("output"), returns)
+        reader = Reader(self._session, replace(request, is_poll=True), returns)
+        document = await self._session.fetch(reader.request)
+        return reader.member(document.get("output"), "output")
 
     async def cancel(self, *, rollback: bool = False, timeout: float | None = None) -> CommandResult:
         """Cancels the run. With `rollback`, its completed steps are compensated."""
-        request = self._change("POST", "/cancel", encode_forms({"rollback": rollback}), timeout, None)
+        request = self._post("/cancel", {"rollback": rollback}, timeout, None)
         return decode(await self._session.fetch(request), CommandResult)
 
     def events(
         self, name: str, *, returns: type[Result] | None = None, after: str | None = None
     ) -> AsyncStream[Event[Result]]:
         """Subscribes to an event. Only retained events are delivered after a lost connection."""
-        check_type(returns)
 
         def convert(event: ServerEvent) -> Event[Result]:
-            return Event(decode(event.data, returns), event.id)
+            return Event(reader.member(event.data, "data"), event.id)
 
         request = replace(self._read("GET", f"/events/{path_segment(name)}", None), last_event_id=after)
-        return AsyncStream(follow(self._session, request, convert, allows_gaps=True))
+        reader = Reader(self._session, request, returns)
+        return AsyncStream(follow(self._session, reader.request, convert, allows_gaps=True))
 
     def stream(
         self,
@@ -156,31 +160,28 @@ class AsyncActor:
 
         If the stream does not exist yet, waits for it, or raises `NotFoundError` if `wait` is false.
         """
-        check_type(returns)
 
         def convert(event: ServerEvent) -> StreamEvent[Result]:
             item: StreamEvent[Any] = decode(event.data, StreamEvent)
-            return replace(item, value=decode(item.value, returns)) if item.type == "value" else item
+            location = ("x-streams", f"{self.kind}/{name}")
+            return (
+                replace(item, value=reader.value_at(item.value, location)) if item.type == "value" else item
+            )
 
         path = f"/streams/{path_segment(name)}?from={path_segment(start)}&wait={'true' if wait else 'false'}"
         request = replace(self._read("GET", path, None), last_event_id=after)
-        return AsyncStream(follow(self._session, request, convert))
+        reader = Reader(self._session, request, returns)
+        return AsyncStream(follow(self._session, reader.request, convert))
 
     def _read(self, method: str, path: str, timeout: float | None) -> Request:
         return Request(method, self._address.path + path, self._address, timeout=timeout)
 
-    def _change(
-        self, method: str, path: str, body: Encoded | None, timeout: float | None, key: str | None
-    ) -> Request:
-        return replace(
-            self._read(method, path, timeout),
-            body=body.content if body else None,
-            fallback_body=body.with_text_decimals if body else None,
-            idempotency_key=valid_key(key),
-        )
+    def _change(self, method: str, path: str, timeout: float | None, key: str | None) -> Request:
+        return replace(self._read(method, path, timeout), idempotency_key=valid_key(key))
+
+    def _post(self, path: str, body: object, timeout: float | None, key: str | None) -> Request:
+        return with_body(self._session, self._change("POST", path, timeout, key), body)
 
 
-def _message(body: object, **options: object) -> Encoded:
-    return encode_forms(
-        {"body": body} | {name: value for name, value in options.items() if value is not None}
-    )
+def _message(body: object, **options: object) -> dict[str, object]:
+    return {"body": body} | {name: value for name, value in options.items() if value is not None}

@@ -26,7 +26,9 @@ from ._codec import (
     encode_checkpoint,
     encode_forms,
     has_decimal_for_text,
+    reads_model_bytes,
 )
+from ._codec.schema import NOT_LOADED, UNKNOWN, Location, Schema, SchemaNeeded
 from ._errors import ApusError
 from ._hosting import flush_output
 
@@ -46,7 +48,7 @@ MESSAGE_LENGTH_MAX: int = 4000
 
 logger: logging.Logger = logging.getLogger("apus.worker")
 
-# Performs "report" or "blob" for a job. It raises `lease.lost` after the job was cancelled.
+# Performs "report", "blob" or "schema" for a job. It raises `lease.lost` after the job was cancelled.
 Call: TypeAlias = Callable[[str, dict[str, Any]], Coroutine[Any, Any, Any]]
 # The JSON member of `apus:job-finish` that states how the job ended, such as `"output":1`.
 Outcome: TypeAlias = bytes
@@ -110,11 +112,16 @@ class AsyncJob(_JobFacts, Generic[Progress]):
     def __init__(self, assignment: Assignment, call: Call) -> None:
         super().__init__(assignment)
         self._call: Call = call
+        self._stream: Location = ("x-streams", f"{self.kind}/{assignment.document.get('stream')}")
         self.blobs: AsyncBlobTransfers = _JobBlobs(self._perform)
 
     async def emit(self, value: Progress, *, checkpoint: object = None) -> None:
         """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
-        await self._report(_encode_within(value, VALUE_BYTES_MAX, "value"), checkpoint)
+        try:
+            content = _encode_within(value, VALUE_BYTES_MAX, "value", NOT_LOADED)
+        except SchemaNeeded:
+            content = _encode_within(value, VALUE_BYTES_MAX, "value", await self._schema(self._stream))
+        await self._report(content, checkpoint)
 
     async def heartbeat(self, *, checkpoint: object = None) -> None:
         """Restarts the step's timeout. With a checkpoint, waits until the checkpoint is stored."""
@@ -125,6 +132,10 @@ class AsyncJob(_JobFacts, Generic[Progress]):
         if checkpoint is not None:
             saved = _within(encode_checkpoint(checkpoint), CHECKPOINT_BYTES_MAX, "checkpoint")
         await self._perform("report", {"value": value, "checkpoint": saved})
+
+    async def _schema(self, location: Location) -> Schema:
+        schema: Schema = await self._perform("schema", {"location": location})
+        return schema
 
     async def _perform(self, operation: str, members: dict[str, Any]) -> Any:
         try:
@@ -198,19 +209,29 @@ class Handler:
         self._declared_input: Any = declared_input
         self._declared_output: Any = declared_output
         check_type(self._input_type, "the input")
+        self._needs_input_schema: bool = reads_model_bytes(self._input_type)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Lets a child process read the annotation again, because not every annotation can be pickled."""
         return Handler, (self.function, self._declared_input, self._declared_output)
 
-    def call(self, job: Job | AsyncJob, assignment: Assignment) -> Any:
-        return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
+    def call(self, job: Job | AsyncJob, assignment: Assignment, schema: Schema = UNKNOWN) -> Any:
+        return self.function(job, decode_input(assignment.document.get("input"), self._input_type, schema))
+
+    async def _input_schema(self, job: AsyncJob) -> Schema:
+        return await job._schema(("x-tasks", job.task, "input")) if self._needs_input_schema else UNKNOWN
+
+    async def _outcome(self, output: object, job: AsyncJob) -> Outcome:
+        with suppress(SchemaNeeded):
+            return success(output, self._declared_output, NOT_LOADED)
+        return success(output, self._declared_output, await job._schema(("x-tasks", job.task, "output")))
 
     def run(self, job: Job, assignment: Assignment) -> Outcome:
         process = os.getpid()
         status = 0
         try:
-            return success(self.call(job, assignment), self._declared_output)
+            output = self.call(job, assignment, complete(self._input_schema(job._inner)))
+            return complete(self._outcome(output, job._inner))
         except BaseException as error:
             status = _exit_status(error)
             return failure(error, job)
@@ -222,15 +243,16 @@ class Handler:
 
     async def run_async(self, job: AsyncJob, assignment: Assignment) -> Outcome:
         try:
-            return success(await self.call(job, assignment), self._declared_output)
+            output = await self.call(job, assignment, await self._input_schema(job))
+            return await self._outcome(output, job)
         except BaseException as error:
             return failure(error, job)
 
 
-def success(output: object, declared: Any = Any) -> Outcome:
+def success(output: object, declared: Any = Any, schema: Schema = UNKNOWN) -> Outcome:
     try:
         check_members(output, declared, "the output")
-        return b'"output":' + _encode_within(output, OUTPUT_BYTES_MAX, "output", declared)
+        return b'"output":' + _encode_within(output, OUTPUT_BYTES_MAX, "output", schema, declared)
     except (TypeError, ValueError) as error:
         raise Unretryable(str(error)) from error
 
@@ -273,8 +295,8 @@ def _exit_status(error: BaseException) -> int:
     return code if isinstance(code, int) else 1
 
 
-def _encode_within(value: object, limit: int, name: str, declared: Any = Any) -> bytes:
-    forms = encode_forms(value, f"the {name}")
+def _encode_within(value: object, limit: int, name: str, schema: Schema, declared: Any = Any) -> bytes:
+    forms = encode_forms(value, f"the {name}", schema)
     content = forms.content
     if forms.with_text_decimals and has_decimal_for_text(value, declared):
         content = forms.with_text_decimals

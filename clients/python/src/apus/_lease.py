@@ -9,6 +9,7 @@ from typing import Any
 
 from ._address import Address
 from ._codec import encode, encode_with_bytes
+from ._codec.schema import Location, Schema, schema_at
 from ._errors import AccessError, ApusError, RequestTimeoutError, UnexpectedResponseError, UnreachableError
 from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
 from ._job_blobs import BlobRoutes
@@ -148,6 +149,8 @@ class Lease:
 
     async def _call(self, operation: str, members: dict[str, Any]) -> Any:
         self._check_running()
+        if operation == "schema":
+            return await self._schema(members["location"])
         if operation == "blob":
             try:
                 return await self._blobs.perform(members)
@@ -168,6 +171,17 @@ class Lease:
             self._changed.set()
         if members["checkpoint"]:
             await batch.settled.wait()
+            self._check_running()
+
+    async def _schema(self, location: Location) -> Schema:
+        """Waits through any outage, because a finished result must not be lost."""
+        while True:
+            try:
+                await self._session.load_types(self._actor, None)
+                return schema_at(self._session.types, location)
+            except ApusError as error:
+                logger.warning("%s waits for a node: %s", self, error)
+            await asyncio.sleep(1)
             self._check_running()
 
     async def _send_blob(self, members: dict[str, Any]) -> Any:

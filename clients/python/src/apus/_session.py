@@ -1,5 +1,6 @@
 """Sends requests, and retries each with one idempotency key until it has an outcome or times out."""
 
+import logging
 import math
 import random
 import re
@@ -15,10 +16,11 @@ from typing import Any, TypeAlias
 import httpx
 
 from ._address import Address
-from ._codec import parse
+from ._codec import Encoded, parse
 from ._errors import (
     ApusError,
     InvalidRequestError,
+    NotFoundError,
     RequestTimeoutError,
     UnexpectedResponseError,
     UnreachableError,
@@ -50,6 +52,8 @@ CUT_OFF_CHECK_SECONDS: float = 3
 # The node receives no deadline for a timeout of at least this length, which could overflow its integer.
 UNLIMITED_SECONDS: float = 1e9
 LONGEST_RETRY_AFTER_SECONDS: float = 3_600
+# A deploy can change the types of the program, so they are read again after this time.
+TYPES_SECONDS: float = 30
 # A fixed value of these headers would give a request the body, the reply or the position of another.
 _RESERVED_HEADERS: frozenset[str] = frozenset(
     {"content-length", "idempotency-key", "last-event-id", "range", "transfer-encoding"}
@@ -76,6 +80,10 @@ class Request:
     byte_range: range | None = None
     # Another form of the same value, which is sent if the node cannot decode `body`.
     fallback_body: bytes | None = None
+    # Whether the body or the reply needs `Session.types`.
+    needs_types: bool = False
+    # Creates both bodies after the types are loaded.
+    make_body: Callable[[], Encoded] | None = None
     # Whether the request belongs to a job. Its URL has worked, so a response of a proxy means an outage.
     is_job: bool = False
     # Whether the body or the response is a part of a job's blob.
@@ -131,6 +139,9 @@ class Session:
         # For each node, the time of the next health check and the result of the last one.
         self._check_at: dict[str, float] = {}
         self._is_cut_off: dict[str, bool] = {}
+        # The program's OpenAPI document. It is empty until a value needs it.
+        self.types: dict[str, Any] = {}
+        self._types_expire_at: float = -math.inf
 
     async def close(self) -> None:
         self._is_closed = True
@@ -154,8 +165,26 @@ class Session:
             self.router.node_failed(url, time.monotonic())
         return is_cut_off
 
+    async def load_types(self, address: Address | None, timeout: float | None) -> None:
+        now = time.monotonic()
+        if now < self._types_expire_at:
+            return
+        try:
+            reply = await self._send(Request("GET", "/api/openapi.json", address, timeout=timeout), now)
+            self.types = reply.document or self.types
+        except (NotFoundError, UnexpectedResponseError) as error:
+            logging.getLogger("apus").warning(
+                "cannot read /api/openapi.json, so the bytes of models may be taken for Data: %s", error
+            )
+        self._types_expire_at = time.monotonic() + TYPES_SECONDS
+
     async def send(self, request: Request) -> Reply:
         started = time.monotonic()
+        if request.needs_types:
+            await self.load_types(request.address, request.timeout)
+        if request.make_body:
+            forms = request.make_body()
+            request = replace(request, body=forms.content, fallback_body=forms.with_text_decimals)
         try:
             return await self._send(request, started)
         except InvalidRequestError as rejection:

@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._errors import unexpected_response
 from .checks import check_members, check_type, has_decimal_for_text
-from .models import is_reading_checkpoint
+from .models import is_reading_checkpoint, reads_model_bytes, swift_strings
 from .reading import read
 from .scalars import parse
+from .schema import UNKNOWN, Schema
 from .writing import Encoded, encode, encode_checkpoint, encode_forms
 
 __all__ = [
@@ -25,6 +26,7 @@ __all__ = [
     "encode_with_bytes",
     "has_decimal_for_text",
     "parse",
+    "reads_model_bytes",
 ]
 
 # The type of a result. It is `Any` if the caller passes no `returns`.
@@ -45,16 +47,26 @@ def encode_with_bytes(members: Mapping[str, object]) -> bytes:
     return b'%s,"bytes":"%s"}' % (others[:-1], base64.b64encode(content))
 
 
-def decode(value: Any, returns: type[Result] | None) -> Result:
+def decode(value: Any, returns: type[Result] | None, schema: Schema = UNKNOWN) -> Result:
     try:
-        return cast(Result, read(value, returns or Any, "the result"))
+        return cast(Result, _read_as_declared(value, returns or Any, "the result", schema))
     except (TypeError, ValueError) as error:
         raise unexpected_response(f"the request succeeded, but {error}") from error
 
 
-def decode_input(value: Any, target: Any) -> Any:
+def decode_input(value: Any, target: Any, schema: Schema = UNKNOWN) -> Any:
     """Converts a job's input. Raises `TypeError` or `ValueError` if it does not match the type."""
-    return read(value, target, "the input")
+    return _read_as_declared(value, target, "the input", schema)
+
+
+def _read_as_declared(value: Any, target: Any, place: str, schema: Schema) -> Any:
+    if schema is UNKNOWN:
+        return read(value, target, place)
+    token = swift_strings.set(frozenset(map(id, schema.strings(value))))
+    try:
+        return read(value, target, place)
+    finally:
+        swift_strings.reset(token)
 
 
 def decode_checkpoint(value: Any, target: type[Result]) -> Result | None:

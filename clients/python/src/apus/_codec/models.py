@@ -9,6 +9,7 @@ import binascii
 import dataclasses
 import json
 import math
+import sys
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,15 +18,17 @@ from copy import deepcopy
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import lru_cache
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, plain_spelling, resolve
-from .scalars import ExactNumber, RemoteDate, TextBytes, read_scalar, remote_date
+from .scalars import ExactNumber, RemoteDate, TextBytes, UrlSafeBytes, read_scalar, remote_date
 
 # In a checkpoint, a model with bytes has Pydantic's JSON, as in release 0.5. If that cannot hold the model's
 # values, the codec's JSON is stored under this name, because text and base64 can look the same.
 EXACT_FORM: str = "apus:exact"
 is_reading_checkpoint: ContextVar[bool] = ContextVar("is_reading_checkpoint", default=False)
+# The `id` of each text that is a `String` in Swift. An equal text in the same value can be `Data`.
+swift_strings: ContextVar[frozenset[int]] = ContextVar("swift_strings", default=frozenset())
 
 
 def is_model(target: object) -> bool:
@@ -50,6 +53,22 @@ def dump_other(value: object) -> object:
 @lru_cache(maxsize=1024)
 def is_model_with_bytes(target: Any) -> bool:
     return hasattr(target, "model_dump") and _declares_bytes(_adapter(target).core_schema)
+
+
+def reads_model_bytes(target: Any, visited: list[Any] | None = None) -> bool:
+    """Whether a type contains a model with bytes, which can arrive as a `String` or as `Data`."""
+    visited = visited or []
+    if target is None or "pydantic" not in sys.modules or target in visited:
+        return False
+    visited.append(target)
+    hint = resolve(target)
+    if is_model(hint.origin):
+        return is_model_with_bytes(hint.origin)
+    parts = [] if hint.origin is Literal else list(hint.arguments)
+    if hint.is_typed_dict or hint.is_named_tuple or dataclasses.is_dataclass(hint.origin):
+        with suppress(NameError):
+            parts += member_types(hint.whole).values()
+    return any(reads_model_bytes(part, visited) for part in parts)
 
 
 def _declares_bytes(schema: object) -> bool:
@@ -275,7 +294,15 @@ def _with_model_rules(model: Any, dumped: Any) -> Any:
             members[key] = _serialized_field(model, name, key, members[key])
         elif key in members:
             members[key] = _with_json_rules(getattr(model, name), members[key])
-    return members
+    return _with_url_safe_bytes(members) if _config(model_type).get("ser_json_bytes") == "base64" else members
+
+
+def _with_url_safe_bytes(value: Any) -> Any:
+    if type(value) is dict:
+        return {key: _with_url_safe_bytes(item) for key, item in value.items()}
+    if type(value) in (list, tuple, set, frozenset):
+        return type(value)(map(_with_url_safe_bytes, value))
+    return UrlSafeBytes(value) if type(value) is bytes else value
 
 
 def _is_plain_json(value: object) -> bool:
@@ -323,6 +350,8 @@ def _prepared(value: Any, target: Any, place: str) -> Any:
 
 def _read_bytes(text: str) -> bytes:
     """Swift's `Data` is always base64, so other text is a `String`."""
+    if id(text) in swift_strings.get():
+        return text.encode()
     try:
         return base64.b64decode(text, validate=True)
     except ValueError:

@@ -38,6 +38,10 @@ class TextBytes(bytes):
     """Bytes that arrived as ordinary text instead of base64, and are sent back in that form."""
 
 
+class UrlSafeBytes(bytes):
+    """Bytes of a model that has chosen Pydantic's base64, which a Swift `String` receives unchanged."""
+
+
 class Pairs(dict[Any, Any]):
     """A dictionary that arrived as alternating keys and values, and is sent back in that form."""
 
