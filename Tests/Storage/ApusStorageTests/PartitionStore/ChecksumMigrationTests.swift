@@ -98,6 +98,29 @@ import Testing
         #expect(try uncheckedCount() == 0)
     }
 
+    @Test("A migration rereads its copy before it replaces the original (D104)")
+    func copyIsVerified() throws {
+        var model: ModeledStore.Model = model
+        do {
+            let node = try ModeledStore(scratch.subpath("data"), model: model) { $0.formatVersion = .v5 }
+            for number in 14..<28 { try node.write("k\(number)", in: 0, bytes: 250_000) }
+            model = node.model
+        }
+        let node = try ModeledStore(scratch.subpath("data"), model: model)
+        node.run(rounds: 1)
+        let copy = try FileHandle(
+            forUpdating: URL(fileURLWithPath: scratch.subpath("data/parts/0000/state.db.next")))
+        for _ in 0..<10 where try copy.seekToEnd() < 4 << 20 { node.run(rounds: 1) }
+        try #require(isMigrating)
+        // Damage a checkpointed value, which copying the later rows does not read.
+        try copy.seek(toOffset: 1 << 20 + 100)
+        try copy.write(contentsOf: Data("damage".utf8))
+        try copy.close()
+        node.run(rounds: 10)
+        try expectIntact(node)
+        #expect(try uncheckedCount() == 1)
+    }
+
     @Test("A migration reports damage to the original")
     func damagedOriginalIsReported() throws {
         let node = try ModeledStore(scratch.subpath("data"), model: model)

@@ -3,12 +3,13 @@ import ApusBase
 /// Copies a state store without checksums into a new file that has them, in short steps (D104).
 ///
 /// The original stays in use, but must not be checkpointed, so that its database file remains as it was at
-/// `start`. The migration copies the rows of that file, and then applies the later records.
+/// `start`. The migration copies the rows of that file, applies the later records, and rereads the copy.
 final class ChecksumMigration {
     private static let bytesPerStep: Int = 1 << 20
     /// The cost of a row or a record in addition to its size.
     private static let entryOverheadBytes: Int = 256
     private static let logBytesMax: Int = 4 << 20
+    private static let verifiedPagesPerStep: Int = 1_024
 
     /// The last record in the original's database file.
     let start: LogPosition
@@ -18,6 +19,7 @@ final class ChecksumMigration {
     /// The size of the records that have arrived since the last step.
     private var arrivedBytes: Int = 0
     private var pendingTables: [String] = []
+    private var verifiedPageCount: Int = 0
     private let source: StateFile
     private let target: StateFile
 
@@ -73,7 +75,7 @@ final class ChecksumMigration {
 
     private static func cost(of record: SealedRecord) -> Int { record.bytes.count + entryOverheadBytes }
 
-    /// Copies about one MiB. Returns true when the new file is synced and has the original's contents.
+    /// Copies about one MiB. Returns true when the new file is complete, synced and verified.
     func step() throws(StoreError) -> Bool {
         if pendingTables.isEmpty {
             try applyRecords()
@@ -83,9 +85,17 @@ final class ChecksumMigration {
             }
         }
         arrivedBytes = 0
-        if pendingTables.isEmpty, pendingRecords.isEmpty { return try target.checkpoint(emptying: true) }
+        if pendingTables.isEmpty, pendingRecords.isEmpty { return try verifyNextPages() }
         if target.walBytes > Self.logBytesMax { try target.checkpoint() }
         return false
+    }
+
+    /// Rereads part of the new file, and returns whether it has reached the end.
+    private func verifyNextPages() throws(StoreError) -> Bool {
+        guard try target.checkpoint(emptying: true) else { return false }
+        let pages: Range<Int> = verifiedPageCount..<verifiedPageCount + Self.verifiedPagesPerStep
+        verifiedPageCount = pages.upperBound
+        return try target.verifyPages(pages) <= pages.upperBound
     }
 
     private func copyRows() throws(SQLiteError) {
