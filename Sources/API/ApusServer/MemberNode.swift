@@ -156,7 +156,7 @@ package final class MemberNode: Sendable {
         peerSaver.withLock { $0 = Task { [self] in await savePeers(member) } }
     }
 
-    private func start(_ membership: Membership) async throws -> ClusterMember {
+    private func openStore() throws -> PartitionStore {
         let directory = administrator.directory
         guard var storage = directory.storeConfiguration else { throw MembershipError.busy }
         if let limit = settings.cluster.journalBytesMax { storage.journalBytesMax = limit }
@@ -166,7 +166,11 @@ package final class MemberNode: Sendable {
             memoryBytes: host.memoryBytesMax ?? host.memory.limitBytes)
         storage.keepsBallast = settings.configuration.ownsProcess
         storage.diskReserveBytes = settings.configuration.diskReserveBytes
-        let store = try PartitionStore.open(storage, holding: directory.lock)
+        return try PartitionStore.open(storage, holding: directory.lock)
+    }
+
+    private func start(_ membership: Membership) async throws -> ClusterMember {
+        let directory = administrator.directory
         if let warning = administrator.certificateWarning { settings.logger.warning("\(warning)") }
         var member = MemberConfiguration(
             credentials: membership.credentials, listen: settings.cluster.mesh,
@@ -177,6 +181,8 @@ package final class MemberNode: Sendable {
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings
+        let repair = StoreRepair(directory, membership, member, logger: settings.logger)
+        let store: PartitionStore = try await repair.open(with: openStore)
         // Use the certificate authority's public key to identify the cluster in the backup. That key changes
         // when the cluster is restored, but not when certificates are renewed.
         let backup = settings.configuration.continuousBackup(
@@ -206,7 +212,7 @@ package final class MemberNode: Sendable {
     }
 
     /// Saves the partition map and the voters' addresses whenever the map changes, so that the node can
-    /// reconnect after a restart.
+    /// reconnect after a restart. Also deletes the damaged files that the cluster has rebuilt.
     private func savePeers(_ member: ClusterMember) async {
         var version: MapVersion?
         while !Task.isCancelled {
@@ -218,6 +224,11 @@ package final class MemberNode: Sendable {
                 try administrator.directory.saveMap(map)
             } catch {
                 settings.logger.error("cannot store the partition map: \(error)")
+            }
+            do throws(MembershipError) {
+                try administrator.directory.deleteReplacedFiles(accordingTo: map)
+            } catch {
+                settings.logger.error("cannot delete the damaged files: \(error)")
             }
         }
     }

@@ -62,13 +62,17 @@ extension MemberConfiguration {
     fileprivate func makeTransport(
         for identity: StoreIdentity, using generator: inout SystemRandomNumberGenerator
     ) throws -> MeshConfiguration {
+        let node = NodeIdentity(
+            cluster: identity.cluster, node: identity.node, incarnation: identity.incarnation,
+            store: identity.store, constants: MapConstants(identity.ring), versions: protocolVersions,
+            process: generator.next(upperBound: .max) + 1)
+        return try makeTransport(for: node, seed: generator.next())
+    }
+
+    func makeTransport(for identity: NodeIdentity, seed: UInt64) throws -> MeshConfiguration {
         var transport = MeshConfiguration(
-            NodeIdentity(
-                cluster: identity.cluster, node: identity.node, incarnation: identity.incarnation,
-                store: identity.store, constants: MapConstants(identity.ring), versions: protocolVersions,
-                process: generator.next(upperBound: .max) + 1),
-            security: .mutualTLS(credentials), catalog: try FrameCatalog(ClusterFrames.entries),
-            seed: generator.next())
+            identity, security: .mutualTLS(credentials), catalog: try FrameCatalog(ClusterFrames.entries),
+            seed: seed)
         transport.settings = mesh
         transport.sourceAddress = sourceAddress
         return transport

@@ -39,7 +39,8 @@ extension ControlDriver {
     private func updatePeer(_ node: NodeState) {
         // Use the persisted incarnation, not the issued one. The node may have crashed before it stored the
         // issued incarnation, and must still be able to connect.
-        let record = PeerDirectory.Record(store: node.store, incarnation: node.disk.persistedIncarnation)
+        let record = PeerDirectory.Record(
+            store: node.store, incarnation: node.disk.persistedIncarnation, issued: node.incarnation)
         transport.assumeIsolated { $0.updatePeer(node.id, record) }
         let text = node.profile.meshAddress
         // Stop dialing a down node that has this node's own address, to avoid connecting to this node itself.

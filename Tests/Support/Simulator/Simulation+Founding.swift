@@ -270,7 +270,9 @@ extension Simulation {
         guard !settings.isBootstrapped else { return directory }
         for node in process.client.map?.nodes ?? [] {
             directory.update(
-                node.id, PeerDirectory.Record(store: node.store, incarnation: node.disk.persistedIncarnation))
+                node.id,
+                PeerDirectory.Record(
+                    store: node.store, incarnation: node.disk.persistedIncarnation, issued: node.incarnation))
         }
         return directory
     }

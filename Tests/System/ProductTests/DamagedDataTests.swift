@@ -9,10 +9,11 @@ import Testing
 
 @Suite("Nodes with damaged files", .serialized, .timeLimit(.minutes(10)))
 struct DamagedDataTests {
-    /// Actors whose count is their number.
-    private struct Counters {
+    /// Actors whose count is their number, and which have a blob.
+    private final class Counters {
         static let numbers: ClosedRange<Int> = 1...16
         let deployment: Deployment
+        private var blobPaths: [Int: String] = [:]
 
         init(nodes: Int) throws {
             deployment = try Deployment(nodes: nodes, idleTimeout: .seconds(600))
@@ -35,6 +36,10 @@ struct DamagedDataTests {
             for number in Self.numbers {
                 try #require(
                     await send(.POST, "/actors/piece/\(number)/actions/add", "\(number)").status == 200)
+                let blobs: String = "/v2/actors/piece/\(number)/blobs"
+                let reply = try await send(.POST, blobs, "blob \(number)")
+                let id = try #require(reply.text.firstMatch(of: /"([0-9a-f]{32})"/), "\(reply.text)")
+                blobPaths[number] = "\(blobs)/\(id.1)"
             }
         }
 
@@ -47,19 +52,21 @@ struct DamagedDataTests {
                     errors.append(reply.text)
                 } else {
                     try #require(reply.text.contains(#""state":{"count":\#(number)}"#), comment)
+                    let blob = try await send(.GET, try #require(blobPaths[number]))
+                    try #require(blob.status == 503 || blob.text == "blob \(number)", comment)
+                    if blob.status == 503 { errors.append(blob.text) }
                 }
             }
             return errors
         }
 
         /// Reads all actors repeatedly, until all respond and the cluster's status meets the condition.
-        func readUntil(_ comment: Comment, _ condition: (ClusterDocument) -> Bool) async throws {
+        func readUntil(_ comment: Comment, _ condition: (ClusterDocument) throws -> Bool) async throws {
             while true {
                 let errors: [String] = try await readAll(comment)
                 let status = Data(try await send(.GET, "/cluster").text.utf8)
-                if errors.isEmpty, condition(try JSONDecoder().decode(ClusterDocument.self, from: status)) {
-                    return
-                }
+                let document = try? JSONDecoder().decode(ClusterDocument.self, from: status)
+                if let document, try condition(document), errors.isEmpty { return }
                 try await Task.sleep(for: .milliseconds(200))
             }
         }
@@ -116,6 +123,40 @@ struct DamagedDataTests {
         await deployment.remove()
     }
 
+    @Test("A member with a damaged journal, control log or identity is rebuilt at its next start (R32)")
+    func damagedMemberIsRebuilt() async throws {
+        let counters = try Counters(nodes: 3)
+        let deployment: Deployment = counters.deployment
+        let cases: [(file: String, damage: FileDamage)] = [
+            ("lanes/0/journal.db", .deletion), ("control/witness", .zeroedPage), ("identity", .truncation),
+            ("lanes/0/witness", .flippedBit),
+        ]
+        var random = SplitMix64(seed: 3)
+        do {
+            try await counters.create()
+            for (index, (file, damage)) in cases.enumerated() {
+                let node: Int = index % deployment.nodes.count
+                let directory: String = deployment.directories[node]
+                let member = URL(fileURLWithPath: directory + "/cluster/member")
+                let oldMembership = try Data(contentsOf: member)
+                try await deployment.stop(node)
+                try damage.apply(to: directory + "/" + file, using: &random)
+                try await deployment.start([node])
+                try await counters.readUntil("\(damage) in \(file)") { status in
+                    try #require(deployment.failure == nil)
+                    let isReplaced: Bool = try Data(contentsOf: member) != oldMembership
+                    let hasOldFiles: Bool = FileManager.default.fileExists(atPath: directory + "/damaged")
+                    return isReplaced && !hasOldFiles && status.partitionsAtRisk == 0
+                        && status.voters?.count == 3
+                }
+            }
+            // The first map of each node predates the replacements (D105).
+            try await deployment.crashAndRestart()
+            try await counters.readUntil("after a restart") { $0.partitionsAtRisk == 0 }
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
     @Test("A member with damage in any other file either refuses to start or returns no wrong value (R13)")
     func damagedMemberReturnsNoWrongValue() async throws {
         let counters = try Counters(nodes: 3)
@@ -125,7 +166,10 @@ struct DamagedDataTests {
             try await counters.create()
             try await deployment.stop(0)
             let directory: String = deployment.directories[0]
-            for file in try FileDamage.targets(in: directory) where !file.hasPrefix("parts/") {
+            for file in try FileDamage.targets(in: directory) {
+                guard !["parts/", "lanes/", "control/", "identity"].contains(where: file.hasPrefix) else {
+                    continue
+                }
                 let saved: String = deployment.newPath()
                 try FileManager.default.copyItem(atPath: directory, toPath: saved)
                 let damage: FileDamage = try #require(FileDamage.allCases.randomElement(using: &random))

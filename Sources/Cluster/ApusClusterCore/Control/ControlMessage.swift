@@ -23,6 +23,11 @@ package struct ControlRequest: Hashable, Sendable {
     /// A unique ID, which the sender chooses and the reply repeats.
     package var id: UInt64
     package var body: Body
+
+    package init(id: UInt64, body: Body) {
+        self.id = id
+        self.body = body
+    }
 }
 
 /// A voter's reply to a `ControlRequest`.

@@ -176,7 +176,10 @@ package struct Handshake: Sendable {
     ) -> HandshakeRejection? {
         guard !directory.hasLeft(node) else { return .removed(node) }
         guard let known = directory[node] else { return nil }
-        guard known.store == store else { return .storeMismatch(node, registered: known.store, peer: store) }
+        // After a restart, the local map can predate a replacement until the voters have connected (D105).
+        guard known.store == store || incarnation > known.issued else {
+            return .storeMismatch(node, registered: known.store, peer: store)
+        }
         guard known.incarnation <= incarnation else {
             return .oldIncarnation(node, known: known.incarnation, peer: incarnation)
         }

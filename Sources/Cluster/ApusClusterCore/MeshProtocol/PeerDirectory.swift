@@ -5,10 +5,14 @@ package struct PeerDirectory: Sendable {
     package struct Record: Hashable, Sendable {
         package var store: StoreID
         package var incarnation: Incarnation
+        /// The latest incarnation that the node is known to have been issued. A node's incarnations increase
+        /// across its stores, so another store with a later incarnation has replaced this one (D105).
+        var issued: Incarnation
 
-        package init(store: StoreID, incarnation: Incarnation) {
+        package init(store: StoreID, incarnation: Incarnation, issued: Incarnation? = nil) {
             self.store = store
             self.incarnation = incarnation
+            self.issued = issued ?? incarnation
         }
     }
 
@@ -21,10 +25,16 @@ package struct PeerDirectory: Sendable {
 
     package subscript(node: NodeID) -> Record? { records[node] }
 
-    /// Stores a node's record, unless the existing record has the same store and a higher incarnation (R15).
+    /// Stores a node's record, but never returns to an earlier incarnation (R15) or store (D105).
     package mutating func update(_ node: NodeID, _ record: Record) {
-        if let old = records[node], old.store == record.store, old.incarnation > record.incarnation { return }
-        records[node] = record
+        let old: Record = records[node] ?? record
+        if old.store == record.store {
+            records[node] = Record(
+                store: record.store, incarnation: max(old.incarnation, record.incarnation),
+                issued: max(old.issued, record.issued))
+        } else if record.issued >= old.issued {
+            records[node] = record
+        }
     }
 
     /// Sets the members from the partition map. `issued` is the highest node ID known to have been assigned

@@ -33,8 +33,7 @@ package enum ConsensusStoreError: Error, Hashable, Sendable, CustomStringConvert
             "no disk space left for \(path); free or add space and restart (no acknowledged data was lost)"
         case .damaged(let path, let detail):
             """
-            \(path) is damaged (\(detail)); this voter may have lost a vote: remove it from the cluster \
-            and join it again with an empty data directory
+            \(path) is damaged (\(detail)); restart the node to rebuild it from the other nodes
             """
         case .foreign(let path, let owner):
             "\(path) belongs to replica \(owner); do not copy files between nodes"

@@ -104,11 +104,7 @@ package struct ClusterRecovery: Sendable {
         }
         warnings += found.faults
         guard let identity = found.identity, identity.role == .member else { return found }
-        if let bytes = try StoreFile.read(MemberFiles(directory).mapPath),
-            case .snapshot(let saved)? = try? MapUpdate.decode(bytes)
-        {
-            adoptIfNewer(saved)
-        }
+        adoptIfNewer(try MemberFiles(directory).savedMap())
         do {
             adoptIfNewer(try Self.replayControlLog(in: directory, of: identity))
         } catch {
@@ -134,13 +130,7 @@ package struct ClusterRecovery: Sendable {
         try FileManager.default.copyItem(atPath: MemberFiles(directory).controlPath, toPath: copy)
         let replica = ReplicaID(node: identity.node, store: identity.store)
         let log = try ConsensusStore.open(directory: copy, replica: replica).state
-        guard !log.snapshot.state.isEmpty else { return nil }
-        var state = try ClusterState.decode(log.snapshot.state)
-        for entry in log.entries {
-            guard case .command(let bytes) = entry.payload else { continue }
-            _ = state.apply(try ClusterEntry.decode(bytes), at: entry.index)
-        }
-        return state.map
+        return try log.latestMap()
     }
 
     private func choose(_ partition: PartitionID, from sources: [StoreExamination]) -> Choice {
@@ -178,5 +168,18 @@ package struct ClusterRecovery: Sendable {
             choice = Choice(condition: .stale, replica: backup)
         }
         return choice
+    }
+}
+
+extension Raft.PersistentState {
+    /// Returns the map after all entries, including uncommitted ones, or nil if the log has no map.
+    func latestMap() throws -> ClusterMap? {
+        guard !snapshot.state.isEmpty else { return nil }
+        var state = try ClusterState.decode(snapshot.state)
+        for entry in entries {
+            guard case .command(let bytes) = entry.payload else { continue }
+            _ = state.apply(try ClusterEntry.decode(bytes), at: entry.index)
+        }
+        return state.map
     }
 }

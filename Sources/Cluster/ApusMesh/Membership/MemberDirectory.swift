@@ -37,10 +37,18 @@ package final class MemberDirectory: Sendable {
         try mappingStoreError(StoreFile.createDirectory(path))
         try mappingStoreError(StoreFile.createDirectory(path + "/cluster"))
         let lock = try mappingStoreError(DirectoryLock(directory: path))
-        let files = MemberFiles(path)
+        do throws(MembershipError) {
+            return MemberDirectory(path: path, lock: lock, state: try readState(MemberFiles(path)))
+        } catch {
+            guard case .certificate = error else { throw error }
+            throw .invalid("\(error); if you cannot repair \(path)/cluster, \(MembershipError.rejoinAdvice)")
+        }
+    }
+
+    private static func readState(_ files: MemberFiles) throws(MembershipError) -> State {
         guard let membership = try files.membership() else {
             try files.checkUnused()
-            return MemberDirectory(path: path, lock: lock, state: State())
+            return State()
         }
         try files.removeDraft()
         var state = State(membership: membership)
@@ -48,7 +56,7 @@ package final class MemberDirectory: Sendable {
             state.authority = try files.authority(of: membership)
             state.tokens = try files.tokens()
         }
-        return MemberDirectory(path: path, lock: lock, state: state)
+        return state
     }
 
     /// The membership, or nil if the node belongs to no cluster.

@@ -29,6 +29,11 @@ package enum MembershipError: Error, Sendable, CustomStringConvertible {
     case store(StoreError)
     case consensus(ConsensusStoreError)
 
+    package static let rejoinAdvice: String = """
+        keep this directory, start with an empty data directory and join again with `apus cluster join`, \
+        then remove the old node with `apus cluster leave`
+        """
+
     package var description: String {
         switch self {
         case .member(let cluster, let node):
@@ -49,14 +54,14 @@ package enum MembershipError: Error, Sendable, CustomStringConvertible {
         case .invalid(let reason): reason
         case .damaged(let path, let detail):
             """
-            \(path) is damaged (\(detail)); if the disk is healthy, restore this file; otherwise start \
-            with an empty data directory and join again
+            \(path) is damaged (\(detail)); if the disk is healthy, restore this file; otherwise \
+            \(Self.rejoinAdvice)
             """
         case .otherCertificate(let path, let certificate, let own):
             """
             \(path) was issued to node \(certificate.node.rawValue) of cluster \(certificate.cluster), \
             but the directory belongs to node \(own.node.rawValue) of cluster \(own.cluster); restore the \
-            original file, or start with an empty data directory and join again
+            original file, or \(Self.rejoinAdvice)
             """
         case .newerFormat(let path, let found, let newest):
             """

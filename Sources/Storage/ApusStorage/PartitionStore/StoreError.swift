@@ -33,8 +33,8 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
             "no disk space left for \(path); free or add space and restart (no acknowledged data was lost)"
         case .damaged(let what, let detail):
             """
-            \(what) is damaged (\(detail)); do not use this data directory: restore the node from a \
-            replica or a backup
+            \(what) is damaged (\(detail)); restart a cluster member to rebuild it from the other \
+            nodes, or else restore a backup into an empty directory with `apus backup restore`
             """
         case .partitionDamaged(let partition, let detail):
             """

@@ -30,7 +30,7 @@ struct DoctorCommand: AsyncParsableCommand {
         guard let identity = found.identity else {
             guard found.faults.isEmpty else {
                 return found.faults + [
-                    "A node cannot start with this directory; see docs/operating/recovery.md."
+                    "Only a cluster can rebuild this directory; see docs/operating/recovery.md."
                 ]
             }
             return [
@@ -69,8 +69,8 @@ struct DoctorCommand: AsyncParsableCommand {
         return lines + [
             isMember
                 ? """
-                Keep this directory. Start the node with an empty one and join it again: the \
-                other replicas have all acknowledged data.
+                Start the node. If the other nodes have all acknowledged data, they rebuild it; otherwise \
+                it stops and keeps its files.
                 """
                 : """
                 Keep this directory. Restore the latest backup into an empty one with `apus \

@@ -182,13 +182,31 @@ struct HandshakeTests {
     @Test("R12: a node with a store other than its registered store is rejected") func rejectsOtherStore() {
         var known = PeerDirectory()
         known.update(
-            Self.dialler.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 1)))
+            Self.dialler.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 5)))
         expect(Self.run(acceptorKnows: known), .storeMismatch, "its identity was copied or its disk replaced")
         // The dialer applies the same rules to the acceptor.
         known = PeerDirectory()
         known.update(
-            Self.acceptor.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 1)))
+            Self.acceptor.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 5)))
         expect(Self.run(diallerKnows: known), .storeMismatch, "with an empty data directory")
+    }
+
+    @Test("D105: a replacement store is accepted despite an outdated map, and its predecessor is not")
+    func acceptsOnlyLaterStore() {
+        let other = StoreID(high: 4, low: 4)
+        let outdated = PeerDirectory.Record(store: other, incarnation: .init(rawValue: 4))
+        let current = PeerDirectory.Record(store: Self.dialler.store, incarnation: Self.dialler.incarnation)
+        var known = PeerDirectory()
+        known.update(Self.dialler.node, outdated)
+        #expect(Self.run(acceptorKnows: known).rejection == nil)
+        known.update(Self.dialler.node, current)
+        known.update(Self.dialler.node, outdated)
+        #expect(known[Self.dialler.node] == current)
+        // The next replacement has not stored its incarnation yet.
+        known.update(
+            Self.dialler.node,
+            .init(store: other, incarnation: .init(rawValue: 0), issued: .init(rawValue: 6)))
+        expect(Self.run(acceptorKnows: known), .storeMismatch, "its disk replaced")
     }
 
     @Test("R15: an outdated incarnation is rejected") func rejectsOldIncarnation() {

@@ -149,6 +149,35 @@ import Testing
         }
     }
 
+    @Test("R32: replacing a store resumes after a crash, and keeps the old files", arguments: 0...5)
+    func replacementResumesAfterCrash(stage: Int) throws {
+        let scratch = TempDirectory()
+        let path: String = scratch.subpath("n1")
+        let old: Membership = try MemberDirectory.open(path)
+            .bootstrap(BootstrapOptions(partitionCount: 4), profile: Sample.profile, at: Sample.now)
+        let record: MembershipRecord = try MemberDirectory.open(path).beginReplacement(of: old.record)
+        let kept: String = "\(path)/damaged/\(old.record.store)"
+        let names: [String] = ["identity", "control", "lanes", "parts"]
+        try FileManager.default.createDirectory(atPath: kept + ".new", withIntermediateDirectories: true)
+        for name in names.prefix(stage) { try StoreFile.rename("\(path)/\(name)", to: "\(kept).new/\(name)") }
+        if stage > names.count {
+            // Undo only the last step.
+            try MemberDirectory.open(path).finishReplacement(of: old.record.store, with: record)
+            try StoreFile.rename(path + "/cluster/member", to: path + "/cluster/replacement")
+            try StoreFile.replace(path + "/cluster/member", with: MembershipFile.encode(old.record))
+        }
+        let directory = try MemberDirectory.open(path)
+        #expect(try directory.beginReplacement(of: old.record) == record)
+        try directory.finishReplacement(of: old.record.store, with: record)
+        #expect(try directory.pendingReplacement() == nil)
+        let replica: ReplicaID = try #require(directory.membership?.replica)
+        #expect(replica != old.replica)
+        let log = try ConsensusStore.open(directory: directory.consensusDirectory, replica: replica).state
+        #expect(log.snapshot.state.isEmpty)
+        #expect(try PartitionStore.storedIdentity(in: kept)?.store == old.record.store)
+        try PartitionStore.open(try #require(directory.storeConfiguration), holding: directory.lock).close()
+    }
+
     @Test("A single node's data directory is rejected and left unchanged")
     func singleNodeDirectoryIsRejected() throws {
         let scratch = TempDirectory()

@@ -70,7 +70,7 @@ import Testing
         do throws(StoreError) {
             _ = try Self.open(path, as: member)
             Issue.record("opened without an identity")
-        } catch { #expect("\(error)".contains("restore the node from a replica")) }
+        } catch { #expect("\(error)".contains("rebuild it from the other nodes")) }
         // Opening an empty directory as a cluster member must also fail, and must not create an identity
         // file.
         try FileManager.default.createDirectory(

@@ -18,6 +18,7 @@ struct MemberFiles {
     private var peersPath: String { clusterPath + "/peers" }
     private var tokensPath: String { clusterPath + "/tokens" }
     private var draftPath: String { clusterPath + "/draft" }
+    private var replacementPath: String { clusterPath + "/replacement" }
 
     init(_ data: String) { self.dataPath = data }
 
@@ -59,6 +60,29 @@ struct MemberFiles {
     func tokens() throws(MembershipError) -> JoinTokenTable {
         guard StoreFile.exists(tokensPath) else { return JoinTokenTable() }
         return try read(tokensPath, .secret) { (bytes) throws(WireError) in try JoinTokenTable.decode(bytes) }
+    }
+
+    /// Returns the map that a node outside the Raft group has saved, if it is intact.
+    func savedMap() throws(StoreError) -> ClusterMap? {
+        guard let bytes = try StoreFile.read(mapPath), case .snapshot(let map)? = try? MapUpdate.decode(bytes)
+        else { return nil }
+        return map
+    }
+
+    // MARK: Replacing the store
+
+    func replacement() throws(MembershipError) -> MembershipRecord? {
+        guard StoreFile.exists(replacementPath) else { return nil }
+        return try read(replacementPath) { (bytes) throws(WireError) in try MembershipFile.decode(bytes) }
+    }
+
+    func write(replacement: MembershipRecord) throws(MembershipError) {
+        try write(MembershipFile.encode(replacement), replacementPath, .open)
+    }
+
+    func commitReplacement() throws(MembershipError) {
+        try mappingStoreError(StoreFile.rename(replacementPath, to: memberPath))
+        try mappingStoreError(StoreFile.syncDirectory(clusterPath))
     }
 
     // MARK: The authority
@@ -103,7 +127,7 @@ struct MemberFiles {
                     ? "the data of a single node, which cannot join a cluster"
                     : """
                     the data of node \(identity.node.rawValue) of cluster \(identity.cluster), \
-                    but no cluster/member file
+                    but no cluster/member file (restore it, or replace the node with `apus cluster join`)
                     """
                 throw .inUse(directory: dataPath, what: what)
             }
@@ -149,7 +173,7 @@ struct MemberFiles {
 
     func removeDraft() throws(MembershipError) { try removeIfPresent(draftPath) }
 
-    private func removeIfPresent(_ path: String) throws(MembershipError) {
+    func removeIfPresent(_ path: String) throws(MembershipError) {
         guard StoreFile.exists(path) else { return }
         do { try FileManager.default.removeItem(atPath: path) } catch {
             throw .file(operation: "deleting", path: path, reason: error.localizedDescription)
