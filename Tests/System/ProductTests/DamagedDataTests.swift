@@ -65,8 +65,8 @@ struct DamagedDataTests {
             while true {
                 let errors: [String] = try await readAll(comment)
                 let status = Data(try await send(.GET, "/cluster").text.utf8)
-                let document = try? JSONDecoder().decode(ClusterDocument.self, from: status)
-                if let document, try condition(document), errors.isEmpty { return }
+                let document = try JSONDecoder().decode(ClusterDocument.self, from: status)
+                if try condition(document), errors.isEmpty { return }
                 try await Task.sleep(for: .milliseconds(200))
             }
         }

@@ -178,6 +178,39 @@ import Testing
         try PartitionStore.open(try #require(directory.storeConfiguration), holding: directory.lock).close()
     }
 
+    @Test("R32: the old copy of a partition is deleted only after the partition is fully replicated")
+    func oldFilesOutliveMissingReplicas() throws {
+        let scratch = TempDirectory()
+        let directory = try MemberDirectory.open(scratch.subpath("n1"))
+        var options = BootstrapOptions(partitionCount: 2)
+        options.settings.replicationFactor = 1
+        let old: Membership = try directory.bootstrap(options, profile: Sample.profile, at: Sample.now)
+        let log = try ConsensusStore.open(directory: directory.consensusDirectory, replica: old.replica).state
+        var state = try ClusterState.decode(log.snapshot.state)
+        for name in ["0000", "0001"] { try StoreFile.createDirectory(directory.path + "/parts/" + name) }
+        let record: MembershipRecord = try directory.beginReplacement(of: old.record)
+        try directory.finishReplacement(of: old.record.store, with: record)
+        func keptPartitions(after commands: [Command]) throws -> [String] {
+            _ = state.apply(ClusterEntry(time: Sample.now, commands: commands), at: state.appliedIndex + 1)
+            try directory.deleteReplacedFiles(accordingTo: try #require(state.map))
+            return try StoreFile.fileNames(in: "\(directory.damagedPath)/\(old.record.store)/parts").sorted()
+        }
+        let registration = Registration(
+            cluster: old.cluster, node: record.node, store: record.store,
+            lastIncarnation: Incarnation(rawValue: 0), profile: Sample.profile, formats: .newestSupported)
+        let instance = NodeIncarnation(
+            node: record.node, incarnation: Incarnation(rawValue: 2), store: record.store)
+        #expect(try keptPartitions(after: []) == ["0000", "0001"])
+        #expect(
+            try keptPartitions(after: [.register(registration), .confirm(instance)]) == ["0000", "0001"])
+        for (partition, expected) in [(PartitionID(0), ["0001"]), (PartitionID(1), [])] {
+            let revision: Revision = try #require(state.map?[partition]?.revision)
+            let promotion: Command = .forcePromote(partition, revision, to: instance, acceptsDataLoss: true)
+            #expect(try keptPartitions(after: [promotion]) == expected)
+        }
+        #expect(!StoreFile.exists(directory.damagedPath))
+    }
+
     @Test("A single node's data directory is rejected and left unchanged")
     func singleNodeDirectoryIsRejected() throws {
         let scratch = TempDirectory()
