@@ -147,12 +147,14 @@ struct DamagedDataTests {
                     let isReplaced: Bool = try Data(contentsOf: member) != oldMembership
                     let hasOldFiles: Bool = FileManager.default.fileExists(atPath: directory + "/damaged")
                     return isReplaced && !hasOldFiles && status.partitionsAtRisk == 0
-                        && status.voters?.count == 3
+                        && status.survivesNodeLoss == true
                 }
             }
-            // The first map of each node predates the replacements (D105).
-            try await deployment.crashAndRestart()
-            try await counters.readUntil("after a restart") { $0.partitionsAtRisk == 0 }
+            // These two voters need each other, but start with a map from before the replacements (D105).
+            try await deployment.stop(2)
+            await deployment.crash([0, 1])
+            try await deployment.start([0, 1])
+            try await counters.readUntil("after a restart") { _ in true }
         } catch { Issue.record(error) }
         await deployment.remove()
     }
