@@ -24,7 +24,7 @@ package struct StoreRepair: Sendable {
     }
 
     /// Exceeds the time for which an owner keeps a silent member after a restart (R20).
-    private static let timeout: Duration = .seconds(45)
+    private static let timeout: Duration = .seconds(60)
     private static let retryDelay: Duration = .seconds(2)
 
     private let directory: MemberDirectory
