@@ -34,7 +34,7 @@ test("a sentence says what a run waits for, since when, and who can end that", (
       "Running step “pay” (attempt 3) for 1 h.", /returns/, "pause"],
     [{ status: "paused", reason: "ada has paused it: prices" }, [],
       "Paused for 1 h; ada has paused it: prices.", /Resume/, "resume"],
-    [{ status: "stalled", reason: "no step" }, [], /^Stalled/, /compatible code/, "recover"],
+    [{ status: "stalled", reason: "no step" }, [], /^Stalled/, /^Fix the cause/, "recover"],
     [{ status: "quarantined" }, [], /^Quarantined/, /release/, "release"],
     [{ status: "failed", failure: { type: "A", message: "b" } }, [], "Failed 1 h ago, after 1 h.",
       /^Recover/, "recover"],
