@@ -48,9 +48,11 @@ package struct StoreRepair: Sendable {
         var damage: String = "the repair of \(directory.path) was interrupted"
         do {
             if try directory.pendingReplacement() == nil {
+                // This comes first, because it checks the format and frees space on a full disk (D114).
+                let store: PartitionStore = try openStore()
                 _ = try ConsensusStore.open(
                     directory: directory.consensusDirectory, replica: membership.replica)
-                return try openStore()
+                return store
             }
         } catch ConsensusStoreError.damaged(let file, let detail), StoreError.damaged(let file, let detail) {
             damage = "\(file) is damaged (\(detail))"

@@ -56,11 +56,15 @@ extension MemberDirectory {
             return
         }
         let files = MemberFiles(path)
+        let names: [String] = try mappingStoreError(StoreFile.fileNames(in: damagedPath))
+        // Any other file belongs to the operator.
+        let stores: [String] = names.filter { StoreID($0) != nil }
         guard map.partitions.contains(where: map.isAtRisk) else {
-            try files.removeIfPresent(damagedPath)
+            for store in stores { try files.removeIfPresent(damagedPath + "/" + store) }
+            if !stores.isEmpty, stores == names { try files.removeIfPresent(damagedPath) }
             return
         }
-        for store in try mappingStoreError(StoreFile.fileNames(in: damagedPath)) {
+        for store in stores {
             let parts: String = "\(damagedPath)/\(store)/parts"
             for name in try mappingStoreError(StoreFile.fileNames(in: parts)) {
                 guard let index = Int(name, radix: 16), map.partitions.indices.contains(index) else {

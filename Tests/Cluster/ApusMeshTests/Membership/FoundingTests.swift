@@ -190,6 +190,7 @@ import Testing
         for name in ["0000", "0001"] { try StoreFile.createDirectory(directory.path + "/parts/" + name) }
         let record: MembershipRecord = try directory.beginReplacement(of: old.record)
         try directory.finishReplacement(of: old.record.store, with: record)
+        try StoreFile.replace(directory.damagedPath + "/notes", with: [])
         func keptPartitions(after commands: [Command]) throws -> [String] {
             _ = state.apply(ClusterEntry(time: Sample.now, commands: commands), at: state.appliedIndex + 1)
             try directory.deleteReplacedFiles(accordingTo: try #require(state.map))
@@ -208,7 +209,7 @@ import Testing
             let promotion: Command = .forcePromote(partition, revision, to: instance, acceptsDataLoss: true)
             #expect(try keptPartitions(after: [promotion]) == expected)
         }
-        #expect(!StoreFile.exists(directory.damagedPath))
+        #expect(try StoreFile.fileNames(in: directory.damagedPath) == ["notes"])
     }
 
     @Test("A single node's data directory is rejected and left unchanged")
