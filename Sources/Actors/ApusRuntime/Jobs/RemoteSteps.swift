@@ -64,11 +64,11 @@ struct RemoteSteps {
     /// The run then continues as if the job had ended just before the replay.
     private func isOutdated(_ claim: StepClaim, of step: StepExecution) -> Bool {
         if claim.record.task != step.request.job?.task { return true }
-        guard step.request.retry.retries != 0 else { return false }
         guard claim.isInherited, let origin = run.state.core.steps[step.ticket]?.log.origin else {
             return false
         }
-        return origin.inputHash != inputHash(of: step)
+        let keepsInput: Bool = origin.isSingleAttempt && step.request.retry.retries == 0
+        return !keepsInput && origin.inputHash != inputHash(of: step)
     }
 
     /// Deletes a step's checkpoint and its blobs with the next record.

@@ -96,12 +96,14 @@ struct ReplayReview {
             doubt(name, "is between attempts, and gives up earlier or later under its changed retry limit")
         }
         if case .leased = state, request.job == nil { doubt(name, "is running on a worker") }
-        if let job = request.job { compare(job, ofStep: name, with: log, in: state) }
+        compareJob(of: request, named: name, with: log, in: state)
     }
 
     /// Reports a running job or a checkpoint that a changed task or input would discard.
-    private func compare(_ job: RemoteJob, ofStep name: String, with log: AttemptLog, in state: StepState) {
-        guard let origin = log.origin else { return }
+    private func compareJob(
+        of request: StepRequest, named name: String, with log: AttemptLog, in state: StepState
+    ) {
+        guard let job = request.job, let origin = log.origin else { return }
         let changesTask = origin.task != job.task
         let inputHash: UInt64? = try? run.host.runUserCode(.value) { job.hashInput(try job.encodeInput()) }
         guard changesTask || origin.inputHash != inputHash else { return }
@@ -111,10 +113,11 @@ struct ReplayReview {
             case .leased: true
             default: false
             }
-        if isLeased, origin.isSingleAttempt {
-            let fate: String = changesTask ? "fails" : "can receive the result for the old input"
+        if isLeased, request.retry.retries == 0 {
+            let keepsInput: Bool = origin.isSingleAttempt && !changesTask
+            let fate: String = keepsInput ? "can receive the result for the old input" : "fails"
             doubt(name, "\(change) while a worker is running its only attempt, and \(fate)")
-        } else if isLeased, changesTask {
+        } else if isLeased, changesTask || origin.isSingleAttempt {
             doubt(name, "\(change) while a worker is running it, and starts again")
         } else if isLeased || log.checkpoint != nil {
             check.report(DeployFinding("\"\(name)\" \(change), and starts again", .warning))

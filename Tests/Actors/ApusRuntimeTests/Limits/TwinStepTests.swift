@@ -36,6 +36,23 @@ struct TwinStepTests {
         }
     }
 
+    @Test("W120: a deploy that also removes the retries does not accept the result for the old input")
+    func removedRetriesKeepNoOldInput() async throws {
+        let code = TwinCode(isRemote: true, retries: 3, isInRace: false)
+        let attempts = TwinAttempts()
+        let status: String = try await runLive(code.script(attempts)) { node in
+            let run = TwinRun(node, code: code, attempts: attempts)
+            try await reach(.running, in: run)
+            try await run.deploy { code in
+                code.input = "large"
+                code.retries = 0
+            }
+            try await run.finish()
+            return try await node.describe("lab", "a").status
+        }
+        #expect(status == "failed")
+    }
+
     private func observe(
         _ code: TwinCode, _ event: Event, at stage: Stage, hibernates: Bool
     ) async throws -> [String] {
