@@ -25,9 +25,9 @@ package struct HostSettings: Sendable {
     package var waitingStepsMax = 5_000_000
     /// The lower maximum that applies before format version 5, when every waiting step is in memory.
     package var unpagedStepsMax: Int = 1_000_000
-    /// The number of waiting steps that a shard, and the limits of each partition, keep in memory. From
-    /// format version 5, further steps are only on disk.
-    package var residentWaitersMax: Int = 1_024
+    /// The number of waiting steps that a shard, and its limits, keep in memory. From format version 5,
+    /// further steps are only on disk, which doubles their cost. The default has room for the widest join.
+    package var residentWaitersMax: Int = 10_000
     /// How long the lease of a remote step lasts without a request from its worker. A worker must start an
     /// offered job within a third of this time.
     package var leasePeriod: Duration = .seconds(30)

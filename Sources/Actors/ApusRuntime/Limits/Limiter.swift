@@ -23,6 +23,15 @@ final class Limiter {
     private var timerDeadline: UInt64?
     /// The number of steps that wait in memory, in all queues.
     private var residentCount: Int = 0
+    /// The number of steps that may wait in memory even if other partitions have used up the shard's room.
+    private static let reservedResidentCount: Int = 1_024
+
+    private var isMemoryFull: Bool {
+        if shard.pagesWaiters(beyond: residentCount) { return true }
+        guard residentCount >= Self.reservedResidentCount else { return false }
+        let shardCount: Int = shard.partitions.values.reduce(0) { $0 + $1.limiter.residentCount }
+        return shard.pagesWaiters(beyond: shardCount)
+    }
 
     init(_ partition: OwnedPartition) {
         self.partition = partition
@@ -82,7 +91,7 @@ final class Limiter {
                 cost: cost, since: now)
             entry.demand = demand
             entry.secret = secret
-            try queue.acquire(entry, declaring: rule, isFull: shard.pagesWaiters(beyond: residentCount))
+            try queue.acquire(entry, declaring: rule, isFull: isMemoryFull)
         }
 
         switch content {
