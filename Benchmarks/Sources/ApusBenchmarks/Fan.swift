@@ -43,8 +43,9 @@ struct Fan: DurableActor {
     }
 
     static let task: String = "fan"
-    /// Its grants are far enough apart for a small actor to hibernate between them.
-    private static let slowLimit: StepLimit = .rate("slow", 1, per: .milliseconds(1_500))
+    /// The time between two grants, in which a small actor would hibernate.
+    static let slowInterval: Duration = .milliseconds(1_500)
+    private static let slowLimit: StepLimit = .rate("slow", 1, per: slowInterval)
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         guard let input = try workflow.input else { return }

@@ -116,9 +116,12 @@ enum WideGrowth {
                 _ = try await bench.perform("fan", "a", .action("send", input: Payload("1000")))
             }
             try await settle()
-            let micros = try await Growth.cost(on: bench, operations: 2) { _ in
-                try await Task.sleep(for: .seconds(3))
-            }
+            // Wait for the state store without polling, which would cost more than the steps.
+            try await Task.sleep(for: .seconds(10))
+            let steps = 8
+            let began = ProcessorTime.seconds
+            try await Task.sleep(for: Fan.slowInterval * steps)
+            let micros = (ProcessorTime.seconds - began) * 1e6 / Double(steps)
             return [("step behind a slow limit", micros)]
         }
     }
