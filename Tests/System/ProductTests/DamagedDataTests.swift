@@ -43,18 +43,24 @@ struct DamagedDataTests {
             }
         }
 
+        /// A read that discovers damage gets `node.overloaded`. Later reads find the partition unavailable.
+        private static func isRetryable(_ reply: (status: Int, text: String)) -> Bool {
+            let isOverloaded: Bool = reply.status == 429 && reply.text.contains(#""code":"overloaded""#)
+            return isOverloaded || reply.status == 503
+        }
+
         /// Reads every actor, and returns the retryable errors. Any other wrong response fails the test.
         func readAll(_ comment: Comment) async throws -> [String] {
             var errors: [String] = []
             for number in Self.numbers {
                 let reply = try await send(.GET, "/actors/piece/\(number)")
-                if reply.status == 503 {
+                if Self.isRetryable(reply) {
                     errors.append(reply.text)
                 } else {
                     try #require(reply.text.contains(#""state":{"count":\#(number)}"#), comment)
                     let blob = try await send(.GET, try #require(blobPaths[number]))
-                    try #require(blob.status == 503 || blob.text == "blob \(number)", comment)
-                    if blob.status == 503 { errors.append(blob.text) }
+                    try #require(Self.isRetryable(blob) || blob.text == "blob \(number)", comment)
+                    if Self.isRetryable(blob) { errors.append(blob.text) }
                 }
             }
             return errors
