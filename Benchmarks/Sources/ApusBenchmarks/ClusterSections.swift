@@ -6,6 +6,7 @@ extension Sections {
     @Sendable static func cluster() async throws -> [BenchResult] {
         let cluster = try BenchCluster(size: 3)
         defer { cluster.end() }
+        try waitUntilBalanced(cluster)
         let paced = try pacedRuns(cluster)
         return try parallelRuns(cluster) + paced
     }
@@ -30,6 +31,18 @@ extension Sections {
                 "idle CPU of the busiest of three nodes", percents.max() ?? 0, "% of a core",
                 beside: (percents.min() ?? 0, "the least busy node"))
         ]
+    }
+
+    /// A cluster can be whole before the planner has given its last node a share of the partitions.
+    private static func waitUntilBalanced(_ cluster: BenchCluster) throws {
+        try BenchCluster.wait("balanced owners") {
+            let document = try cluster.members[0].administer("partitions")
+            let partitions = document["partitions"] as? [[String: Any]] ?? []
+            let shares = Dictionary(grouping: partitions.compactMap { $0["owner"] as? Int }) { $0 }
+            let nodes: Int = cluster.members.count
+            return shares.values.count { $0.count >= partitions.count / nodes } == nodes
+        }
+        try cluster.waitUntilWhole()
     }
 
     private static func parallelRuns(_ cluster: BenchCluster) throws -> [BenchResult] {
