@@ -109,7 +109,9 @@ final class World {
         else { return try await get(actor(key).path + route) }
         let reply: ActorReply
         do { reply = try await host.perform(ActorRequest(target: address, operation: operation)) } catch {
-            return Response(status: error.code == "not_found" ? 404 : 500, body: .string(error.message))
+            let details: [String: String] = ["code": error.code, "message": error.message]
+            let body = try JSONValue(Array(JSONEncoder().encode(["error": details])))
+            return Response(status: error.code == "not_found" ? 404 : 500, body: body)
         }
         switch reply {
         case .document(let json), .output(let json):
