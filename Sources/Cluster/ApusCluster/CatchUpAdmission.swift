@@ -9,13 +9,20 @@ struct CatchUpAdmission {
     private enum Role { case inSync, returningLearner, newLearner }
 
     private let store: PartitionStore
+    /// The partitions whose records were all in the journal when the node started.
+    private let journalOnly: Set<PartitionID>
     /// This node's role in each of its partitions. Nil before the first map.
     private var roles: [PartitionID: Role]?
     private(set) var hasLearners: Bool = false
     /// The size of the admitted records that have not been passed to the store yet.
     private var admittedBytes: Int = 0
 
-    init(_ store: PartitionStore) { self.store = store }
+    init(_ store: PartitionStore) {
+        self.store = store
+        let partitions: [PartitionID] = (0..<store.identity.ring.partitionCount).map { PartitionID($0) }
+        let unapplied: [PartitionID] = partitions.filter { store.appliedPosition(of: $0) == .zero }
+        journalOnly = Set(unapplied.filter { store.logEnd(of: $0).position > .zero })
+    }
 
     mutating func applyMap(_ map: ClusterMap) {
         let node = store.identity.node
@@ -23,14 +30,22 @@ struct CatchUpAdmission {
         for (number, state) in map.partitions.enumerated() where state.includes(node) {
             let partition = PartitionID(number)
             if state.learners.contains(where: { $0.node == node }) {
-                let isNew = roles.map { $0[partition, default: .newLearner] == .newLearner } ?? false
-                current[partition] = isNew ? .newLearner : .returningLearner
+                current[partition] = learnerRole(in: partition)
             } else {
                 current[partition] = .inSync
             }
         }
         roles = current
         hasLearners = current.values.contains { $0 != .inSync }
+    }
+
+    private func learnerRole(in partition: PartitionID) -> Role {
+        guard let roles else { return .returningLearner }
+        if let previous = roles[partition] { return previous == .inSync ? .returningLearner : previous }
+        // A returning node is absent from the partition until the planner adds it again, so the maps do not
+        // show whether it has a replica.
+        let hasReplica: Bool = store.appliedPosition(of: partition) > .zero || journalOnly.contains(partition)
+        return hasReplica ? .returningLearner : .newLearner
     }
 
     /// Returns the frame without the appends that do not fit.
