@@ -19,7 +19,8 @@ struct LowDiskTests {
             let caller = HTTPCaller(
                 host: "127.0.0.1", port: deployment.ports[0], token: Deployment.operatorToken)
             let deadline = ContinuousClock.now + Deployment.timeout
-            while case let found = try await caller.send(method, "/actors/subject/\(path)").status,
+            let route = "/actors/subject/\(path)"
+            while case let found = try await caller.send(method, route, timeout: Deployment.timeout).status,
                 found != status
             {
                 try verify(.now < deadline, "\(method) \(path) returns \(status)", "\(found)")
