@@ -9,6 +9,7 @@ import pytest
 from servers import TOKEN, FakeNode, error_reply, event_reply, json_reply, wait_until
 
 import apus
+from apus._outgoing import Outgoing
 from apus._transport import BlockingTransport
 
 
@@ -160,9 +161,9 @@ def test_a_long_wait_keeps_its_node_and_the_first_time_limit(fake, wait, monkeyp
     limits: list[float] = []
     send = BlockingTransport.open
 
-    async def record(transport: BlockingTransport, request: httpx.Request) -> httpx.Response:
+    async def record(transport: BlockingTransport, request: Outgoing) -> httpx.Response:
         if request.method == "POST":
-            limits.append(request.extensions["timeout"]["read"])
+            limits.append(request.seconds)
         return await send(transport, request)
 
     monkeypatch.setattr(BlockingTransport, "open", record)

@@ -10,6 +10,7 @@ import pytest
 from servers import error_reply, event_reply, json_reply
 
 import apus
+from apus._outgoing import Outgoing
 from apus._pool import PooledTransport
 from apus.testing import FakeStep
 
@@ -90,7 +91,7 @@ def exchange(response):
         transport = PooledTransport(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
         async with await asyncio.start_server(serve, "127.0.0.1") as server:
             url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-            request = httpx.Request("POST", url, content=b"{}", extensions={"timeout": {"read": 120}})
+            request = Outgoing("POST", url, "/", {}, b"{}", seconds=120)
             try:
                 return [(await transport.open(request)).content for _ in range(2)], len(connections)
             finally:

@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import math
 import os
+import random
 import socket
 import ssl
 import subprocess
@@ -22,6 +23,7 @@ import pytest
 from servers import FakeHandler, FakeNode, error_reply, json_reply
 
 import apus
+from apus._outgoing import Outgoing
 from apus._proxies import Proxies
 
 # Creates a client, and returns a function that calls an action.
@@ -285,3 +287,24 @@ def test_a_forked_process_leaves_the_connections_to_its_parent(fake: FakeNode, n
     fake.replies = [stream, client_port, client_port, continue_stream]
     environment = os.environ | {"PYTHONPATH": str(Path(apus.__file__).parents[1])}
     subprocess.run([sys.executable, "-B", "-c", FORKING, fake.url, name], env=environment, check=True)
+
+
+def test_the_pool_sends_the_same_message_as_httpx():
+    generator = random.Random(1)
+    nodes = ["http://a:7420", "https://a:443", "http://[::1]:1/apus/v%20", "https://bücher.example/é"]
+    pieces = ["/", "a", "Z9", "%2E", "%", "~", ",", "-", ".", "..", "?", "=", "&", " ", "é", "@", "#"]
+    for _ in range(2_000):
+        request = Outgoing(
+            generator.choice(["GET", "POST", "PUT", "DELETE"]),
+            generator.choice(nodes),
+            "/" + "".join(generator.choices(pieces, k=generator.randrange(6))),
+            generator.choice([{}, {b"Host": b"other"}, {b"X-Name": "é".encode()}]),
+            generator.choice([None, b"", b"{}"]),
+            seconds=1,
+        )
+        expected = request.for_httpx(httpx.Timeout(1))
+        head, _, body = request.encoded().partition(b"\r\n\r\n")
+        first, *headers = head.split(b"\r\n")
+        assert first == b"%s %s HTTP/1.1" % (expected.method.encode(), expected.url.raw_path)
+        assert sorted(headers) == sorted(b"%s: %s" % header for header in expected.headers.raw)
+        assert body == expected.content

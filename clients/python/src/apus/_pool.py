@@ -14,8 +14,9 @@ from dataclasses import dataclass
 
 import httpx
 
+from ._outgoing import Node, Outgoing
 from ._proxies import port_of
-from ._transport import ProcessLocal, Transport, origin_of
+from ._transport import ProcessLocal, Transport
 
 IDLE_CONNECTIONS_MAX: int = 256
 # Firewalls and load balancers can drop an idle connection silently.
@@ -32,23 +33,20 @@ class PooledTransport(Transport):
         super().__init__(tls)
         self._loops: ProcessLocal[asyncio.AbstractEventLoop, _LoopServers] = ProcessLocal()
 
-    async def open(self, request: httpx.Request) -> httpx.Response:
-        server = await self._server(request.url)
-        seconds = request.extensions["timeout"]["read"]
-        if server.is_direct and not request.extensions.get("is_stream"):
-            return await server.exchange(request, seconds)
-        server.adapter = server.adapter or self._adapter(httpx.AsyncHTTPTransport, request.url)
+    async def open(self, request: Outgoing) -> httpx.Response:
+        server = await self._server(request.node)
+        if server.is_direct and not request.is_stream:
+            return await server.exchange(request)
+        server.adapter = server.adapter or self._adapter(httpx.AsyncHTTPTransport, request.node.url)
         # `httpx` would apply a read timeout to the body too, whose limits `chunks` sets.
-        request.extensions["timeout"] = {"connect": seconds}
+        timeout = httpx.Timeout(None, connect=request.seconds)
         try:
-            async with asyncio.timeout(seconds + CONNECT_REPORT_SECONDS):
-                response = await server.adapter.handle_async_request(request)
+            async with asyncio.timeout(request.seconds + CONNECT_REPORT_SECONDS):
+                return await server.adapter.handle_async_request(request.for_httpx(timeout))
         except TimeoutError as error:
             raise httpx.ReadTimeout("timed out") from error
         except ssl.SSLError as error:
             raise httpx.ReadError(str(error)) from error
-        response.request = request
-        return response
 
     async def chunks(
         self, response: httpx.Response, silence: float, deadline: float
@@ -83,7 +81,7 @@ class PooledTransport(Transport):
         if own:
             await own.lifetime.aclose()
 
-    async def _server(self, url: httpx.URL) -> "_Server":
+    async def _server(self, node: Node) -> "_Server":
         loops = self._loops.entries
         own = loops.get(asyncio.get_running_loop())
         if own is None:
@@ -92,11 +90,10 @@ class PooledTransport(Transport):
                     loops.pop(loop, None)
             own = loops[asyncio.get_running_loop()] = _LoopServers()
             await anext(own.lifetime)
-        origin = origin_of(url)
-        if origin not in own.servers:
-            tls = self._tls if url.scheme == "https" else None
-            own.servers[origin] = _Server(tls, is_direct=self.proxies.choose(url) is None)
-        return own.servers[origin]
+        if node.origin not in own.servers:
+            tls = self._tls if node.url.scheme == "https" else None
+            own.servers[node.origin] = _Server(tls, is_direct=self.proxies.choose(node.url) is None)
+        return own.servers[node.origin]
 
 
 class _LoopServers:
@@ -150,13 +147,14 @@ class _Server:
         self._open: set[_Connection] = set()
         self._is_closed: bool = False
 
-    async def exchange(self, request: httpx.Request, seconds: float) -> httpx.Response:
+    async def exchange(self, request: Outgoing) -> httpx.Response:
+        message = request.encoded()
         connection = self._take()
         is_reusable = False
         try:
-            async with asyncio.timeout(seconds):
-                connection = connection or await self._connect(request.url)
-                response, is_reusable = await _exchange(connection, request)
+            async with asyncio.timeout(request.seconds):
+                connection = connection or await self._connect(request.node.url)
+                response, is_reusable = await _exchange(connection, message)
                 return response
         except TimeoutError as error:
             raise (httpx.ReadTimeout if connection else httpx.ConnectTimeout)("timed out") from error
@@ -198,12 +196,10 @@ class _Server:
         return connection
 
 
-async def _exchange(connection: _Connection, request: httpx.Request) -> tuple[httpx.Response, bool]:
+async def _exchange(connection: _Connection, message: bytes) -> tuple[httpx.Response, bool]:
     """Returns the response, and whether the connection can carry another request."""
     reader = connection.reader
-    lines = [b"%s %s HTTP/1.1" % (request.method.encode(), request.url.raw_path)]
-    lines += [b"%s: %s" % header for header in request.headers.raw]
-    connection.writer.write(b"\r\n".join([*lines, b"", request.content]))
+    connection.writer.write(message)
     status = 100
     while status < 200:
         first, *lines = (await reader.readuntil(b"\r\n\r\n"))[:-4].lower().split(b"\r\n")
@@ -224,7 +220,7 @@ async def _exchange(connection: _Connection, request: httpx.Request) -> tuple[ht
         body, is_reusable = await reader.read(), False
     # `httpx` decompresses the body, in case a proxy has ignored `Accept-Encoding`.
     needed = {name: headers[name] for name in _NEEDED_HEADERS if name in headers}
-    response = httpx.Response(status, headers=needed, content=body, request=request)
+    response = httpx.Response(status, headers=needed, content=body)
     # A server can send 408 before it has seen the request, so another response may follow.
     return response, is_reusable and status != 408
 

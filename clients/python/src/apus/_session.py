@@ -29,6 +29,7 @@ from ._errors import (
     needs_failover,
     unexpected_response,
 )
+from ._outgoing import Outgoing
 from ._paths import escaped_path, probe_paths
 from ._proxies import Proxies
 from ._routing import PartitionMap, Router
@@ -327,15 +328,16 @@ class Session:
         """Sends one HTTP request. It times out at `deadline`, or after `silence` seconds without a reply."""
         self._check_open()
         left = max(deadline - time.monotonic(), 0.001)
-        timeouts = httpx.Timeout(max(min(left, silence), 0.001)).as_dict()
         is_long_download = bool(request.byte_range) and not request.is_job_blob
         response = await self.transport.open(
-            httpx.Request(
+            Outgoing(
                 request.method,
-                url + request.path,
-                headers=self._headers(request, left),
-                content=request.body,
-                extensions={"timeout": timeouts, "is_stream": request.is_stream or is_long_download},
+                url,
+                request.path,
+                self._headers(request, left),
+                request.body,
+                seconds=max(min(left, silence), 0.001),
+                is_stream=request.is_stream or is_long_download,
             )
         )
         self._has_connected = True
@@ -354,7 +356,7 @@ class Session:
             contents = {200: body[wanted.start : wanted.stop], 206: body, 416: b""}
             return Reply(url, response, contents[response.status_code])
         parse_body = _job_document if request.is_job else _document
-        return Reply(url, response, parse_body(response, body, self.transport.proxies))
+        return Reply(url, response, parse_body(response, body, url + request.path, self.transport.proxies))
 
     async def _body(self, response: httpx.Response, deadline: float, silence: float) -> bytes:
         is_range = response.status_code == 206
@@ -404,7 +406,7 @@ def longest_silence(response: httpx.Response) -> float:
     return MISSED_KEEP_ALIVES_MAX * int(interval) / 1000 if interval.isdecimal() else STREAM_SILENCE_SECONDS
 
 
-def _document(response: httpx.Response, body: bytes, proxies: Proxies) -> Any:
+def _document(response: httpx.Response, body: bytes, url: str, proxies: Proxies) -> Any:
     """Returns the JSON of a successful response, and raises the error of any other."""
     if response.status_code == 204:
         return None
@@ -414,17 +416,17 @@ def _document(response: httpx.Response, body: bytes, proxies: Proxies) -> Any:
             raise error_from(document["error"])
         if isinstance(document, dict):
             return document
-    source = proxies.describe(str(response.url))
+    source = proxies.describe(url)
     summary = f"{source} returned status {response.status_code}: {body[:200].decode(errors='replace')}"
     if response.status_code in (408, 429) or response.is_server_error:
         raise _ProxyError(summary)
     raise unexpected_response(f"the response is not from an Apus node; {summary}")
 
 
-def _job_document(response: httpx.Response, body: bytes, proxies: Proxies) -> Any:
+def _job_document(response: httpx.Response, body: bytes, url: str, proxies: Proxies) -> Any:
     """Like `_document`, but treats every response of a proxy as an outage, except a limit on the size."""
     try:
-        document = _document(response, body, proxies)
+        document = _document(response, body, url, proxies)
     except UnexpectedResponseError as error:
         if response.status_code == 413:
             raise

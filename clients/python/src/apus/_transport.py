@@ -15,6 +15,7 @@ from typing import Generic, TypeVar
 import httpx
 
 from ._environment import without_strict_checks
+from ._outgoing import Outgoing
 from ._proxies import Proxies
 from ._sockets import DeadlineBackend, current_deadline, pause, setting
 
@@ -56,11 +57,8 @@ class Transport(ABC):
         self.proxies: Proxies = Proxies()
 
     @abstractmethod
-    async def open(self, request: httpx.Request) -> httpx.Response:
-        """Sends a request, and returns when the response's head has arrived.
-
-        The request's read timeout limits the whole call.
-        """
+    async def open(self, request: Outgoing) -> httpx.Response:
+        """Sends a request, and returns when the response's head has arrived."""
 
     @abstractmethod
     def chunks(
@@ -93,27 +91,21 @@ class Transport(ABC):
             raise UnusableProxyError("correct the proxy's URL, or add the host to NO_PROXY") from error
 
 
-def origin_of(url: httpx.URL) -> bytes:
-    return url.raw_scheme + b"://" + url.netloc
-
-
 class BlockingTransport(Transport):
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         super().__init__(tls)
         self._adapters: ProcessLocal[bytes, httpx.HTTPTransport] = ProcessLocal()
 
-    async def open(self, request: httpx.Request) -> httpx.Response:
+    async def open(self, request: Outgoing) -> httpx.Response:
         adapters = self._adapters.entries
-        origin = origin_of(request.url)
+        origin = request.node.origin
         if origin not in adapters:
-            adapter = self._adapter(httpx.HTTPTransport, request.url)
+            adapter = self._adapter(httpx.HTTPTransport, request.node.url)
             # `httpx` has no parameter for this option of `httpcore`.
             adapter._pool._network_backend = DeadlineBackend()
             adapters.setdefault(origin, adapter)
-        with setting(current_deadline, time.monotonic() + request.extensions["timeout"]["read"]):
-            response = adapters[origin].handle_request(request)
-        response.request = request
-        return response
+        with setting(current_deadline, time.monotonic() + request.seconds):
+            return adapters[origin].handle_request(request.for_httpx(httpx.Timeout(request.seconds)))
 
     async def chunks(
         self, response: httpx.Response, silence: float, deadline: float
