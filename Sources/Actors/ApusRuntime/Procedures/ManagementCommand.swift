@@ -38,11 +38,21 @@ struct ManagementCommand {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
             actor.parts.retention.markUsed(actor)
             guard let detail = try dispatch() else { return }
-            let outcome = SteeringOutcome(changed: false, detail: detail)
-            actor.replyToRead(request, with: .success(.output(outcome.document)))
+            replyUnchanged(detail)
         } catch {
             actor.replyToRead(request, with: .failure(actor.turns.publicError(error, of: steering.name)))
         }
+    }
+
+    /// Replies to a command that had no effect. Another run's command is repeated after a crash, when a later
+    /// command may have restarted this run, so its outcome is stored.
+    private func replyUnchanged(_ detail: String) {
+        let reply = ActorReply.output(SteeringOutcome(changed: false, detail: detail).document)
+        guard request.isStoredCall else {
+            actor.replyToRead(request, with: .success(reply))
+            return
+        }
+        actor.record(confirmation(with: reply))
     }
 
     /// Executes the command. If nothing changed, returns the text for the caller to reply with. Returns nil
@@ -130,7 +140,11 @@ struct ManagementCommand {
         actor.run.addCommand(
             CommandRecord(time: actor.now.rawValue, by: steering.by, command: steering.name, outcome: detail)
         )
-        let reply = ActorReply.output(SteeringOutcome(changed: true, detail: detail).document)
+        return confirmation(with: .output(SteeringOutcome(changed: true, detail: detail).document))
+    }
+
+    /// Stores the reply for retries, and sends it after the commit.
+    private func confirmation(with reply: ActorReply) -> RunChange {
         let memory = actor.parts.deduplication.storeOutcome(request.request, .result(.success(reply)), actor)
         return RunChange(operations: memory) { request.reply(.success(reply)) }
     }

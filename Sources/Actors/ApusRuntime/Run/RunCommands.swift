@@ -275,7 +275,7 @@ struct RunCommands {
         let due = Set(history.rollbacks(under: .root).compactMap(history.sequence))
         let command = PendingCommand(.restart(input: input), after: due)
         run.state.core.link(to: parent, isNew: false)
-        run.state.core.postpone(command, reason: "the rollback ends before the restart", at: run.now)
+        run.state.core.postponeUntilRollbackEnds(command)
         run.host.record(request.recordCommand("the run will be restarted after its rollback"))
     }
 
@@ -336,16 +336,16 @@ struct RunCommands {
             : "; any child run that exists already keeps its input and its result"
     }
 
-    /// Quotes the first `count` paths, followed by an ellipsis if there are more.
+    /// Quotes the first `count` paths, followed by the number of the others.
     private static func list(_ paths: [HistoryPath], upTo count: Int = listedRepeatsMax) -> String {
         let quoted = paths.prefix(count).map { "\"\($0)\"" }.joined(separator: ", ")
-        return paths.count > count ? quoted + ", …" : quoted
+        return paths.count > count ? "\(quoted) and \(paths.count - count) more" : quoted
     }
 
     /// Lists the work that a recovery retries.
     private static func describe(_ recovery: RunRecovery) -> String {
-        let paths = recovery.reopenedPaths.prefix(listedRetriesMax)
-        let quoted = paths.map { "\"\($0)\"" }.joined(separator: ", ")
+        let paths = recovery.reopenedPaths
+        let quoted = list(paths, upTo: listedRetriesMax)
         if recovery.isRollback { return "the rollback of \(quoted) will be retried" }
         return paths.isEmpty ? "the run will replay its history" : "the run will retry \(quoted)"
     }

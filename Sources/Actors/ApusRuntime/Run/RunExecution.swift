@@ -21,9 +21,8 @@ struct RunExecution {
         fileprivate var isAbandoned = false
     }
 
-    /// The names of commands in a `CommandRecord`.
+    /// The name of the command in a `CommandRecord`.
     private static let pauseCommand: String = "pause"
-    private static let cancelCommand: String = "cancel"
 
     let run: RunContext
     private var host: any RunHost { run.host }
@@ -142,6 +141,14 @@ struct RunExecution {
         run.state.core.scheduleReplay()
         host.record(change)
         guard hasCode else { return }
+        replay()
+        host.armTimer()
+    }
+
+    /// Records a hook's turn together with a rewind or a restart, and then replays the workflow.
+    func recordAndReplay(_ hook: RecordableTurn, also operations: [TurnOperation]) {
+        run.state.core.scheduleReplay()
+        host.record(hook, also: operations) {}
         replay()
         host.armTimer()
     }
@@ -271,7 +278,7 @@ struct RunExecution {
             host.onShard {
                 guard !run.state.core.isClosed else { return }
                 if let command = run.state.core.record.pendingCommand {
-                    RunReset(run: run).perform(command)
+                    RunReset(run: run).perform(command, after: failure)
                     return
                 }
                 run.state.core.endRollback(thrownBy: step, at: run.now)
@@ -286,9 +293,9 @@ struct RunExecution {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
         var hook: RecordableTurn?
         if let failure {
-            hook = runFailureHook(for: .run, failure: failure)
+            hook = RunHooks(run: run).onFailure(of: .run, failure)
         } else if run.state.core.record.status == .cancelled {
-            hook = runCancelHook()
+            hook = RunHooks(run: run).onCancel()
         }
         let ended = run.state.core.record
         // Skip the cleanup for a kind without a workflow. Its run completes immediately, but its queues and
@@ -313,39 +320,6 @@ struct RunExecution {
         }
         host.touch()
         host.armTimer()
-    }
-
-    /// Calls `onFailure`, whose turn commits with the failure.
-    func runFailureHook(for subject: RunFailure.Subject, failure: FailureRecord) -> RecordableTurn {
-        let failure = RunFailure(subject, type: failure.type, message: failure.message)
-        return performHook("onFailure") { try host.instance.handleFailure(failure, now: run.now) }
-    }
-
-    /// Calls `onCancel`, whose turn commits with the end of the run.
-    private func runCancelHook() -> RecordableTurn? {
-        guard host.kind.handlesCancellation else { return nil }
-        let command = run.state.core.record.recentCommands.last { $0.command == Self.cancelCommand }
-        let interrupted = InterruptedSteps(in: run.state.core.history.entries)
-        let cancellation = RunCancellation(
-            requestedBy: command?.requester ?? "", isRolledBack: run.state.core.record.failure != nil,
-            interruptedSteps: interrupted.entries.map { "\($0.path)" })
-        return performHook("onCancel") { try host.instance.handleCancellation(cancellation, now: run.now) }
-    }
-
-    /// Runs a hook as a turn. A hook that fails returns an empty turn, so that the caller's record is written
-    /// without its effects.
-    private func performHook(_ name: String, hook: () throws -> TurnEffects) -> RecordableTurn {
-        // If the hook needs a newer format version, discard this activation so that the hook runs again after
-        // the upgrade.
-        let failed = { (error: any Error) in
-            if let error = error as? ActorError, error.awaitedVersion != nil {
-                host.report(.hookAwaitsUpgrade(error))
-            }
-        }
-        let turn = host.turns.performHook(name, in: run.traces.trace(at: .root), failed: failed, hook)
-        guard let turn else { return RecordableTurn() }
-        if !turn.posts.isEmpty { run.outbox.markHookMessages() }
-        return turn
     }
 
     /// Stalls the run until compatible code is deployed (W7).

@@ -7,11 +7,13 @@ import ApusWorkflowCore
 struct RunReset {
     let run: RunContext
 
-    /// Performs a rewind or restart that was postponed until the interrupted steps were compensated.
-    func perform(_ command: PendingCommand) {
+    /// Performs a rewind or restart that was postponed until the end of the rollback that `cause` began.
+    func perform(_ command: PendingCommand, after cause: FailureRecord) {
+        let hook: RecordableTurn = RunHooks(run: run).beforeRestart(after: cause)
         do {
-            run.execution.recordAndReplay(RunChange(operations: try apply(command.action)))
+            run.execution.recordAndReplay(hook, also: try apply(command.action))
         } catch {
+            assert(hook.isEmpty, "only a restart follows a hook, and a restart cannot fail")
             let reason = run.host.turns.publicError(error, of: command.name).message
             run.stall("the \(command.name) cannot be completed: \(reason)")
         }

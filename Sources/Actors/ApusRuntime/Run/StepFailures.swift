@@ -109,7 +109,7 @@ struct StepFailures {
         let error = run.steps.error(
             at: step.node, failure: failure, timedOut: timedOut, attempts: progress.attempts,
             failures: progress.log.failures)
-        let hook = run.execution.runFailureHook(for: subject, failure: failure)
+        let hook = RunHooks(run: run).onFailure(of: subject, failure)
         run.host.record(hook, also: [run.put(entry, at: step.node)] + compensation) {
             step.call.resume(.failure(error))
         }

@@ -17,6 +17,11 @@ package struct PendingCommand: Hashable, Sendable {
         static let restart: UInt8 = 1
     }
 
+    private static let rewindName: String = "rewind"
+    private static let restartName: String = "restart"
+    /// The possible values of `name`.
+    static let names: [String] = [rewindName, restartName]
+
     package var action: Action
     /// The sequence numbers of the compensations that must run before the command.
     package var rollbacks: Set<UInt64>
@@ -28,8 +33,8 @@ package struct PendingCommand: Hashable, Sendable {
 
     package var name: String {
         switch action {
-        case .rewind: "rewind"
-        case .restart: "restart"
+        case .rewind: Self.rewindName
+        case .restart: Self.restartName
         }
     }
 

@@ -432,6 +432,13 @@ extension RunCore {
         record.pendingCommand = command
     }
 
+    /// Defers a restart until the current rollback ends. The rollback keeps its cause.
+    package mutating func postponeUntilRollbackEnds(_ command: PendingCommand) {
+        assert(record.status == .rollingBack, "only a rollback can postpone a restart")
+        record.pendingCommand = command
+        isChanged = true
+    }
+
     /// Sets the digest of the run's input. Call this before the run starts, because it resets the history.
     package mutating func setDigest(input: [UInt8]) {
         record.inputDigest = InputDigest.empty.adding(input)
@@ -490,4 +497,7 @@ extension FailureRecord {
 
     /// Whether this represents a cancellation instead of an error.
     package var isCancellation: Bool { type == Self.cancellationType }
+
+    /// Whether this represents a postponed rewind or restart, which neither fails nor cancels the run.
+    package var isPostponedCommand: Bool { PendingCommand.names.contains(type) }
 }
