@@ -9,17 +9,15 @@ import Synchronization
 
 /// Stores a single node's token hashes in the file `access` in its data directory.
 final class AccessFile: TokenRegistry {
-    private let path: String
+    private let file: AccessTokenFile
     private let cachedTable: Mutex<AccessTable>
     private let formatVersion: FormatVersion
 
     /// Loads the file, if it exists. Throws if it cannot be read or decoded.
     init(directory: String, formatVersion: FormatVersion) throws {
         self.formatVersion = formatVersion
-        path = directory + "/access"
-        let bytes = try StoreFile.read(path)
-        cachedTable = Mutex(
-            try bytes.map { (bytes) throws(WireError) in try AccessTable.decode(bytes) } ?? .init())
+        file = AccessTokenFile(directory: directory)
+        cachedTable = Mutex(try file.read())
     }
 
     var table: AccessTable? { cachedTable.withLock { $0 } }
@@ -45,7 +43,7 @@ final class AccessFile: TokenRegistry {
             var table = cachedTable
             guard body(&table) else { throw .tooManyTokens }
             do throws(StoreError) {
-                try StoreFile.replace(path, with: table.encoded())
+                try StoreFile.replace(file.path, with: table.encoded())
             } catch {
                 throw ActorError(.nodeUnavailable, "cannot store the tokens: \(error)")
             }

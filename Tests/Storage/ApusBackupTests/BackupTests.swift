@@ -208,13 +208,19 @@ struct DoctorTests {
         let before = try Self.files(scratchDirectory)
         let whole = try StoreExamination(of: scratchDirectory)
         #expect(whole.actorCount == 5 && whole.faults.isEmpty, "\(whole.faults)")
-        #expect(DoctorCommand.lines(whole).last == "No problems found. You can start the node.")
+        let advice = try DirectoryDiagnosis(of: scratchDirectory).lines.last
+        #expect(advice == "No problems found. You can start the node.")
         #expect(try Self.files(scratchDirectory) == before)
+
+        let tokens = scratchDirectory + "/access"
+        try Data([1, 2, 3, 4, 5, 6]).write(to: URL(filePath: tokens))
+        #expect(try DirectoryDiagnosis(of: scratchDirectory).faults.map { $0.contains(tokens) } == [true])
+        try FileManager.default.removeItem(atPath: tokens)
 
         let witness = scratchDirectory + "/lanes/0/witness"
         try Data(repeating: 7, count: 64).write(to: URL(filePath: witness))
         let broken = try StoreExamination(of: scratchDirectory)
         #expect(broken.faults.count == 1 && broken.faults[0].contains(witness), "\(broken.faults)")
-        #expect(DoctorCommand.lines(broken).last?.contains("apus backup restore") == true)
+        #expect(try DirectoryDiagnosis(of: scratchDirectory).lines.last?.contains("backup restore") == true)
     }
 }

@@ -7,6 +7,8 @@ import NIOHTTP1
 import TestSupport
 import Testing
 
+@testable import ApusCLI
+
 @Suite("Nodes with damaged files", .serialized, .timeLimit(.minutes(10)))
 struct DamagedDataTests {
     /// Actors whose count is their number, and which have a blob.
@@ -165,6 +167,27 @@ struct DamagedDataTests {
         await deployment.remove()
     }
 
+    @Test("A member whose journal is deleted while it runs stops, and is then rebuilt (D106)")
+    func memberNoticesDeletedJournal() async throws {
+        let counters = try Counters(nodes: 3)
+        let deployment: Deployment = counters.deployment
+        do {
+            try await counters.create()
+            let journal: String = deployment.directories[1] + "/lanes/0/journal.db"
+            try FileManager.default.removeItem(atPath: journal)
+            try await waitUntil("the member fails", every: .milliseconds(50)) { deployment.failure != nil }
+            #expect(deployment.failure?.contains(journal) == true)
+            await deployment.crash([1])
+            deployment.forgetFailure()
+            try await deployment.start([1])
+            try await counters.readUntil("after the restart") { status in
+                try #require(deployment.failure == nil)
+                return FileManager.default.fileExists(atPath: journal) && status.partitionsAtRisk == 0
+            }
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
     @Test("A member with damage in any other file either refuses to start or returns no wrong value (R13)")
     func damagedMemberReturnsNoWrongValue() async throws {
         let counters = try Counters(nodes: 3)
@@ -182,7 +205,9 @@ struct DamagedDataTests {
                 try FileManager.default.copyItem(atPath: directory, toPath: saved)
                 let damage: FileDamage = try #require(FileDamage.allCases.randomElement(using: &random))
                 try damage.apply(to: directory + "/" + file, using: &random)
+                let faults: [String] = try DirectoryDiagnosis(of: directory).faults
                 let hasStarted: Bool = try await counters.startFirstNode()
+                #expect(hasStarted == faults.isEmpty, "\(damage) in \(file): \(faults)")
                 try await counters.readUntil("\(damage) in \(file)") { _ in true }
                 try await deployment.stop(0)
                 guard !hasStarted else { continue }

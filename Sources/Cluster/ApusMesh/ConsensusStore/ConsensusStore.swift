@@ -8,6 +8,7 @@ import ApusStorage
 package final class ConsensusStore {
     private let database: ConsensusDatabase
     private let commitMarker: CommitMarkerFile
+    private let files: WatchedFiles
     private let logBytesMax: Int
     private var sealBuilder: SealBuilder
     private var failure: ConsensusStoreError?
@@ -23,9 +24,11 @@ package final class ConsensusStore {
     }
 
     private init(
-        database: ConsensusDatabase, witness: CommitMarkerFile, ledger: SealBuilder, logBytesMax: Int
+        database: ConsensusDatabase, witness: CommitMarkerFile, files: WatchedFiles, ledger: SealBuilder,
+        logBytesMax: Int
     ) {
         self.database = database
+        self.files = files
         self.commitMarker = witness
         self.sealBuilder = ledger
         self.logBytesMax = logBytesMax
@@ -70,7 +73,8 @@ package final class ConsensusStore {
         let witness = try CommitMarkerFile(path: witnessPath)
         try witness.write(seal)
         let store = ConsensusStore(
-            database: database, witness: witness, ledger: ledger, logBytesMax: limits.logBytesMax)
+            database: database, witness: witness, files: WatchedFiles([path, path + "-wal", witnessPath]),
+            ledger: ledger, logBytesMax: limits.logBytesMax)
         return (store, state)
     }
 
@@ -116,6 +120,9 @@ package final class ConsensusStore {
             let next = try sealBuilder.applying(recorded)
             try database.commit(recorded, seal: next.seal)
             try commitMarker.write(next.seal)
+            if let path = files.firstLostPath() {
+                throw .damaged(path: path, detail: WatchedFiles.lossDetail)
+            }
             sealBuilder = next
             if database.logBytes > logBytesMax { try database.checkpoint() }
         } catch {

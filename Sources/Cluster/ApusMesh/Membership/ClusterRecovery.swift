@@ -124,13 +124,8 @@ package struct ClusterRecovery: Sendable {
     private static func replayControlLog(
         in directory: String, of identity: StoreIdentity
     ) throws -> ClusterMap? {
-        // Work on a temporary copy, because opening the store modifies its files.
-        let copy = NSTemporaryDirectory() + "apus-control-\(UUID())"
-        defer { try? FileManager.default.removeItem(atPath: copy) }
-        try FileManager.default.copyItem(atPath: MemberFiles(directory).controlPath, toPath: copy)
         let replica = ReplicaID(node: identity.node, store: identity.store)
-        let log = try ConsensusStore.open(directory: copy, replica: replica).state
-        return try log.latestMap()
+        return try MemberFiles(directory).controlLog(of: replica).latestMap()
     }
 
     private func choose(_ partition: PartitionID, from sources: [StoreExamination]) -> Choice {

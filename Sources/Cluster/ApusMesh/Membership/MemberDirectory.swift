@@ -37,26 +37,30 @@ package final class MemberDirectory: Sendable {
         try mappingStoreError(StoreFile.createDirectory(path))
         try mappingStoreError(StoreFile.createDirectory(path + "/cluster"))
         let lock = try mappingStoreError(DirectoryLock(directory: path))
-        do throws(MembershipError) {
-            return MemberDirectory(path: path, lock: lock, state: try readState(MemberFiles(path)))
-        } catch {
-            guard case .certificate = error else { throw error }
-            throw .invalid("\(error); if you cannot repair \(path)/cluster, \(MembershipError.rejoinAdvice)")
-        }
+        let files = MemberFiles(path)
+        let state: State = try readState(files)
+        if state.membership != nil { try files.removeDraft() }
+        return MemberDirectory(path: path, lock: lock, state: state)
     }
 
-    private static func readState(_ files: MemberFiles) throws(MembershipError) -> State {
-        guard let membership = try files.membership() else {
-            try files.checkUnused()
-            return State()
+    /// Reads and verifies the files in `cluster/`, without changing them.
+    static func readState(_ files: MemberFiles) throws(MembershipError) -> sending State {
+        do throws(MembershipError) {
+            guard let membership = try files.membership() else {
+                try files.checkUnused()
+                return State()
+            }
+            var state = State(membership: membership)
+            if membership.record.origin == .founded || files.holdsAuthority {
+                state.authority = try files.authority(of: membership)
+                state.tokens = try files.tokens()
+            }
+            return state
+        } catch {
+            guard case .certificate = error else { throw error }
+            throw .invalid(
+                "\(error); if you cannot repair \(files.clusterPath), \(MembershipError.rejoinAdvice)")
         }
-        try files.removeDraft()
-        var state = State(membership: membership)
-        if membership.record.origin == .founded || files.holdsAuthority {
-            state.authority = try files.authority(of: membership)
-            state.tokens = try files.tokens()
-        }
-        return state
     }
 
     /// The membership, or nil if the node belongs to no cluster.

@@ -141,7 +141,7 @@ package struct StoreExamination: Sendable {
         _ identity: StoreIdentity, _ installing: [Int]
     ) throws(StoreError) {
         let lane = directory + "/lanes/0/"
-        for name in ["journal.db", "journal.db-wal", "witness"] where StoreFile.exists(lane + name) {
+        for name in RecoveredJournal.fileNames where StoreFile.exists(lane + name) {
             if name != "witness" { journalBytes += Self.fileSize(lane + name) }
             try copy(lane + name, to: scratchDirectory + "/" + name)
         }

@@ -62,7 +62,8 @@ struct StoreOpener {
         let applier = Applier(
             tables: tables, applied: configuration.isReplicated ? applied.map(\.position) : positions,
             templates: templates, incoming: incoming, disk: disk, reclaimer: reclaimer,
-            configuration: configuration, failureLatch: failureLatch, lock: lock)
+            configuration: configuration, failureLatch: failureLatch, lock: lock,
+            journalFiles: WatchedFiles(RecoveredJournal.fileNames.map { journalDirectory + "/" + $0 }))
         if configuration.isReplicated { applier.enqueueRecovered(recovered.unappliedRecords) }
         let pins = JournalPins()
         let writer = JournalRows(

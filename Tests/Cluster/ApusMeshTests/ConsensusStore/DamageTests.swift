@@ -74,6 +74,19 @@ import Testing
         #expect(damaged > offsets.count / 2, "\(damaged)")
     }
 
+    @Test("A write to a deleted file fails (D106)", arguments: ["control.db", "control.db-wal", "witness"])
+    func writeToDeletedFileFails(file: String) throws {
+        let store = try ConsensusStore.open(
+            directory: scratch.subpath("data"), replica: replica1, creating: initialState
+        ).store
+        scratch.remove("data/" + file)
+        var write = Raft.Write(number: 1)
+        write.hardState = Raft.HardState(term: 5, vote: replica1)
+        let loss = ConsensusStoreError.damaged(
+            path: scratch.subpath("data/" + file), detail: WatchedFiles.lossDetail)
+        #expect(throws: loss) { try store.apply(write) }
+    }
+
     @Test("A flipped bit in the database is harmless or reported (R13)")
     func flippedBitInDatabaseIsHarmlessOrReported() throws {
         let disk = try fill(40, logBytesMax: 0)

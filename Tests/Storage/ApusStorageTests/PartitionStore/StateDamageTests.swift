@@ -83,6 +83,36 @@ import Testing
         }
     }
 
+    @Test(
+        "A store stops when a file of its journal is deleted or replaced (D106)",
+        arguments: ["journal.db", "journal.db-wal", "witness"], [false, true])
+    func lostJournalFileStopsStore(file: String, isReplaced: Bool) throws {
+        let path: String = scratch.copy("intact", to: "data") + "/lanes/0/" + file
+        let node = try open()
+        node.store.failureLatch.setOnFailure { _ in }
+        node.run(rounds: 1)
+        #expect(node.store.failureLatch.error == nil)
+        try FileManager.default.removeItem(atPath: path)
+        if isReplaced { try Data().write(to: URL(fileURLWithPath: path)) }
+        node.run(rounds: 1)
+        #expect(node.store.failureLatch.error == .damaged(what: path, detail: WatchedFiles.lossDetail))
+    }
+
+    @Test("The scan saves the changes in a write-ahead log that was deleted while it was open (D106)")
+    func scanSavesDeletedLog() throws {
+        let log: String = scratch.copy("intact", to: "data") + "/parts/0002/state.db-wal"
+        let node = try open()
+        try node.write("k1", in: 2)
+        try FileManager.default.removeItem(atPath: log)
+        for _ in 0...DamageScan.pauseRounds {
+            try node.write("k2", in: 2)
+            node.run(rounds: 1)
+        }
+        #expect(try !node.snapshot(of: 2).isEmpty)
+        #expect(node.store.damage.isEmpty)
+        node.expectNoWrongRead("after the scan")
+    }
+
     @Test("No flipped bit in the file header disables the checksums")
     func headerDamageIsFound() throws {
         for (offset, mask): (Int, UInt8) in [

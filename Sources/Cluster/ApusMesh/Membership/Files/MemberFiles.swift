@@ -24,9 +24,11 @@ struct MemberFiles {
 
     // MARK: Membership
 
+    var hasMembership: Bool { StoreFile.exists(memberPath) }
+
     /// Reads the stored membership. Returns nil if the node is not a member yet.
     func membership() throws(MembershipError) -> Membership? {
-        guard StoreFile.exists(memberPath) else { return nil }
+        guard hasMembership else { return nil }
         let record = try read(memberPath) { (bytes) throws(WireError) in try MembershipFile.decode(bytes) }
         guard FormatVersions.newestSupported.canRead(record.constants.formats) else {
             throw .newerFormat(
@@ -67,6 +69,32 @@ struct MemberFiles {
         guard let bytes = try StoreFile.read(mapPath), case .snapshot(let map)? = try? MapUpdate.decode(bytes)
         else { return nil }
         return map
+    }
+
+    /// Reads and verifies a temporary copy of the control log, because opening the log modifies its files.
+    func controlLog(of replica: ReplicaID) throws(ConsensusStoreError) -> Raft.PersistentState {
+        guard StoreFile.exists(controlPath) else {
+            throw .damaged(path: controlPath, detail: "it is missing")
+        }
+        let copy: String = NSTemporaryDirectory() + "apus-control-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: copy) }
+        do {
+            try FileManager.default.copyItem(atPath: controlPath, toPath: copy)
+        } catch {
+            throw .io(operation: "copying", path: controlPath, reason: error.localizedDescription)
+        }
+        do {
+            return try ConsensusStore.open(directory: copy, replica: replica).state
+        } catch {
+            // Name the original file instead of its copy.
+            let original = { (path: String) in path.replacingOccurrences(of: copy, with: controlPath) }
+            switch error {
+            case .damaged(let path, let detail): throw .damaged(path: original(path), detail: detail)
+            case .foreign(let path, let owner): throw .foreign(path: original(path), owner: owner)
+            case .newerFormat(let path, let detail): throw .newerFormat(path: original(path), detail: detail)
+            default: throw error
+            }
+        }
     }
 
     // MARK: Replacing the store

@@ -2,6 +2,9 @@ import ApusBase
 
 /// The verified contents of the journal, read when the data directory is opened.
 struct RecoveredJournal {
+    /// The files that recovery needs.
+    static let fileNames: [String] = ["journal.db", "journal.db-wal", "witness"]
+
     let database: JournalDatabase
     let sequence: UInt64
     let hash: UInt64

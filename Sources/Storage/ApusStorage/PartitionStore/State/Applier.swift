@@ -46,6 +46,7 @@ final class Applier: Sendable {
     /// Keeps the data directory locked while the applier thread or the journal thread runs, even if the store
     /// is never closed.
     private let lock: DirectoryLock
+    private let journalFiles: WatchedFiles
     private let templates: StateTemplates
     private let scan: Mutex<DamageScan> = Mutex(DamageScan())
     private let migrations: Mutex<MigrationSchedule> = Mutex(MigrationSchedule())
@@ -58,9 +59,9 @@ final class Applier: Sendable {
     init(
         tables: StateStoreSet, applied: [LogPosition], templates: StateTemplates, incoming: IncomingSnapshots,
         disk: DiskGauge, reclaimer: SpaceReclaimer, configuration: StoreConfiguration,
-        failureLatch: FailureLatch,
-        lock: DirectoryLock
+        failureLatch: FailureLatch, lock: DirectoryLock, journalFiles: WatchedFiles
     ) {
+        self.journalFiles = journalFiles
         self.disk = disk
         self.reclaimer = Mutex(reclaimer)
         self.lock = lock
@@ -225,6 +226,7 @@ final class Applier: Sendable {
         do {
             try runRound(apply: &apply, sync: due.sync, yieldsUntil: yieldsUntil)
             if !isClosing {
+                if isRound { try checkJournalFiles() }
                 try reclaim(isRound: isRound)
                 try addChecksums(isRound: isRound)
                 if isRound { try scan.withLock { (scan) throws(StoreError) in try scan.advance(storeSet) } }
@@ -242,6 +244,11 @@ final class Applier: Sendable {
             if closed >= Self.closesPerHeapTrim { apus_allocator_trim() }
         }
         return apply.isEmpty ? .idle : .worked
+    }
+
+    private func checkJournalFiles() throws(StoreError) {
+        guard let path = journalFiles.firstLostPath() else { return }
+        throw .damaged(what: path, detail: WatchedFiles.lossDetail)
     }
 
     private func yieldCPU(until deadline: Duration?) {

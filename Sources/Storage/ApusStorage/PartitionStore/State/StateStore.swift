@@ -9,6 +9,8 @@ import Synchronization
 final class StateStore: Sendable {
     private struct Contents {
         var file: StateFile?
+        /// The files on disk that `file` has open.
+        var openFiles: WatchedFiles?
         /// The lock that keeps other programs from opening the file while SQLite has it closed.
         var lock: ClosedFileLock?
         /// Whether the file exists on disk.
@@ -348,6 +350,7 @@ final class StateStore: Sendable {
         try access { (contents) throws(StoreError) in
             guard contents.isPresent, !contents.isFrozen else { return 0 }
             try requireFile()
+            try closeIfFileIsLost(&contents)
             let wasClosed: Bool = contents.file == nil
             let wasLocked: Bool = contents.lock != nil
             defer {
@@ -370,6 +373,14 @@ final class StateStore: Sendable {
                 return try file.verifyPages(pages)
             }
         }
+    }
+
+    /// Saves the changes in a deleted write-ahead log, which is still readable while it is open (D106). The
+    /// next access reopens the file, and detects any loss.
+    private func closeIfFileIsLost(_ contents: inout Contents) throws(StoreError) {
+        guard let file = contents.file, contents.openFiles?.firstLostPath() != nil else { return }
+        _ = try checkpointAndSync(file, &contents)
+        close(&contents)
     }
 
     /// Takes one step towards giving the file page checksums. Returns false if it has them or must wait.
@@ -472,6 +483,7 @@ final class StateStore: Sendable {
                 throw damage(ChainVerifier.lossDetail(after: file.appliedEnd.position))
             }
             contents.file = file
+            contents.openFiles = WatchedFiles([path, path + "-wal"])
             sharedUsage.openCount.add(1, ordering: .relaxed)
         }
         lastUse.store(sharedUsage.clock.add(1, ordering: .relaxed).newValue, ordering: .relaxed)

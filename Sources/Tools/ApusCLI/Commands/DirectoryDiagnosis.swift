@@ -1,0 +1,103 @@
+import ApusBase
+import ApusMesh
+import ApusStorage
+
+/// The result of `apus doctor`. It has a fault if a node would refuse or repair any part of the directory.
+struct DirectoryDiagnosis {
+    private let store: StoreExamination
+    private let member: MemberExamination
+    /// The reason why the node will not start, apart from the faults of its store.
+    private var startBlocker: String?
+
+    init(of directory: String) throws {
+        store = try StoreExamination(of: directory)
+        member = try MemberExamination(of: directory, identity: store.identity)
+        switch member {
+        case .cannotStart(let reason): startBlocker = reason
+        case .notMember: startBlocker = Self.tokenFault(in: directory)
+        case .intact, .needsRebuild: break
+        }
+    }
+
+    private static func tokenFault(in directory: String) -> String? {
+        do {
+            _ = try AccessTokenFile(directory: directory).read()
+            return nil
+        } catch {
+            return error.description
+        }
+    }
+
+    var faults: [String] {
+        var faults: [String] = store.faults
+        if case .needsRebuild(let reason) = member { faults.append(reason) }
+        if let startBlocker { faults.append(startBlocker) }
+        if member == .intact, store.identity == nil, faults.isEmpty {
+            faults.append("the identity file is missing")
+        }
+        return faults
+    }
+
+    var lines: [String] {
+        guard !store.hasNewerFormat else {
+            return store.faults + ["Check this directory with the `apus` tool of the release that wrote it."]
+        }
+        let errors: [String] = faults.map { "ERROR       \($0)" }
+        guard let identity = store.identity else { return errors + adviceWithoutIdentity }
+        return summary(identity) + errors + advice
+    }
+
+    private func summary(_ identity: StoreIdentity) -> [String] {
+        let isMember: Bool = identity.role == .member
+        let owner =
+            isMember ? "node \(identity.node.rawValue) of cluster \(identity.cluster)" : "a single node"
+        var lines = [
+            "belongs to  \(owner)",
+            """
+            journal     \(Phrases.bytes(UInt64(store.journalBytes))), \(store.unappliedCount) records not \
+            yet applied to the state store
+            """,
+            """
+            state store \(store.stateStoreCount) of \(identity.ring.partitionCount) partitions, \
+            \(Phrases.bytes(UInt64(store.stateStoreBytes)))
+            """,
+            "actors      \(store.actorCount)",
+        ]
+        if store.uncheckedStoreCount > 0 {
+            lines.append("checksums   not yet added to \(store.uncheckedStoreCount) state stores")
+        }
+        if store.hasInterruptedInstall {
+            lines.append("snapshots   transfers were interrupted and will resume at the next start")
+        }
+        return lines
+    }
+
+    private var adviceWithoutIdentity: [String] {
+        guard faults.isEmpty else { return advice }
+        if store.hasStagedRestore {
+            return ["contains a restored backup; start a single node or bootstrap a cluster with it"]
+        }
+        return ["no node has used this directory yet"]
+    }
+
+    private var advice: [String] {
+        if faults.isEmpty { return ["No problems found. You can start the node."] }
+        if startBlocker != nil { return ["The node will not start until you have corrected this error."] }
+        let isMember: Bool = member != .notMember
+        if faults.count == store.damagedPartitions.count {
+            let partial: String = "You can start the node, but it will not serve the damaged partitions."
+            return [partial, isMember ? Self.partitionRebuildAdvice : Self.restoreAdvice]
+        }
+        return [isMember ? Self.nodeRebuildAdvice : Self.restoreAdvice]
+    }
+
+    private static let partitionRebuildAdvice: String =
+        "The cluster rebuilds each one that has an intact replica."
+    private static let nodeRebuildAdvice: String = """
+        Start the node. If the other nodes have all acknowledged data, they rebuild it; otherwise it stops \
+        and keeps its files.
+        """
+    private static let restoreAdvice: String = """
+        Keep this directory. Restore the latest backup into an empty one with `apus backup restore`.
+        """
+}
