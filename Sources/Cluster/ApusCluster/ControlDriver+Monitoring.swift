@@ -44,7 +44,8 @@ extension ControlDriver {
             "the link between node \(localNode.rawValue) and node \(peer.rawValue)"
         }
         for peer in lost where !known.contains(peer) {
-            setup.logger.warning("\(link(to: peer)) is broken; check the firewalls and routes between them")
+            setup.logger.warning(
+                "\(link(to: peer)) is broken; check that both run, and the firewalls and routes between them")
         }
         for peer in known where !lost.contains(peer) && connectedNodes.contains(peer) {
             setup.logger.notice("\(link(to: peer)) works again")

@@ -88,9 +88,12 @@ package actor FormatDriver {
     private func updateReport(_ map: ClusterMap) {
         ticksUntilMeasurement? -= 1
         if ticksUntilMeasurement == 0 { measure(map) }
-        report.rejectedPartitions = Array(store.partitionsLackingSpace().prefix(NodeReport.rejectionsMax))
+        report.rejectedPartitions = Array(
+            store.partitionsLackingSpace().prefix(NodeReport.listedPartitionsMax))
         report.lostPeers = control.maps.lostPeers.withLock { $0 }
-        report.damagedCount = store.damage.reasons.count
+        let damaged: [PartitionID] = store.damage.reasons.keys.sorted()
+        report.damagedCount = damaged.count
+        report.damagedPartitions = Array(damaged.prefix(NodeReport.listedPartitionsMax))
         report.repairedCount = store.damage.replacedCount
         upgrade.setReport(report)
         let space = upgrade.spaceLimits(in: map)

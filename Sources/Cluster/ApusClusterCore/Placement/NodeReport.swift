@@ -4,8 +4,8 @@ import ApusBase
 package struct NodeReport: Hashable, Sendable {
     /// The largest size that a report contains. Sums over all nodes then cannot overflow.
     package static let bytesMax: Int = 1 << 50
-    /// The largest number of `rejectedPartitions`, which keeps a report small.
-    package static let rejectionsMax: Int = 256
+    /// The largest number of partitions in each list, which keeps a report small.
+    package static let listedPartitionsMax: Int = 256
 
     /// The number of in-sync replicas at the time when the sizes were measured.
     package var replicaCount: Int = 0
@@ -21,6 +21,8 @@ package struct NodeReport: Hashable, Sendable {
     package var damagedCount: Int = 0
     /// The number of damaged state stores that were replaced since the node started.
     package var repairedCount: Int = 0
+    /// The first of the partitions that `damagedCount` counts.
+    package var damagedPartitions: [PartitionID] = []
 
     package init() {}
 }
@@ -30,10 +32,11 @@ extension NodeReport: WireValue {
         replicaCount = try reader.count("replicas", limit: 65_536)
         dataBytes = try reader.count("data size", limit: Self.bytesMax)
         spareBytes = try reader.count("spare size", limit: Self.bytesMax)
-        rejectedPartitions = try reader.values("rejected partitions", limit: Self.rejectionsMax)
+        rejectedPartitions = try reader.values("rejected partitions", limit: Self.listedPartitionsMax)
         lostPeers = try reader.values("lost peers", limit: ClusterMap.nodesMax)
         damagedCount = try reader.count("damaged replicas", limit: 65_536)
         repairedCount = try reader.count("repaired replicas", limit: Self.bytesMax)
+        damagedPartitions = try reader.values("damaged partitions", limit: Self.listedPartitionsMax)
     }
 
     package func encode(into writer: inout ByteWriter) {
@@ -41,5 +44,6 @@ extension NodeReport: WireValue {
         writer.values(rejectedPartitions)
         writer.values(lostPeers)
         for number in [damagedCount, repairedCount] { writer.varint(number) }
+        writer.values(damagedPartitions)
     }
 }

@@ -15,7 +15,7 @@ package struct SpaceLimits: Hashable, Sendable {
         let replicaCount = reports.values.reduce(0) { $0 + $1.replicaCount }
         let averageBytes = replicaCount > 0 ? max(1, dataBytes / replicaCount) : 1
         for (node, report) in reports {
-            let isReportFull = report.rejectedPartitions.count == NodeReport.rejectionsMax
+            let isReportFull = report.rejectedPartitions.count == NodeReport.listedPartitionsMax
             let limit = report.replicaCount + (isReportFull ? 0 : report.spareBytes / averageBytes)
             if limit < partitionCount { replicasMax[node] = limit }
             if !report.rejectedPartitions.isEmpty {

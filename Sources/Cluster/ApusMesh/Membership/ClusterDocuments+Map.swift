@@ -26,9 +26,13 @@ extension ClusterDocument {
     /// Reports broken links, and rebuilds that lack disk space now or would after the loss of a node.
     mutating func reportRepairProblems(_ map: ClusterMap, reports: [NodeID: NodeReport]) {
         var messages: [String] = message.map { [$0] } ?? []
-        let links = Set(reports.flatMap { node, report in report.lostPeers.map { NodePair(node, $0) } })
-        if !links.isEmpty {
-            let pairs = links.sorted().map { $0.ends.map(\.rawValue) }
+        let faults = ReportedFaults(reports)
+        if case let nodes = faults.unreachableNodes, !nodes.isEmpty {
+            let names: String = nodes.prefix(8).map { "node \($0.rawValue)" }.joined(separator: ", ")
+            messages.append("no other node can reach \(names); check its process and its network")
+        }
+        if case let links = faults.brokenLinks, !links.isEmpty {
+            let pairs = links.map { $0.ends.map(\.rawValue) }
             let names = pairs.prefix(8).map { "between node \($0[0]) and node \($0[1])" }
             brokenLinks = pairs
             messages.append("the link is broken \(names.joined(separator: ", ")); check firewalls and routes")
@@ -48,13 +52,15 @@ extension ClusterDocument {
     }
 
     /// Reports damaged replicas and their repairs.
-    mutating func reportDamage(_ reports: [NodeID: NodeReport]) {
+    mutating func reportDamage(_ map: ClusterMap, reports: [NodeID: NodeReport]) {
         let repairedCount: Int = reports.values.reduce(0) { $0 + $1.repairedCount }
         if repairedCount > 0 { replicasRepaired = repairedCount }
         let affected: [NodeID: NodeReport] = reports.filter { $0.value.damagedCount > 0 }
         guard !affected.isEmpty else { return }
         replicasDamaged = affected.values.reduce(0) { $0 + $1.damagedCount }
         survivesNodeLoss = false
+        let unavailableCount: Int = ReportedFaults(reports).partitionsWithoutIntactReplica(in: map).count
+        partitionsOffline = map.partitions.count(where: map.isOffline) + unavailableCount
         let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
         let advice: String = """
             data is damaged on \(names); a partition is rebuilt if it has an intact replica, and otherwise \
@@ -86,7 +92,7 @@ extension ClusterMap {
         }
         // The cluster knows how many nodes to expect, but learns their addresses only when they join.
         let joined: [String] = nodes.prefix(16).map {
-            "node \($0.id.rawValue) at \($0.profile.clientAddress)" + ($0.isUp ? "" : " (not running)")
+            "node \($0.id.rawValue) at \($0.profile.clientAddress)" + ($0.isUp ? "" : " (starting or down)")
         }
         return """
             the cluster serves no requests until its \(count) nodes have joined and are running; \
@@ -135,7 +141,7 @@ extension NodesDocument {
 }
 
 extension PartitionsDocument {
-    init(_ map: ClusterMap) {
+    init(_ map: ClusterMap, reports: [NodeID: NodeReport]) {
         self.init(
             partitions: map.partitions.enumerated().map { number, partition in
                 Partition {
@@ -147,6 +153,9 @@ extension PartitionsDocument {
                     $0.dataLossGeneration = partition.dataLossGeneration
                 }
             })
+        for partition in ReportedFaults(reports).partitionsWithoutIntactReplica(in: map) {
+            partitions[Int(partition.rawValue)].state = "offline"
+        }
     }
 
     /// Returns the partition's status label, choosing the most severe if several apply.

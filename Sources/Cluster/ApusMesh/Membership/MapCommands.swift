@@ -25,7 +25,9 @@ struct MapCommands: Sendable {
     }
 
     func partitions() async throws(ActorError) -> PartitionsDocument {
-        var document = PartitionsDocument(try await map())
+        let map: ClusterMap = try await map()
+        var document = PartitionsDocument(
+            map, reports: await control.formatUpgrade()?.reports(in: map) ?? [:])
         if await control.timeWithoutMajority() != nil {
             for index in document.partitions.indices { document.partitions[index].state = "unknown" }
         }

@@ -75,7 +75,7 @@ extension ClusterCommand {
                 If the node is running, its process exits. Its data directory cannot be reused: to \
                 add the machine again, join it with an empty directory.
 
-                If the node is down, the command waits while other nodes take over its replicas.
+                If the node is down, the command drains it, and waits while other nodes take over.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -88,6 +88,7 @@ extension ClusterCommand {
 
         func run(on connection: NodeConnection) async throws {
             let deadline = ContinuousClock.now + .seconds(timeout)
+            var isDraining: Bool = false
             for attempt in 0... {
                 do {
                     return try await common.post(
@@ -96,8 +97,16 @@ extension ClusterCommand {
                     guard .now < deadline, try await isBeingReplaced(connection) else { throw error }
                 }
                 if attempt == 0 { Console.printError("waiting for other nodes to replace node \(node)") }
+                if !isDraining { isDraining = await drain(connection) }
                 try await Task.sleep(for: .milliseconds(500))
             }
+        }
+
+        /// Ends the cluster's wait for the node's return, which `--rebuild-delay-seconds` can make long.
+        /// - Returns: false if the cluster has rejected the request, for example during an election.
+        private func drain(_ connection: NodeConnection) async -> Bool {
+            let response = try? await connection.post("/cluster/drain", ClusterRequest.Drain(node: node))
+            return response != nil
         }
 
         /// Returns whether the cluster can replace the node automatically: the node is down, no partition is

@@ -129,9 +129,10 @@ import Testing
         report.lostPeers = [NodeID(rawValue: 7)]
         report.damagedCount = 8
         report.repairedCount = 9
+        report.damagedPartitions = [PartitionID(4)]
         var status = FormatStatus(release: "1", supported: .v6, automatic: .v6)
         status.report = report
-        #expect(status.encoded().starts(with: [1, 1, 49, 6, 6, 1, 1, 0, 2, 3, 4, 1, 5, 1, 7, 8, 9]))
+        #expect(status.encoded().starts(with: [1, 1, 49, 6, 6, 1, 1, 0, 2, 3, 4, 1, 5, 1, 7, 8, 9, 1, 4]))
         #expect(try FormatStatus.decode(status.encoded()) == status)
     }
 }

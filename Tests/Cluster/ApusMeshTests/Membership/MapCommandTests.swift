@@ -29,6 +29,40 @@ import Testing
         return testCluster
     }
 
+    private func status(_ map: ClusterMap, _ reports: [UInt64: (inout NodeReport) -> Void]) -> ClusterDocument
+    {
+        var collected: [NodeID: NodeReport] = [:]
+        for (node, fill) in reports { fill(&collected[NodeID(rawValue: node), default: NodeReport()]) }
+        var document = ClusterDocument(member: true, message: nil)
+        document.fillMapFields(map)
+        document.reportRepairProblems(map, reports: collected)
+        document.reportDamage(map, reports: collected)
+        let offline = PartitionsDocument(map, reports: collected).partitions.count { $0.state == "offline" }
+        #expect(document.partitionsOffline == offline)
+        return document
+    }
+
+    @Test("The status reports a broken link only if another node reaches both ends")
+    func silentNodeIsNotBrokenLink() async throws {
+        let map = try #require(await testCluster().control.map)
+        let losesThird: (inout NodeReport) -> Void = { $0.lostPeers = [NodeID(rawValue: 3)] }
+        #expect(status(map, [1: { _ in }, 2: losesThird]).brokenLinks == [[2, 3]])
+        let silent = status(map, [1: losesThird, 2: losesThird])
+        #expect(silent.brokenLinks == nil)
+        #expect(silent.message?.contains("no other node can reach node 3") == true)
+    }
+
+    @Test("A partition is offline if all its in-sync replicas are damaged")
+    func partitionWithoutIntactReplicaIsOffline() async throws {
+        let map = try #require(await testCluster().control.map)
+        let damagesFirst: (inout NodeReport) -> Void = {
+            $0.damagedCount = 1
+            $0.damagedPartitions = [PartitionID(0)]
+        }
+        #expect(status(map, [1: damagesFirst, 2: { _ in }, 3: damagesFirst]).partitionsOffline == 0)
+        #expect(status(map, [1: damagesFirst, 2: damagesFirst]).partitionsOffline == 1)
+    }
+
     private func grant(_ number: Int, to node: UInt64, in testCluster: BootstrappedCluster) throws {
         let map = try #require(testCluster.control.map)
         let instance = try #require(map[NodeID(rawValue: node)]?.instance)
