@@ -77,7 +77,10 @@ final class HistoryReads {
         guard let index else {
             throw ActorError(
                 .streamExpired,
-                "the cursor for the history of \(address) has expired; read the first page again")
+                """
+                the cursor for the history of \(address) has expired, or more than \(Self.openReadsMax) \
+                histories of its partition are being read; wait briefly, and start again
+                """)
         }
         return (openReads.remove(at: index), Int(start))
     }

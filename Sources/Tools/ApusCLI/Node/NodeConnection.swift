@@ -190,6 +190,9 @@ package struct NodeConnection: NodeClient {
         try await perform(.describe, on: address, onceWithin: Self.responseTimeout)
     }
 
+    /// The number of times that `fetchHistory` starts again after its cursor has expired.
+    private static let restartsMax: Int = 8
+
     /// Reads a history or a saved run page by page. `time` applies to each page, as in `perform`.
     package func fetchHistory(
         _ address: ActorAddress, _ subject: ReadHistoryPage.Subject = .current,
@@ -199,7 +202,7 @@ package struct NodeConnection: NodeClient {
         node.waitsForUpgrade = false
         var pages = HistoryPages()
         var cursor: String?
-        var remainingRestarts = 3
+        var restartCount: Int = 0
         while true {
             do throws(OperatorFailure) {
                 let read = ReadHistoryPage(subject, after: cursor)
@@ -208,8 +211,10 @@ package struct NodeConnection: NodeClient {
                 if cursor == nil { return pages.document.bytes }
             } catch .refused(let cause) where cause.is(.upgradePending) {
                 return try await perform(subject.unpagedOperation, on: address, onceWithin: time)
-            } catch .refused(let cause) where cause.is(.streamExpired) && remainingRestarts > 0 {
-                remainingRestarts -= 1
+            } catch .refused(let cause) where cause.is(.streamExpired) && restartCount < Self.restartsMax {
+                restartCount += 1
+                // Concurrent readers displace each other's cursors, so they must restart at different times.
+                try? await Task.sleep(for: .milliseconds(Int.random(in: 0...100 << restartCount)))
                 pages = HistoryPages()
                 cursor = nil
             } catch {
