@@ -138,7 +138,7 @@ struct HTTPRouter {
             !gateway.service.hasCaughtUp
         {
             let advice: String? = isKnown ? gateway.service.bootstrapAdvice : nil
-            let message: String = advice ?? "the node's replicas are not in sync yet"
+            let message: String = advice ?? "replicas on this or another node are not in sync yet"
             return respond(GatewayResponse(ActorError(.nodeCatchingUp, message)))
         }
         respondInTask { [gateway] (_) throws(ActorError) in

@@ -221,7 +221,7 @@ extension ActorError.Code {
         "node.stopping", 503, retry: .after(seconds: 1), "Retry on another node, or after the restart.")
     /// The node is still connecting to its cluster.
     public static let nodeStarting = Self("node.starting", 503, retry: .shortly, "Retry shortly.")
-    /// `/readyz` found that the node serves requests, but that its replicas are not in sync yet.
+    /// `/readyz` found that the node serves requests, but that some replicas are not in sync yet.
     public static let nodeCatchingUp = Self(
         "node.catching_up", 503, retry: .shortly,
         "Wait before you stop another node. `apus cluster nodes` shows the progress.")

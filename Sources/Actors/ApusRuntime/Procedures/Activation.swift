@@ -280,9 +280,11 @@ extension Parking {
 
 extension ActorError {
     static func parked(_ address: ActorAddress, _ parking: Parking) -> ActorError {
-        ActorError(
-            parking.cause == .quarantined ? .actorQuarantined : .actorParked,
-            "\(address) is parked and runs no code until it is released: \(parking.reason)")
+        let consequence: String = "runs no code until it is released: \(parking.reason)"
+        guard parking.cause == .quarantined else {
+            return ActorError(.actorParked, "\(address) is parked and \(consequence)")
+        }
+        return ActorError(.actorQuarantined, "\(address) is quarantined and \(consequence)")
     }
 
     static let databaseUnreadable = ActorError(

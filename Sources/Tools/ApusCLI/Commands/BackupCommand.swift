@@ -1,6 +1,7 @@
 import ApusBackup
 import ApusProtocol
 import ApusS3
+import ApusStorage
 import ArgumentParser
 import Foundation
 
@@ -230,12 +231,19 @@ struct BackupCommand: AsyncParsableCommand {
                 let name = point.name
                 let tokens = try point.manifest.accessTable()
                 try await point.restore(into: data).print()
+                let nextStep: String = Self.nextStep(in: data, partitions: point.manifest.partitions)
                 Console.print(
                     [
-                        "restored backup \(name) into \(data); start a node with --data \(data)",
+                        "restored backup \(name) into \(data); \(nextStep)",
                         "messages and changes that were acknowledged after the backup are not included",
                     ] + Self.notes(on: tokens))
             }
+        }
+
+        private static func nextStep(in directory: String, partitions: Int) -> String {
+            let start: String = "start a node with --data \(directory)"
+            if partitions == StoreConfiguration(directory: directory).partitionCount { return start }
+            return start + " and --mesh, and run `apus cluster init`, because it has \(partitions) partitions"
         }
 
         private static func notes(on tokens: AccessTable?) -> [String] {
