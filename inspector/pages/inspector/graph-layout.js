@@ -26,25 +26,94 @@ import { isFork } from "./tree-statuses.js"
  * @property {Box[]} boxes
  * @property {Edge[]} edges
  */
-/**
- * The width available to a part, and the remaining number of boxes.
- * @typedef {{ width: number, budget: { left: number } }} Room
- */
+/** @typedef {{ width: number }} Room the width available to a part */
+/** @typedef {{ x: number, y: number, width: number, height: number }} Area */
 
 const box = { width: 216, widthMin: 140, height: 40 }
 const gap = { x: 20, y: 24, margin: 12 }
 const frame = { side: 10, top: 44, bottom: 10 }
 /** The successful middle of a longer sequence is collapsed. */
 const sequenceMax = 24
-const scopesMax = 2_000
+/** A graph with more boxes is drawn only near the visible area. */
+const smallGraphBoxesMax = 500
+/** Pixels drawn around the visible area, so that fast scrolling shows no gaps. */
+const overscan = 400
 
 /** @param {Operation} root @param {number} [width] available, in pixels @returns {Layout} */
 export function layout(root, width = Infinity) {
   const { margin } = gap
-  const inner = sequence(root, { width: width - 2 * margin, budget: { left: scopesMax } })
+  const inner = sequence(root, { width: width - 2 * margin })
   return shifted(inner, margin, margin,
     { width: inner.width + 2 * margin, height: inner.height + 2 * margin })
 }
+
+/** @param {Layout} graph @returns {boolean} */
+export const isLarge = graph => graph.boxes.length > smallGraphBoxesMax
+
+/**
+ * Selects the boxes and edges to draw: all of a small graph, or the part of a large graph near an area.
+ * @param {Layout} graph
+ * @param {Area} visible
+ * @param {string[]} pinnedPaths operations to draw wherever they are. The previous and the next operation
+ *   are also drawn, so that the Tab key can reach them.
+ * @returns {{ boxIndices: number[], edges: Edge[] }} in the order of the layout
+ */
+export function partToDraw(graph, visible, pinnedPaths) {
+  const { boxes, edges } = graph
+  const indices = [...boxes.keys()]
+  if (!isLarge(graph)) return { boxIndices: indices, edges }
+  const area = {
+    x: visible.x - overscan,
+    y: visible.y - overscan,
+    width: visible.width + 2 * overscan,
+    height: visible.height + 2 * overscan,
+  }
+  const pinned = new Set(pinnedPaths.flatMap(path => indicesAround(boxes, path)))
+  return {
+    boxIndices: indices.filter(index => pinned.has(index) || intersects(boxes[index], area)),
+    edges: edges.filter(edge => intersects(boundsOf(edge), area)),
+  }
+}
+
+/**
+ * Chooses the operation to keep in view when a new width moves the boxes.
+ * @param {Layout} graph
+ * @param {Area} visible
+ * @param {string[]} preferredPaths the first visible one is chosen, or else an operation in the middle
+ * @returns {string | undefined} a path
+ */
+export function anchorOf({ boxes }, visible, preferredPaths) {
+  const visibleBoxes = boxes.filter(box => intersects(box, visible))
+  // A scope that starts above the area can be far taller than the area.
+  const candidates = visibleBoxes.filter(box => box.y >= visible.y)
+  const paths = candidates.flatMap(box => box.operation?.path ?? [])
+  const middle = paths[Math.floor(paths.length / 2)]
+  return preferredPaths.find(path => paths.includes(path)) ?? middle
+}
+
+/** @param {Box[]} boxes @param {string} path @returns {number[]} an operation and its neighbors */
+function indicesAround(boxes, path) {
+  const index = boxes.findIndex(box => box.operation?.path === path)
+  if (index < 0) return []
+  const previous = boxes.findLastIndex((box, other) => other < index && box.operation)
+  const next = boxes.findIndex((box, other) => other > index && box.operation)
+  return [previous, index, next].filter(found => found >= 0)
+}
+
+/** @param {Area} a @param {Area} b @returns {boolean} */
+function intersects(a, b) {
+  const overlapsInX = a.x <= b.x + b.width && b.x <= a.x + a.width
+  const overlapsInY = a.y <= b.y + b.height && b.y <= a.y + a.height
+  return overlapsInX && overlapsInY
+}
+
+/** @param {Edge} edge @returns {Area} */
+const boundsOf = ({ from, to }) => ({
+  x: Math.min(from[0], to[0]),
+  y: Math.min(from[1], to[1]),
+  width: Math.abs(to[0] - from[0]),
+  height: Math.abs(to[1] - from[1]),
+})
 
 /** @param {Operation} parent @param {Room} room @returns {Layout} */
 function sequence(parent, room) {
@@ -106,10 +175,10 @@ function collapse(items) {
 
 /** @param {Operation} operation @param {Room} room @returns {Layout} */
 function place(operation, room) {
-  const isLeaf = operation.children.length === 0 || operation.kind === "next" || room.budget.left-- <= 0
+  const isLeaf = operation.children.length === 0 || operation.kind === "next"
   if (isLeaf) return leaf(labelOf(operation), room, operation)
   if (operation.kind === "step") return compensated(operation, room)
-  const inside = { ...room, width: room.width - 2 * frame.side }
+  const inside = { width: room.width - 2 * frame.side }
   const inner = isFork(operation) ? branches(operation, inside) : sequence(operation, inside)
   const size = { width: inner.width + 2 * frame.side, height: inner.height + frame.top + frame.bottom }
   const whole = shifted(inner, frame.side, frame.top, size)

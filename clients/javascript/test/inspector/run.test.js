@@ -4,7 +4,7 @@ import { test } from "node:test"
 const pages = "../../../../inspector/pages/inspector"
 const { buildTree } = await import(`${pages}/tree.js`)
 const { fold } = await import(`${pages}/folding.js`)
-const { layout } = await import(`${pages}/graph-layout.js`)
+const { anchorOf, layout, partToDraw } = await import(`${pages}/graph-layout.js`)
 const { makeScale } = await import(`${pages}/timescale.js`)
 
 const begin = Date.parse("2026-03-01T12:00:00Z")
@@ -141,4 +141,60 @@ test("boxes of a graph lie in their scopes and beside each other", () => {
 test("50,000 operations make a graph of bounded size", () => {
   const entries = history(...Array.from({ length: 50_000 }, (_, place) => `step-${place}`))
   assert.ok(layout(buildTree(run(), entries)).boxes.length < 50)
+})
+
+/** @param {number} count @returns {object} the layout of so many branches, each with a sleeping operation */
+function wideGraph(count) {
+  const lines = Array.from({ length: count }, (_, index) => `fan/b${index}/nap sleeping sleep`)
+  const branches = Array.from({ length: count }, (_, index) => ({ name: `b${index}`, status: "running" }))
+  const entries = history(...lines, `fan failed join ${JSON.stringify({ branches })}`)
+  return layout(buildTree(run(), entries), 400)
+}
+
+/** @param {object} graph @param {string} path @returns {object} an area that starts at the operation */
+function areaAt(graph, path) {
+  const { y } = graph.boxes.find(box => box.operation?.path === path)
+  return { x: 0, y, width: 400, height: 600 }
+}
+
+/** @param {object} graph @param {object} area @param {string[]} [pinned] @returns {string[]} */
+function drawnPaths(graph, area, pinned = []) {
+  const { boxIndices } = partToDraw(graph, area, pinned)
+  return boxIndices.map(index => graph.boxes[index].operation?.path)
+}
+
+test("a small graph is drawn completely", () => {
+  const graph = wideGraph(100)
+  const paths = drawnPaths(graph, areaAt(graph, "fan"))
+  assert.equal(paths.length, graph.boxes.length)
+})
+
+test("a large graph is drawn only near the visible area", () => {
+  const graph = wideGraph(3_000)
+  const area = areaAt(graph, "fan/b2500/nap")
+  const paths = drawnPaths(graph, area)
+  assert.ok(paths.length < 40)
+  for (const path of ["fan", "fan/b2498", "fan/b2500/nap", "fan/b2507"]) assert.ok(paths.includes(path), path)
+  assert.deepEqual(drawnPaths(graph, { ...area, x: 2_000 }), [])
+})
+
+test("an edge of a large graph is drawn if it crosses the visible area", () => {
+  const crossing = { from: [300, 0], to: [100, 9_000] }
+  const distant = { from: [100, 0], to: [100, 24] }
+  const graph = { ...wideGraph(300), edges: [crossing, distant] }
+  const { edges } = partToDraw(graph, { x: 0, y: 5_000, width: 400, height: 600 }, [])
+  assert.deepEqual(edges, [crossing])
+})
+
+test("a pinned operation and its neighbors are drawn outside the visible area", () => {
+  const graph = wideGraph(300)
+  const paths = drawnPaths(graph, areaAt(graph, "fan"), ["fan/b200", "unknown"])
+  assert.deepEqual(paths.slice(-3), ["fan/b199/nap", "fan/b200", "fan/b200/nap"])
+})
+
+test("the anchor of a graph is a visible operation, preferably the selected one", () => {
+  const graph = wideGraph(300)
+  const area = areaAt(graph, "fan/b200")
+  assert.equal(anchorOf(graph, area, ["fan/b7", "fan/b201"]), "fan/b201")
+  assert.match(anchorOf(graph, area, ["fan"]), /^fan\/b20[23]/)
 })
