@@ -58,7 +58,7 @@ enum RunExplanation {
             if let next { text += " (wakes at \(formatTime(next)))" }
             return text + (run.detail.hasPrefix("a message") ? ". Send a message to continue the run." : ".")
         case .rollingBack:
-            if let command = run.pendingCommand {
+            if let command = run.pendingCommand, run.failure?.isPostponedCommand == true {
                 return "The run has been compensating interrupted steps since \(since). "
                     + "The \(command.name) follows."
             }

@@ -24,7 +24,7 @@ extension FuzzTarget {
         "FormatStatus",
         corpus: [
             FormatStatus(release: "0.3.0", supported: .v3, automatic: .v2).encoded(),
-            [1, 1, 49, 6, 6, 1, 1, 0, 2, 3, 4, 1, 5, 1, 7],
+            [1, 1, 49, 6, 6, 1, 1, 0, 2, 3, 4, 1, 5, 1, 7, 8, 9, 1, 4],
         ]
     ) { bytes in
         guard let status = try? FormatStatus.decode(bytes) else { return nil }

@@ -239,7 +239,7 @@ struct RunCommands {
     /// postponed while compensations must run first.
     func restart(input: [UInt8]?) throws -> RunCommandResult {
         // A restarted parent cancels its child before it starts it again. Let that rollback finish.
-        let waitingParent: ParentLink? = status == .rollingBack ? request.parent : nil
+        let waitingParent: ParentLink? = run.state.core.canFinishRollback ? request.parent : nil
         if waitingParent == nil, let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
         if let input { try run.host.turns.validate { try run.host.kind.validate(input: input) } }
         try run.execution.loadHistory()

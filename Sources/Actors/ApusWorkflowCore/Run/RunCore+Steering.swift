@@ -63,6 +63,18 @@ extension RunCore {
         return .impossible("the run is stalled and cannot be rolled back: \(record.detail)")
     }
 
+    /// Whether a rollback is in progress, or continues when the run is resumed.
+    package var canFinishRollback: Bool {
+        record.status == .rollingBack || (record.status == .paused && record.failure != nil)
+    }
+
+    /// Defers a restart until the current rollback ends. The rollback keeps its cause.
+    package mutating func postponeUntilRollbackEnds(_ command: PendingCommand) {
+        assert(canFinishRollback, "only a rollback can postpone a restart")
+        record.pendingCommand = command
+        isChanged = true
+    }
+
     /// Adds a management command to the run's audit trail.
     package mutating func addCommand(_ steering: CommandRecord) {
         record.addCommand(steering)

@@ -432,13 +432,6 @@ extension RunCore {
         record.pendingCommand = command
     }
 
-    /// Defers a restart until the current rollback ends. The rollback keeps its cause.
-    package mutating func postponeUntilRollbackEnds(_ command: PendingCommand) {
-        assert(record.status == .rollingBack, "only a rollback can postpone a restart")
-        record.pendingCommand = command
-        isChanged = true
-    }
-
     /// Sets the digest of the run's input. Call this before the run starts, because it resets the history.
     package mutating func setDigest(input: [UInt8]) {
         record.inputDigest = InputDigest.empty.adding(input)

@@ -51,7 +51,7 @@ package struct RunFacts: Hashable, Sendable {
         if run.status == .stalled { return FailureRecord(type: "Stalled", message: run.detail).abridged }
         if let error = run.diagnosis.error { return error }
         // Ignore the placeholder failure that a cancellation, rewind or restart stores during its rollback.
-        guard let failure = run.failure, !failure.isCancellation, run.pendingCommand == nil else {
+        guard let failure = run.failure, !failure.isCancellation, !failure.isPostponedCommand else {
             return nil
         }
         return failure.abridged

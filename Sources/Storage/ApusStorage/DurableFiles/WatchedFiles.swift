@@ -18,7 +18,7 @@ package struct WatchedFiles: Sendable {
         }
     }
 
-    /// Returns the path of a file that was deleted or replaced. A file that cannot be examined does not count.
+    /// Returns the path of a file that is known to be deleted or replaced.
     package func firstLostPath() -> String? {
         let lost: File? = files.first { file in
             var status = stat()

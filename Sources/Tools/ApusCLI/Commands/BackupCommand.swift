@@ -240,7 +240,8 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        private static func nextStep(in directory: String, partitions: Int) -> String {
+        /// Explains how to start a restored directory. A single node has a fixed number of partitions.
+        static func nextStep(in directory: String, partitions: Int) -> String {
             let start: String = "start a node with --data \(directory)"
             if partitions == StoreConfiguration(directory: directory).partitionCount { return start }
             return start + " and --mesh, and run `apus cluster init`, because it has \(partitions) partitions"

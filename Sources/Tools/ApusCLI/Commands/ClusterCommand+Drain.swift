@@ -97,16 +97,22 @@ extension ClusterCommand {
                     guard .now < deadline, try await isBeingReplaced(connection) else { throw error }
                 }
                 if attempt == 0 { Console.printError("waiting for other nodes to replace node \(node)") }
-                if !isDraining { isDraining = await drain(connection) }
+                if !isDraining { isDraining = await drain(connection, reportsRejection: attempt == 0) }
                 try await Task.sleep(for: .milliseconds(500))
             }
         }
 
         /// Ends the cluster's wait for the node's return, which `--rebuild-delay-seconds` can make long.
         /// - Returns: false if the cluster has rejected the request, for example during an election.
-        private func drain(_ connection: NodeConnection) async -> Bool {
-            let response = try? await connection.post("/cluster/drain", ClusterRequest.Drain(node: node))
-            return response != nil
+        private func drain(_ connection: NodeConnection, reportsRejection: Bool) async -> Bool {
+            do {
+                _ = try await connection.post("/cluster/drain", ClusterRequest.Drain(node: node))
+            } catch {
+                if reportsRejection { Console.printError("cannot drain node \(node) yet: \(error)") }
+                return false
+            }
+            Console.printError("draining it; to keep the node, run `apus cluster drain \(node) --undo`")
+            return true
         }
 
         /// Returns whether the cluster can replace the node automatically: the node is down, no partition is

@@ -4,12 +4,14 @@ import ApusStorage
 
 /// The result of `apus doctor`. It has a fault if a node would refuse or repair any part of the directory.
 struct DirectoryDiagnosis {
+    private let directory: String
     private let store: StoreExamination
     private let member: MemberExamination
     /// The reason why the node will not start, apart from the faults of its store.
     private var startBlocker: String?
 
     init(of directory: String) throws {
+        self.directory = directory
         store = try StoreExamination(of: directory)
         member = try MemberExamination(of: directory, identity: store.identity)
         switch member {
@@ -74,10 +76,9 @@ struct DirectoryDiagnosis {
 
     private var adviceWithoutIdentity: [String] {
         guard faults.isEmpty else { return advice }
-        if store.hasStagedRestore {
-            return ["contains a restored backup; start a single node or bootstrap a cluster with it"]
-        }
-        return ["no node has used this directory yet"]
+        guard store.hasStagedRestore else { return ["no node has used this directory yet"] }
+        let nextStep: String = BackupCommand.Restore.nextStep(in: directory, partitions: store.replicas.count)
+        return ["contains a restored backup; \(nextStep)"]
     }
 
     private var advice: [String] {

@@ -214,7 +214,7 @@ package struct NodeConnection: NodeClient {
             } catch .refused(let cause) where cause.is(.streamExpired) && restartCount < Self.restartsMax {
                 restartCount += 1
                 // Concurrent readers displace each other's cursors, so they must restart at different times.
-                try? await Task.sleep(for: .milliseconds(Int.random(in: 0...100 << restartCount)))
+                try? await Task.sleep(for: .milliseconds(Int.random(in: 0...500 * restartCount)))
                 pages = HistoryPages()
                 cursor = nil
             } catch {

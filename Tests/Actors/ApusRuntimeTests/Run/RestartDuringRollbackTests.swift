@@ -62,10 +62,12 @@ struct RestartDuringRollbackTests {
     }
 
     /// Returns the parent's result and the child's state. The harness also crashes after each record.
-    private func restartParent(from input: String, destroysItself: Bool = false) async throws -> [String] {
+    private func restartParent(
+        from input: String, destroysItself: Bool = false, pausesChild: Bool = false
+    ) async throws -> [String] {
         let gate = Gate()
-        let harness = WorkflowHarness { _ in Family(child: Child(gate: gate, destroysItself: destroysItself))
-        }
+        let child = Child(gate: gate, destroysItself: destroysItself)
+        let harness = WorkflowHarness { _ in Family(child: child) }
         return try await harness.run { node -> [String] in
             gate.isOpen.store(false, ordering: .relaxed)
             try await node.create("parent", "p", input: "\"\(input)\"")
@@ -76,11 +78,13 @@ struct RestartDuringRollbackTests {
                 let child = try await node.describe("child", "c")
                 return child.status == (input == "fail" ? "rollingBack" : "waiting")
             }
+            if pausesChild { _ = try await node.manage("child", "c", .pause(reason: "")) }
             _ = try await node.manage("parent", "p", .restart(input: Payload(#""again""#)))
             try await node.waitFor("the restart is postponed") {
                 try await node.history("child", "c").contains("after its rollback")
             }
             gate.isOpen.store(true, ordering: .relaxed)
+            if pausesChild { _ = try await node.manage("child", "c", .resume) }
             guard case .output(let result) = try await node.perform("parent", "p", .awaitRun) else {
                 return []
             }
@@ -93,9 +97,10 @@ struct RestartDuringRollbackTests {
         #expect(try await restartParent(from: "wait") == [#""again""#, #"{"hooks":["cancelled"]}"#])
     }
 
-    @Test("W60: onFailure runs once before the restart")
-    func failureHookRunsOnce() async throws {
-        #expect(try await restartParent(from: "fail") == [#""again""#, #"{"hooks":["Rejected"]}"#])
+    @Test("W60: onFailure runs once before the restart, also after a pause", arguments: [false, true])
+    func failureHookRunsOnce(pausesChild: Bool) async throws {
+        let seen = try await restartParent(from: "fail", pausesChild: pausesChild)
+        #expect(seen == [#""again""#, #"{"hooks":["Rejected"]}"#])
     }
 
     @Test("W60: a hook that would destroy the restarted child is rolled back")

@@ -79,7 +79,9 @@ struct MemberFiles {
         let copy: String = NSTemporaryDirectory() + "apus-control-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: copy) }
         do {
-            try FileManager.default.copyItem(atPath: controlPath, toPath: copy)
+            // The copy of a symbolic link would lead to the original files.
+            let original: String = URL(filePath: controlPath).resolvingSymlinksInPath().path
+            try FileManager.default.copyItem(atPath: original, toPath: copy)
         } catch {
             throw .io(operation: "copying", path: controlPath, reason: error.localizedDescription)
         }

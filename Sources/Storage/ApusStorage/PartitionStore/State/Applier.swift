@@ -218,15 +218,18 @@ final class Applier: Sendable {
     func step(_ selection: ApplyQueue.Selection, yieldsUntil: Duration? = nil) -> StepResult {
         guard failureLatch.error == nil else { return .ended }
         let isRound = selection != .none
+        let lostPath: String? = isRound ? journalFiles.firstLostPath() : nil
         let (due, isClosing) = queue.withLock { queue in
-            (queue.takeDuePartitions(queue.isClosing ? .all : selection), queue.isClosing)
+            // The state stores outlast a lost journal, so they receive all committed records.
+            let isLastStep: Bool = queue.isClosing || lostPath != nil
+            return (queue.takeDuePartitions(isLastStep ? .all : selection), queue.isClosing)
         }
         var apply = due.apply
         if isRound { disk.measure() }
-        do {
+        do throws(StoreError) {
             try runRound(apply: &apply, sync: due.sync, yieldsUntil: yieldsUntil)
             if !isClosing {
-                if isRound { try checkJournalFiles() }
+                if let lostPath { throw StoreError.damaged(what: lostPath, detail: WatchedFiles.lossDetail) }
                 try reclaim(isRound: isRound)
                 try addChecksums(isRound: isRound)
                 if isRound { try scan.withLock { (scan) throws(StoreError) in try scan.advance(storeSet) } }
@@ -244,11 +247,6 @@ final class Applier: Sendable {
             if closed >= Self.closesPerHeapTrim { apus_allocator_trim() }
         }
         return apply.isEmpty ? .idle : .worked
-    }
-
-    private func checkJournalFiles() throws(StoreError) {
-        guard let path = journalFiles.firstLostPath() else { return }
-        throw .damaged(what: path, detail: WatchedFiles.lossDetail)
     }
 
     private func yieldCPU(until deadline: Duration?) {
