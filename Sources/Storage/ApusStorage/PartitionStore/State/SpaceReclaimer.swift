@@ -1,5 +1,13 @@
 import DequeModule
 
+/// The result of one call of `StateStore.reclaim`.
+enum Reclamation {
+    case finished
+    case worked
+    /// Reclamation must be retried later, because a snapshot is open, the file is locked or the disk is full.
+    case postponed
+}
+
 /// Schedules disk space reclamation for the applier thread: which state store to shrink next, and when.
 struct SpaceReclaimer {
     /// Partitions that may have reclaimable space, in processing order.

@@ -164,15 +164,6 @@ final class StateStore: Sendable {
 
     // MARK: Disk space
 
-    /// The result of one call of `reclaim`.
-    enum Reclamation {
-        case finished
-        case worked
-        /// Reclamation must be retried later, because a snapshot is open, the file is locked or the disk is
-        /// full.
-        case postponed
-    }
-
     /// The size above which a file is rebuilt only at startup, because a rebuild blocks all access to the
     /// file.
     private static let onlineRebuildBytesMax = 32 << 20
