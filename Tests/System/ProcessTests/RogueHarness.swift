@@ -101,6 +101,9 @@ final class RogueHarness: Sendable {
         if let (method, path, body) = cell.triggerRequest {
             var failuresLeft = cell.bug.deed.isHold ? 1 : 3
             for _ in 0..<20 where failuresLeft > 0 {
+                // On a busy machine, a recursion can exceed `turnTimeout` before it overflows the stack.
+                // That quarantines the actor at once, so another `DELETE` would skip the hook and succeed.
+                if cell.bug.place == .onDestroy, try await runStatus(cell, client) == "quarantined" { break }
                 let answer = try await sendRequest(client, method, path, body)
                 #expect(answer.status >= 500, "\(cell): \(answer.text)")
                 // Count a timeout only if the bug blocks its thread. On a busy machine, a recursive action
@@ -125,6 +128,11 @@ final class RogueHarness: Sendable {
         } else {
             #expect(answer.status == 200, "\(cell): \(answer.text)")
         }
+    }
+
+    private func runStatus(_ cell: RogueCell, _ client: HTTPClient) async throws -> String? {
+        let run = try await sendRequest(client, .GET, cell.path).json["run"] as? [String: Any]
+        return run?["status"] as? String
     }
 
     /// Polls the actor until its run has a status in `wanted`, or until 40 seconds have passed. Returns the
@@ -175,8 +183,7 @@ final class RogueHarness: Sendable {
 
     /// Recovers a run that is quarantined or has exhausted its attempts.
     private func release(_ cell: RogueCell, _ client: HTTPClient) async throws {
-        let reported = try await sendRequest(client, .GET, cell.path).json["run"] as? [String: Any]
-        let status = reported?["status"] as? String
+        let status = try await runStatus(cell, client)
         guard status == "quarantined" || status == "failed" && cell.bug.place != .rollback else { return }
         let answer = try await sendRequest(client, .POST, cell.path + "/recover", #"{"by":"ada"}"#)
         #expect(answer.status == 200 && answer.json["changed"] as? Bool == true, "\(cell): \(answer.text)")
