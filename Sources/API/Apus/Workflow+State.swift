@@ -18,7 +18,7 @@ extension Workflow {
     /// try await workflow.wait("resumed") { !$0.isPaused }
     /// ```
     ///
-    /// The wait can miss a change that another turn reverts at once. To handle every change, use a queue.
+    /// The wait sees only the states after the run has reached it. To handle every change, use a queue.
     /// It reserves nothing: all branches that await one condition continue together. To take a shared
     /// resource, use ``wait(_:until:commit:)``.
     /// - Parameters:

@@ -57,6 +57,19 @@ package enum HistoryOperation: Hashable, Sendable {
         }
     }
 
+    /// Whether the operation has no recorded outcome yet. An operation in a cancelled branch remains open.
+    package var isOpen: Bool {
+        switch self {
+        case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
+            .rollback(.started, _, _, _),
+            .rollback(.retrying, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
+            .loop(_, _, result: nil), .call(_, _, .waiting), .wait(_, .waiting):
+            true
+        case .step(.uncommitted(_, let failure), _, _, _): failure.isCommitPending
+        default: false
+        }
+    }
+
     private var hasErrorDescription: Bool {
         switch self {
         case .step(let state, _, let log, _), .rollback(let state, _, let log, _):

@@ -66,7 +66,7 @@ extension WorkflowCore {
         case .rollback, .iteration:
             items[Int(items[Int(node.index)].parent)].entry?.inputDigest ?? .empty
         case .next, .loop, .join, .race, .attempt: inputDigest(in: branch(of: node))
-        case .turn, .sleep, .completion, .call, .send, .checkpoint, .version, .items, .wait: .empty
+        default: .empty
         }
     }
 

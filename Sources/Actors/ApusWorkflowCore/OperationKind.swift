@@ -10,6 +10,9 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
     var isAttachment: Bool { self == .completion || self == .rollback || self == .items }
     /// Whether operations of this kind contain other operations.
     var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
+
+    /// Whether operations of this kind wait for an event and have no external effect.
+    var onlyWaits: Bool { self == .next || self == .sleep || self == .wait }
     /// Whether a replay must visit entries of this kind.
     var isVisitedByCode: Bool { !isAttachment && self != .iteration }
 

@@ -116,13 +116,9 @@ extension WorkflowCore {
     package func mayVisit(_ node: Node, _ recorded: HistoryOperation?) -> Bool {
         guard isReplayOnly(node) else { return true }
         return switch recorded {
-        case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
-            .sleep(_, done: false),
-            .next(_, taken: nil), .call(_, _, .waiting), .wait(_, .waiting):
-            false
-        case .step(.uncommitted(_, let failure), _, _, _): !failure.isCommitPending
+        case .loop, .rollback: true
+        case let operation?: !operation.isOpen
         case nil: !items[Int(node.index)].children.isEmpty
-        default: true
         }
     }
 

@@ -101,7 +101,7 @@ extension WorkflowCore {
         _ component: PathComponent, kind: OperationKind, in scope: Node
     ) throws(Divergence) {
         guard ![.version, .turn, .checkpoint].contains(kind),
-            let step = removedAttempts.removeValue(forKey: scope), ![.next, .sleep, .wait].contains(kind),
+            let step = removedAttempts.removeValue(forKey: scope), !kind.onlyWaits,
             items[Int(scope.index)].children[component] == nil
         else { return }
         throw Divergence(path: step, reason: .attemptRemoved(successor: "\(component)"))

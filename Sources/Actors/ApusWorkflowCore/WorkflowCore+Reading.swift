@@ -1,5 +1,24 @@
 /// Read-only queries for observers of a run.
 extension WorkflowCore {
+    /// Returns the entry at a node, if it has one.
+    package func entry(at node: Node) -> HistoryEntry? { items[Int(node.index)].entry }
+
+    /// Returns the unanswered calls below `scope`, oldest first, except for those in finished forks.
+    package func unansweredCalls(under scope: Node) -> [(node: Node, entry: HistoryEntry)] {
+        guard !waitingCalls.isEmpty else { return [] }
+        var calls: [(node: Node, entry: HistoryEntry)] = []
+        var unvisited: [Int32] = [scope.index]
+        while let index = unvisited.popLast() {
+            let item = items[Int(index)]
+            if let entry = item.entry, case .call(_, _, .waiting) = entry.operation {
+                calls.append((node(index), entry))
+            }
+            let kind = item.entry?.operation.kind
+            if kind != .join, kind != .race { unvisited += item.children.values }
+        }
+        return calls.sorted { $0.entry.sequence < $1.entry.sequence }
+    }
+
     /// Returns the recorded operations of a scope that the code has not reached, by name.
     package func unvisitedOperations(in scope: Node) -> [String: OperationKind] {
         guard items[Int(scope.index)].unvisitedChildCount > 0 else { return [:] }
@@ -38,18 +57,6 @@ extension WorkflowCore {
 }
 
 extension HistoryOperation {
-    /// Whether the operation has no recorded outcome yet. An operation in a cancelled branch remains open.
-    package var isOpen: Bool {
-        switch self {
-        case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
-            .rollback(.started, _, _, _),
-            .rollback(.retrying, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
-            .loop(_, _, result: nil), .call(_, _, .waiting), .wait(_, .waiting):
-            true
-        case .step(.uncommitted(_, let failure), _, _, _): failure.isCommitPending
-        default: false
-        }
-    }
 
     /// Whether the last attempt of a step or compensation may have taken effect even though no result was
     /// stored.

@@ -56,9 +56,9 @@ package struct WorkflowCore: Sendable {
     /// The keys of `dueRollbacks` below each node that has any, by node index.
     var rollbacksByAncestor: [Int32: SortedSet<UInt64>] = [:]
     /// The node indexes of calls that await a response, by outgoing message.
-    private var waitingCalls: [Call: Int32] = [:]
+    private(set) var waitingCalls: [Call: Int32] = [:]
 
-    private struct Call: Hashable, Sendable {
+    struct Call: Hashable, Sendable {
         var partition: UInt32
         var number: UInt64
     }

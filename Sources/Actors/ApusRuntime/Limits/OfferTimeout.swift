@@ -10,7 +10,7 @@ struct OfferTimeout {
 
     init(startingAt start: Timestamp) { self.start = start }
 
-    /// Restarts the timeout if `RunState.replayProgress` has increased.
+    /// Restarts the timeout if `ActorRun.replayProgress` has increased.
     mutating func update(replayProgress progress: Int, at now: Timestamp) {
         guard progress > replayProgress else { return }
         replayProgress = progress

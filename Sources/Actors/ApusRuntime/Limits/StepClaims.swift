@@ -170,7 +170,7 @@ final class StepClaims {
         claim.hasFollowers = false
         shard.post {
             guard let actor = claim.partition.actors[claim.record.actor] else { return }
-            actor.afterTurnOrUnload { if actor.lifecycle.isActive { actor.run.permits.resumeDeferred() } }
+            actor.afterTurnOrUnload { if actor.lifecycle.isActive { actor.run.resumeDeferredSteps() } }
         }
     }
 
@@ -382,7 +382,7 @@ final class StepClaims {
     func wakeActor(of claim: StepClaim) {
         guard partition.actors[claim.record.actor] == nil else { return }
         partition.actors.wake(claim.record.actor)
-        partition.actors[claim.record.actor]?.runState.permits.wasWokenForStep = true
+        partition.actors[claim.record.actor]?.run.markWokenForStep()
     }
 
     /// Wakes a claim's actor, and passes the offer or the worker's request to the step. If the replay has not
@@ -408,20 +408,20 @@ final class StepClaims {
             return
         }
         switch claim.phase {
-        case .offered: actor.run.permits.resume(ticket)
+        case .offered: actor.run.offerPermit(to: ticket)
         // Without an offer, only a remote job needs its step.
-        case .waitingForLimit, .waitingForNode, .running: actor.run.jobs.serve(claim)
+        case .waitingForLimit, .waitingForNode, .running: actor.run.serveJob(of: claim)
         case .removed: break
         }
     }
 
     /// Removes a claim whose step the replay has not reached, unless it still may.
     private func removeIfUnreachable(_ claim: StepClaim, of actor: LiveActor) {
-        claim.offerTimeout.update(replayProgress: actor.runState.replayProgress, at: shard.reading.wall)
+        claim.offerTimeout.update(replayProgress: actor.run.replayProgress, at: shard.reading.wall)
         let mayStillReachStep = !actor.run.isStopped && !hasOfferTimedOut(claim)
         if mayStillReachStep {
             // This removes the claim early if the replay has finished without its step.
-            actor.run.permits.removeUnreached()
+            actor.run.removeUnreachedClaims()
             return
         }
         remove(claim)

@@ -20,6 +20,8 @@ extension LiveActor: TurnHost {
         shard.replyToRead(request, with: result)
     }
 
+    func turnWillBegin() { run.turnWillBegin() }
+
     func deadlinesChanged() {
         parts.refreshTimes()
         armTimer()
@@ -96,12 +98,12 @@ extension LiveActor: QueueHost {
     }
 
     func offerLateEvent(_ message: QueuedMessage) {
-        guard lifecycle.isActive, let turn = run.leftovers.offer([message]), !turn.isEmpty else { return }
+        guard lifecycle.isActive, let turn = run.offerUnread(message), !turn.isEmpty else { return }
         record(turn) {}
     }
 
     func messagesArrived() {
-        run.offerMessages()
+        run.messagesArrived()
         armTimer()
     }
 

@@ -71,9 +71,9 @@ extension LiveActor {
         let changes =
             commit.isEmpty && operations.isEmpty
             ? 0 : parts.database.connection.commitCount(in: commit.operations + operations)
-        let changesRun = runState.core.isChanged || wake == nil
+        let changesRun = runState.shared.core.isChanged || wake == nil
         let body = try commit.seal(
-            of: id, operations, entry, &runState.core, wake: wake, version: shard.store.formatVersion,
+            of: id, operations, entry, &runState.shared.core, wake: wake, version: shard.store.formatVersion,
             &shard.round.scratch)
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
         if changesRun { partition.claims.removeIfStopped(self.id, run: run.record) }

@@ -6,7 +6,8 @@ import ApusProtocol
 extension LiveActor {
     func perform(_ request: ShardRequest) {
         // Queue the request if a turn is running, such as a large migration started by activation.
-        if turnSite != nil { return slot.queue.block(request) }
+        let mustWait = turnSite != nil || run.deferTurnIfReplaying()
+        if mustWait { return slot.queue.block(request) }
         touch()
         parts.retention.markUsed(self)
         if replyIfDuplicate(request) { return }

@@ -42,6 +42,8 @@ extension LiveActor: RunHost {
     func perform(_ use: BlobRequest, at address: ActorAddress?, _ done: @escaping BlobService.Reply) {
         BlobService.perform(use, at: address, for: self, done)
     }
+    var execution: any ExecutionControl { run.execution }
+    func settleRun() { run.settle() }
     func report(_ event: RunEvent) { RunEventHandler(actor: self).handle(event) }
 
     func post(_ message: ActorMessage) -> (message: SentMessage, operation: TurnOperation) {

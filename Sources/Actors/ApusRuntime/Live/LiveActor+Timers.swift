@@ -12,7 +12,7 @@ extension LiveActor {
     private var idleMicros: UInt64 {
         let idle = shard.settings.idleOverride.map { min($0, kind.shortestRetention ?? $0) } ?? options.idle
         let micros = UInt64(
-            clamping: min(idle, run.permits.idleTimeout ?? idle).wholeMicroseconds)
+            clamping: min(idle, run.idleTimeout ?? idle).wholeMicroseconds)
         return micros < 1_000 && shard.time.clock.isRealTime ? 1_000 : micros
     }
 
@@ -22,7 +22,6 @@ extension LiveActor {
     func armTimer() {
         var next = lastActivity &+ idleMicros
         if next < lastActivity { next = .max }
-        run.continueCatchUpIfReady()
         var deadline = min(run.nextDeadline, parts.deadline)
         deadline = min(deadline, slot.queue.nextTimeout)
         if waiterCount > 0 { deadline = min(deadline, parts.queues.nextExpiry(self)) }
@@ -60,6 +59,7 @@ extension LiveActor {
             deactivation.hibernate()
         } else {
             if isIdle { touch() }
+            run.settle()
             armTimer()
         }
     }

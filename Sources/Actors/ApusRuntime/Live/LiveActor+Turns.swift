@@ -57,9 +57,7 @@ extension LiveActor {
         let extra = turn.posts.isEmpty ? extra : extra + addToOutbox(turn.posts)
         let committed = publishing(turn, before: then)
         if turn.destroysActor { return deactivation.destroy(recording: extra, committed) }
-        if turn.changesState, runState.conditions.hasWaits { run.conditions.scheduleCheck() }
-        record(extra.isEmpty ? turn.operations : turn.operations + extra, committed)
-        if turn.hasMessages { run.offerMessages() }
+        run.recordTurn(turn) { record(extra.isEmpty ? turn.operations : turn.operations + extra, committed) }
         if turn.hasMessages || turn.hasSchedules || parts.deadline < armedDeadline ?? .max { armTimer() }
     }
 

@@ -66,7 +66,7 @@ final class LiveActor: @unchecked Sendable {
         id = .partition
         createdAt = now.rawValue
         runState = RunState(RunCore(startedAt: now), input: input)
-        commit = ActorCommit(creating: runState.core.record)
+        commit = ActorCommit(creating: runState.shared.core.record)
         lastActivity = shard.reading.wall.rawValue
     }
 

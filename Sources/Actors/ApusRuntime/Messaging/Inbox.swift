@@ -25,6 +25,8 @@ final class Inbox {
         case held
         /// The target actor is being unloaded or is running a turn.
         case busy(LiveActor)
+        /// The target's run must first see the state that the previous turn left (W130).
+        case unchecked(LiveActor)
         /// A temporary error occurred, and the sender must retry.
         case failed
     }
@@ -83,6 +85,9 @@ final class Inbox {
                     }
                 case .held: isHeld = true
                 case .failed: return done(.unavailable)
+                case .unchecked(let actor):
+                    actor.run.afterConditionCheck { actor.partition.inbox.receive(batch, done) }
+                    return
                 case .busy(let actor): return actor.afterTurnOrUnload { partition.inbox.receive(batch, done) }
                 }
             }
@@ -222,6 +227,7 @@ final class Inbox {
             if actor.isParked {
                 partition.calls.begin(message, place)
             } else {
+                if actor.run.hasUnseenState { return .unchecked(actor) }
                 let isAccepted = try actor.receive(kind.storedNames.action(action), input, message, at: place)
                 guard isAccepted else { return waitForRoom(message) }
             }
@@ -366,7 +372,7 @@ final class Inbox {
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             switch message.content {
             case .answer(let number, let reply):
-                if try actor.run.calls.receiveResponse(
+                if try actor.run.receiveResponse(
                     to: number, from: place.source, reply: reply, extraOperation: { markApplied(place) })
                 {
                     return .performed

@@ -100,10 +100,12 @@ final class StoredCalls {
                 guard address ?? message.target == message.target else { continue }
                 let place = try InboxPosition(id: item.id, in: partition)
                 repeated.insert(item.id)
-                if message.isSend { postedMessageCount += 1 }
+                // A withdrawal must not overtake its wait.
+                let keepsOrder = message.isSend || message.awaitsRun
+                if keepsOrder { postedMessageCount += 1 }
                 // Run each call in a separate job, because user code may trap.
                 shard.post {
-                    if message.isSend { place.partition.calls.postedMessageCount -= 1 }
+                    if keepsOrder { place.partition.calls.postedMessageCount -= 1 }
                     place.partition.calls.perform(message, place)
                 }
             }
@@ -151,7 +153,23 @@ final class StoredCalls {
             || (try? shard.store.actor(at: address, in: partition.id))?.isTombstone == false
     }
 
+    /// Deletes a withdrawal together with its wait, if the target still has that wait.
+    private func withdraw(_ withdrawal: WaitWithdrawal, _ message: ActorMessage, _ place: InboxPosition) {
+        // The next epoch repeats both stored calls.
+        guard partition.isServing, !shard.isStopping else { return }
+        let wait = inboxPosition(from: place.source, withdrawal.call)
+        let queue = partition.actors.slot(at: message.target)?.queue
+        let wasWaiting = queue?.withdrawWait(wait.identity, of: message.sender) ?? false
+        let ended = wasWaiting ? [wait, place] : [place]
+        partition.record(ended.map { .ofPartition(.delete(.call, id: $0.id)) })
+        partition.actors.dropSlotIfUnused(at: message.target)
+    }
+
     func execute(_ message: ActorMessage, _ place: InboxPosition) {
+        if let withdrawal = WaitWithdrawal(message) {
+            withdraw(withdrawal, message, place)
+            return
+        }
         let (action, input): (String, [UInt8]) =
             if case .call(let action, let input) = message.content { (action, input) } else { ("", []) }
         let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
@@ -181,12 +199,11 @@ final class StoredCalls {
         }
         var request = ActorRequest(
             target: message.target, operation: operation,
-            identity: .key("\(RequestIdentityID.callKeyPrefix)\(place.source.rawValue) \(place.number)"))
+            identity: place.identity)
         request.actorTrace = message.trace
         let isSteered = child != nil && operation.isManagementCommand
         // A call that awaits a run passes its optional timeout as the input.
-        let isWait = action == OperationDefinition.awaitRun.action
-        let limit = isWait ? UInt64(String(decoding: input, as: UTF8.self)) : nil
+        let limit = message.awaitsRun ? UInt64(String(decoding: input, as: UTF8.self)) : nil
         // Token 0 is never issued to a client, so no client can abandon this request.
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition.id,
@@ -314,6 +331,11 @@ extension ActorRequest.Operation {
 extension ActorMessage {
     var isSend: Bool { if case .send = content { true } else { false } }
 
+    fileprivate var awaitsRun: Bool {
+        guard case .call(let action, _) = content else { return false }
+        return action == OperationDefinition.awaitRun.action
+    }
+
     fileprivate var startsRun: Bool {
         guard case .call(let action, let input) = content else { return false }
         guard action == ChildCall.action else { return action == OperationDefinition.getOrCreate.action }
@@ -323,6 +345,10 @@ extension ActorMessage {
 }
 
 extension InboxPosition {
+    fileprivate var identity: RequestIdentity {
+        .key("\(RequestIdentityID.callKeyPrefix)\(source.rawValue) \(number)")
+    }
+
     /// Identifies a call in storage.
     fileprivate var id: [UInt8] {
         TurnOperation.itemID(UInt64(source.rawValue)) + TurnOperation.itemID(number)

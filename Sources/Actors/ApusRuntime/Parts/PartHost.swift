@@ -84,6 +84,9 @@ protocol TurnHost: PartHost {
 
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value
+
+    /// Shows the previous turn's state to the conditions that the run awaits (W130).
+    func turnWillBegin()
     /// Reports that the input of an action or a message was decoded and accepted.
     func didAcceptInput(of request: ShardRequest)
     /// Throws if the partition's outbox has no room for the messages.

@@ -73,6 +73,7 @@ struct TurnRunner {
         mayExceedOutboxLimit: Bool = false,
         _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
+        host.turnWillBegin()
         let database = parts.database.connection
         let before = host.instance.encodedState
         var change: [UInt8]?

@@ -37,7 +37,7 @@ struct Deactivation: ActorProcedure {
         }
         if let turn, !turn.isEmpty { actor.record(turn) {} }
         // Without this check, a hook that changes the state would wake the actor after each hibernation.
-        run.conditions.checkIfNeeded()
+        run.checkConditions()
         // The hook may have destroyed the actor.
         guard actor.lifecycle.isActive else { return }
         actor.lifecycle.leave()
@@ -139,7 +139,7 @@ struct Deactivation: ActorProcedure {
     func park(_ parking: Parking, recording change: RunChange = RunChange()) {
         if !run.tasks.isEmpty { run.updateStatus() }
         run.interruptSteps()
-        run.leases.revokeAll(as: .interrupted)
+        run.interruptJobs()
         let rejection = ActorError.parked(address, parking)
         let isByHand = parking.cause == .byHand
         if actor.admission.allows(.runs) {
@@ -231,7 +231,7 @@ struct Deactivation: ActorProcedure {
             shard.logger.warning("\(address) was destroyed with unread messages: \(count)")
         }
         actor.commit.removeAll()
-        var extra = extra + run.cancelChildren()
+        var extra = extra + run.releaseOtherRuns()
         // Store a `destroyed` outcome for each running action, so that a retry receives the same error.
         for action in parts.actions.runningActions + parts.streaming.runningActions {
             if let identity = action.identity {

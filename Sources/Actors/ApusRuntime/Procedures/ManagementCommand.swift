@@ -31,6 +31,7 @@ struct ManagementCommand {
                 actor.lifecycle.leave()
                 actor.partition.actors.unload(actor)
             }
+            actor.run.settle()
         }
         if actor.replyIfDuplicate(request) { return }
         if let violation { return actor.replyToRead(request, with: .success(.output(violation.document))) }
@@ -197,7 +198,7 @@ struct ManagementCommand {
         let confirmation = recordCommand(parking.reason)
         if actor.lifecycle.isCommandOnly {
             actor.lifecycle.endCommandOnlyMode()
-            actor.run.leases.revokeAll(as: .interrupted)
+            actor.run.interruptJobs()
             actor.run.park(parking)
             actor.record(confirmation)
             actor.deactivation.rejectSenders(.parked(actor.address, parking))

@@ -39,18 +39,17 @@ struct RunEventHandler {
         case .attemptAbandoned(let step): actor.faults.abandon(step)
         case .threadLost(let reason): actor.whenOutsideTurn { actor.faults.addStrike(reason) }
         case .waitBegan:
-            actor.run.permits.removeUnreached()
+            actor.run.removeUnreachedClaims()
             partition.observersIfUsed?.markChanged(of: actor.address)
             actor.touch()
             actor.run.markWaiting(at: actor.lastActivity)
-            actor.armTimer()
             // If the run was resumed after a crash or by a command, record that it is now waiting. Otherwise
             // the next restart would wake it or count another crash.
             if actor.run.record.crashWakeCount > 0 || isStoredAsResumed, actor.run.isWaiting, actor.isAwake {
                 actor.deactivation.recordWaits()
             }
         case .catchUpReady: actor.timerFired()
-        case .commandsReady: partition.dispatcher.unblock(actor.slot)
+        case .requestsReady: partition.dispatcher.unblock(actor.slot)
         case .stalled(let cause):
             partition.actors.stalledRuns.insert(actor.id)
             if let cause { actor.deferUntilUpgrade(after: cause) { $0.resumesRun = true } }

@@ -9,6 +9,8 @@ struct OrderedTable<Key: Hashable, Value> {
     var isEmpty: Bool { indices.isEmpty }
     var values: [Value] { entries.compactMap { $0?.value } }
 
+    subscript(key: Key) -> Value? { indices[key].flatMap { entries[$0]?.value } }
+
     /// Adds an entry at the end, and removes an earlier entry with the same key.
     mutating func append(_ value: Value, forKey key: Key) {
         if let earlier = indices.updateValue(entries.count, forKey: key) { entries[earlier] = nil }

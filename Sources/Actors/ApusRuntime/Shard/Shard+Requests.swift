@@ -54,8 +54,13 @@ extension Shard {
     }
 
     private func mustWait(_ request: ShardRequest, for actor: LiveActor) -> Bool {
+        // Keep the order of requests while earlier ones wait for a replay.
+        if actor.slot.queue.hasBlockedRequests, request.definition.activation != .never {
+            let isDeferred = actor.run.deferTurnIfReplaying()
+            if isDeferred { return true }
+        }
         // Reads do not wait for a turn, except during the creation, which may fail (A12).
-        actor.lifecycle.isLeaving
+        return actor.lifecycle.isLeaving
             || actor.turnSite != nil && (request.definition.activation != .never || !actor.isCreated)
     }
 

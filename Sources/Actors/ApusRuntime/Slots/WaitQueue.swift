@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import DequeModule
 
@@ -23,7 +24,10 @@ final class WaitQueue {
     private(set) var isDraining = false
     /// The senders that await replies, allocated on first use.
     private var senders: WaitingSenders?
+    /// The clients that wait for the end of the run.
     private(set) var runWaiters: [ShardRequest] = []
+    /// The other runs that wait for the end of the run, by the identity of their stored call.
+    private var waitingRuns: OrderedTable<RequestIdentity, ShardRequest> = OrderedTable()
     /// A lower bound on the deadlines of the queued requests, which lets `expire` return early.
     private var earliestDeadline = UInt64.max
     /// Closures to run when the current turn ends, before any queued request.
@@ -36,7 +40,9 @@ final class WaitQueue {
     var readyCount: Int { readyRequests.count }
     /// Whether any request is waiting, in which case the slot must be kept even if the actor is not in
     /// memory.
-    var isInUse: Bool { isDraining || hasBlockedRequests || senderCount > 0 || !runWaiters.isEmpty }
+    var isInUse: Bool {
+        isDraining || hasBlockedRequests || senderCount > 0 || !runWaiters.isEmpty || !waitingRuns.isEmpty
+    }
 
     // MARK: Requests that have not started
 
@@ -108,11 +114,35 @@ final class WaitQueue {
 
     func awaitRun(_ request: ShardRequest) {
         trackDeadline(of: request)
-        runWaiters.append(request)
+        guard request.isStoredCall, let identity = request.request.identity else {
+            runWaiters.append(request)
+            return
+        }
+        // The release of a parked actor repeats its stored calls.
+        waitingRuns.removeValue(forKey: identity)?.abandon()
+        waitingRuns.append(request, forKey: identity)
+    }
+
+    /// Drops another run's wait for the end of the run. Returns false if `sender` has no such wait.
+    func withdrawWait(_ identity: RequestIdentity, of sender: ActorAddress) -> Bool {
+        func isWait(_ request: ShardRequest) -> Bool {
+            guard case .awaitRun = request.request.operation else { return false }
+            return request.request.identity == identity && request.sender == sender
+        }
+        if let request = waitingRuns[identity], isWait(request) {
+            waitingRuns.removeValue(forKey: identity)
+            request.abandon()
+            return true
+        }
+        // The wait may not have started yet, because the actor is busy.
+        let unstarted = take(where: isWait)
+        for request in unstarted { request.abandon() }
+        return !unstarted.isEmpty
     }
 
     func endRun(_ result: Result<ActorReply, ActorError>) {
-        for request in exchange(&runWaiters, with: []) { request.reply(result) }
+        let requests = exchange(&runWaiters, with: []) + exchange(&waitingRuns, with: OrderedTable()).values
+        for request in requests { request.reply(result) }
     }
 
     // MARK: All requests
@@ -149,6 +179,7 @@ final class WaitQueue {
         swap(&earliestDeadline, &old.earliestDeadline)
         swap(&senders, &old.senders)
         swap(&runWaiters, &old.runWaiters)
+        swap(&waitingRuns, &old.waitingRuns)
     }
 
     private func take(where matches: (ShardRequest) -> Bool) -> [ShardRequest] {
@@ -161,6 +192,10 @@ final class WaitQueue {
         blockedRequests.removeAll(where: take)
         readyRequests.removeAll(where: take)
         runWaiters.removeAll(where: take)
+        for request in waitingRuns.values {
+            let isTaken = take(request)
+            if isTaken, let identity = request.request.identity { waitingRuns.removeValue(forKey: identity) }
+        }
         return taken
     }
 }

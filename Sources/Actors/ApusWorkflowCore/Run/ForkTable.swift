@@ -23,7 +23,7 @@ package struct ForkTable: Sendable {
     private var failures: [BranchID: (scope: Node, failure: FailureRecord)] = [:]
 
     var count: Int { all.count }
-    var isEmpty: Bool { all.isEmpty }
+    package var isEmpty: Bool { all.isEmpty }
     var failureCount: Int { failures.count }
 
     package subscript(node: Node) -> Fork? { all[node] }

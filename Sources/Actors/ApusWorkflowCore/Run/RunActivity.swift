@@ -76,7 +76,7 @@ struct RunActivity {
         switch wait.goal {
         case .sleep: return .sleeping
         case .retry: return .retrying
-        case .message, .answer, .room, .permit, .worker, .job, .condition: return .waiting
+        case .message, .answer, .room, .permit, .worker, .job, .event: return .waiting
         }
     }
 
@@ -104,7 +104,7 @@ struct RunActivity {
     ) -> String {
         switch goal {
         case .sleep: return "a timer"
-        case .condition: return "the condition \"\(history.path(of: activeBranch.node).name)\""
+        case .event(let description): return description
         case .retry: return "the next attempt of step \"\(history.path(of: activeBranch.node))\""
         case .message(let queues, _):
             return "a message in " + queues.map { "\"\($0)\"" }.joined(separator: " or ")

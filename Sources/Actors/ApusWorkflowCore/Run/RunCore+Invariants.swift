@@ -24,7 +24,7 @@ extension RunCore {
             switch wait.goal {
             case .retry, .worker: assert(steps[ticket]?.attemptState == .due, "a waiting step has no attempt")
             case .job: assert(steps[ticket]?.attemptState == .leased, "only a leased step waits for a job")
-            case .sleep, .message, .answer, .room, .permit, .condition: break
+            case .sleep, .message, .answer, .room, .permit, .event: break
             }
         }
     }

@@ -31,8 +31,8 @@ package struct RunCore: ~Copyable, Sendable {
             case worker(step: String, task: String)
             /// The outcome of a remote step's attempt.
             case job
-            /// A condition on the actor's state.
-            case condition
+            /// Any other event. `description` completes the phrase "waiting for".
+            case event(description: String)
         }
 
         package var goal: Goal
@@ -46,7 +46,7 @@ package struct RunCore: ~Copyable, Sendable {
         let belongsToStep: Bool
     }
 
-    package var history: WorkflowCore
+    package internal(set) var history: WorkflowCore
     /// The run's stored status.
     package internal(set) var record: RunRecord
     /// Whether the actor's next journal record must include `record`.
@@ -300,7 +300,7 @@ package struct RunCore: ~Copyable, Sendable {
     package var hasOneBusyBranch: Bool { steps.isEmpty && waits.count + 1 == forks.activeBranchCount }
 
     /// Whether the replay has reached a step or a wait in every active branch.
-    var hasReplayedAllBranches: Bool {
+    package var hasReplayedAllBranches: Bool {
         let atSteps = steps.count - waits.stepCount
         return waits.count + atSteps >= forks.activeBranchCount
     }

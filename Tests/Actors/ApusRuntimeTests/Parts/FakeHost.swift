@@ -138,6 +138,7 @@ final class FakeHost: TurnHost {
     func addToCommit(_ operations: [TurnOperation]) { stagedOperations += operations }
     func whenCommitted(_ then: @escaping () -> Void) { commitCallbacks.append(then) }
     func touch() {}
+    func turnWillBegin() {}
     func didAcceptInput(of request: ShardRequest) {}
     func deadlinesChanged() { parts.refreshTimes() }
     func scheduleNextRound(_ body: @escaping () -> Void) { nextRoundCallbacks.append(body) }

@@ -85,6 +85,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     private func fireTimer() {
         run.timeOutSteps(at: now)
         _ = run.endDueWaits(at: now)
+        run.settle()
     }
 
     /// Queues a message as if another actor had sent it.
@@ -102,6 +103,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
             steering: Steering(.resume, by: "ada"), claimActor: { _ in },
             recordCommand: { detail in RunChange { outcome = detail } })
         if case .unchanged(let reason) = try perform(run.commands(request)) { return reason }
+        run.settle()
         settle()
         return outcome
     }
@@ -130,7 +132,10 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         done(.failure(.stopping))
     }
     func whenOutsideTurn(_ body: @escaping () -> Void) { body() }
-    func armTimer() { run.continueCatchUpIfReady() }
+    func armTimer() {}
+    func settleRun() { run.settle() }
+    func turnWillBegin() { run.turnWillBegin() }
+    var execution: any ExecutionControl { run.execution }
     func recordWake(isLeaving: Bool, _ then: @escaping () -> Void) { record([], then) }
     func recordPendingIfUnsafe() {}
     func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(UnownedJob(job), of: self) }
@@ -142,7 +147,6 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         // Ignore this event, which only reports metrics.
         if case .attemptEnded = event { return }
         events.append(String("\(event)".prefix { $0 != "(" }))
-        if case .waitBegan = event { armTimer() }
         if case .catchUpReady = event { fireTimer() }
     }
 
@@ -213,7 +217,7 @@ extension FakeRunHost {
     func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
         run.deliverDirectly(message, then)
     }
-    func messagesArrived() { run.offerMessages() }
+    func messagesArrived() { run.messagesArrived() }
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
         base.wait(for: message, timeoutMillis, request)
     }

@@ -1,6 +1,7 @@
 import ApusBase
-import ApusWorkflowCore
 import Testing
+
+@testable import ApusWorkflowCore
 
 /// Follows a remote step through its states, and compares each entry with its released encoding.
 @Suite("The entries of leased attempts")

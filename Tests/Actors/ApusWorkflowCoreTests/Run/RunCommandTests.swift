@@ -1,6 +1,7 @@
 import ApusBase
-import ApusWorkflowCore
 import Testing
+
+@testable import ApusWorkflowCore
 
 @Suite("Management commands, strikes and children of a run")
 struct RunCommandTests {

@@ -1,6 +1,7 @@
 import ApusBase
-import ApusWorkflowCore
 import Testing
+
+@testable import ApusWorkflowCore
 
 /// Drives `RunCore` directly, without a host, and compares its decisions as text.
 @Suite("The run state machine")

@@ -1,0 +1,376 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// Whether a management command has changed a run.
+enum RunCommandResult {
+    /// The change is recorded, and its commit sends the response.
+    case recorded
+    /// Nothing was recorded. The caller responds with `detail`.
+    case unchanged(detail: String)
+
+    var detailIfUnchanged: String? {
+        switch self {
+        case .recorded: nil
+        case .unchanged(let detail): detail
+        }
+    }
+}
+
+/// Performs a management command on a run, writing its effects in a single record.
+/// The caller settles the run afterward.
+struct RunCommands {
+    /// The command, its origin, and the callbacks that complete it.
+    struct Request {
+        var steering: Steering
+        /// The parent run, if it sent the command.
+        var parent: ParentLink?
+        /// Whether another run sent the command.
+        var isFromRun = false
+        /// Whether the actor's code is loaded.
+        var hasCode = true
+        /// Checks that the command can be applied. It throws if the actor is parked, or if `needsCode` is
+        /// true and the actor's code cannot run.
+        var claimActor: (_ needsCode: Bool) throws -> Void
+        /// Adds the command to the run record, and prepares a response that contains `detail`.
+        var recordCommand: (_ detail: String) -> RunChange
+    }
+
+    /// The number of retried operations, and of operations that a rewind repeats, that a response lists.
+    private static let listedRetriesMax: Int = 5
+    private static let listedRepeatsMax: Int = 10
+
+    let run: RunComponents
+    let request: Request
+    private var host: any RunHost { run.host }
+    private var shared: SharedRunState { run.shared }
+    private var execution: RunExecution { RunExecution(run: run) }
+    private var reset: RunReset { RunReset(run: run) }
+    private var status: StoredRunStatus { shared.core.record.status }
+
+    private func claimActor(needsCode: Bool) throws { try request.claimActor(needsCode) }
+
+    /// Returns why a command would have no effect, or nil if it can proceed. Throws if the run's state
+    /// forbids the command.
+    private func reasonToSkip(_ command: RunCore.Command) throws(ActorError) -> String? {
+        switch shared.core.decision(for: command, unretryableJob: run.steps.leases.unretryableStep) {
+        case .perform, .compensateFirst: return nil
+        case .noChange(let reason): return reason
+        case .stepInProgress(let step):
+            throw ActorError(
+                .notPausable,
+                """
+                step "\(step)" is in progress and cannot be retried; repeat the command after the step \
+                finishes
+                """)
+        case .impossible(let reason): throw .notRecoverable(reason)
+        }
+    }
+
+    /// Records the command together with `operations` and `change`, and replays the run.
+    private func replay(
+        _ detail: String, with operations: [TurnOperation] = [], and change: RunChange = RunChange()
+    ) {
+        let change = RunChange(operations: operations) + change + request.recordCommand(detail)
+        execution.recordAndReplay(change, hasCode: request.hasCode)
+    }
+
+    /// Interrupts the running steps, and suspends the run until it is resumed.
+    func pause() throws -> RunCommandResult {
+        if let reason = try reasonToSkip(.pause) { return .unchanged(detail: reason) }
+        try claimActor(needsCode: false)
+        run.interruptions.suspend()
+        shared.core.pause(request.steering.describe("paused"), at: host.now)
+        host.record(request.recordCommand("the run was paused"))
+        execution.close()
+        host.touch()
+        return .recorded
+    }
+
+    func resume() throws -> RunCommandResult {
+        if let reason = try reasonToSkip(.resume) { return .unchanged(detail: reason) }
+        try claimActor(needsCode: true)
+        shared.core.resume(at: host.now)
+        replay("the run was resumed")
+        return .recorded
+    }
+
+    /// Ends the run. If `rollback` is true, a replay first compensates its finished steps.
+    func cancel(rollback: Bool) throws -> RunCommandResult {
+        let command: RunCore.Command =
+            request.isFromRun ? .cancelByRun(rollback: rollback) : .cancel(rollback: rollback)
+        if let reason = try reasonToSkip(command) { return .unchanged(detail: reason) }
+        let compensates = shared.core.decision(for: command) == .compensateFirst
+        // Another run never repeats its command, so accept that even if the code cannot run yet.
+        try claimActor(needsCode: compensates && !request.isFromRun)
+        run.interruptions.interrupt(isFinal: true)
+        let interrupted = summary(for: InterruptedSteps(in: shared.core.history.entries))
+        let released = run.taken.releaseAll(in: run.forks.activeScopes, because: ActorError.runEnded)
+        if compensates {
+            shared.core.cancelWithRollback(request.steering.describe("cancelled"), at: host.now)
+            host.report(.unstalled)
+            replay("the run will be rolled back and then cancelled" + interrupted, and: released)
+        } else {
+            let confirmation = request.recordCommand("the run was cancelled" + interrupted)
+            execution.close()
+            shared.core.end(.cancelled, failure: nil, at: host.now)
+            execution.recordEnd(released + confirmation)
+        }
+        return .recorded
+    }
+
+    /// Ends the retry delays of all steps and compensations.
+    func retryNow() throws -> RunCommandResult {
+        guard !status.hasEnded, !status.isSuspended else {
+            return .unchanged(detail: "the run is \(status.name), not retrying")
+        }
+        try execution.loadHistory()
+        guard shared.core.hasDelayedRetries(at: host.now) else {
+            return .unchanged(detail: "no step is waiting for a retry")
+        }
+        try claimActor(needsCode: false)
+        let entries = shared.core.skipRetryDelays(at: host.now)
+        let detail = "the run will retry \(Self.list(entries.map(\.path), upTo: Self.listedRetriesMax)) now"
+        let operations = entries.map(TurnOperation.init)
+        guard request.hasCode else {
+            // The next activation, which loads the code, performs the retries.
+            replay(detail, with: operations)
+            return .recorded
+        }
+        // Do not replay, because that would interrupt running attempts in other branches.
+        host.record(RunChange(operations: operations) + request.recordCommand(detail))
+        return .recorded
+    }
+
+    /// Removes a message that a stalled run has taken but not used, and replays the run without it.
+    func cancelTakenMessage(
+        _ number: UInt64, in queue: String, with error: ActorError
+    ) throws -> RunCommandResult {
+        let notFound = RunCommandResult.unchanged(detail: "message \(number) is not in queue \"\(queue)\"")
+        guard status == .stalled else { return notFound }
+        try execution.loadHistory()
+        guard let (message, entry) = shared.core.history.removingUnusedMessage(number),
+            host.kind.storedNames.queue(message.queue) == queue
+        else { return notFound }
+        try claimActor(needsCode: true)
+        let reply = host.queues.storeReply(message.requester, .failure(error), host)
+        replay(
+            "message \(number) in queue \"\(queue)\" was cancelled",
+            with: reset.apply(RunRecovery(replacing: entry)) + reply,
+            and: RunChange(onCommit: { [host] in host.notifyWaiters(of: number, .failure(error)) })
+        )
+        return .recorded
+    }
+
+    // MARK: Recovering
+
+    /// Reopens a run that has failed or stalled. The caller records the operations.
+    /// - Returns: nil if the run needs no recovery.
+    func recover() throws -> (operations: [TurnOperation], detail: String)? {
+        guard var recovery = try planRecovery() else { return nil }
+        let detail = Self.describe(recovery)
+        // Only a run that has ended has dead-lettered its messages and closed its streams.
+        if status == .failed {
+            if !recovery.isRollback { recovery = reset.recallingDeadLetters(for: recovery) }
+            try reset.resumeStreams(for: recovery)
+        }
+        let operations = reset.apply(recovery)
+        return (operations, detail)
+    }
+
+    /// Plans the history changes that retry a failed run, or that reset the crash counts of a stalled run.
+    private func planRecovery() throws -> RunRecovery? {
+        guard status == .failed || status == .stalled else { return nil }
+        let time = host.now.rawValue
+        try execution.loadHistory()
+        return status == .failed ? try planRetry(at: time) : planCrashReset(at: time)
+    }
+
+    private func planCrashReset(at time: UInt64) -> RunRecovery {
+        let person = request.steering.by.isEmpty ? "an operator" : request.steering.by
+        let resetRecord = FailureRecord(type: "Recovered", message: "\(person) reset the step's attempts")
+        return shared.core.history.resettingCrashes(
+            at: time, type: RunCore.crashFailureType, by: resetRecord)
+    }
+
+    /// Plans to repeat the operations that failed the run. Throws if its history does not allow that.
+    private func planRetry(at time: UInt64) throws -> RunRecovery {
+        do throws(RecoveryRejection) {
+            return try shared.core.history.recovery(
+                at: time,
+                isFailure: { reply in
+                    // An undecodable reply is not known to be a failure, so its call is not repeated.
+                    guard case .failure? = try? ReplyRecord.decode(reply) else { return false }
+                    return true
+                },
+                isQueued: host.queues.mailbox.containsMessage)
+        } catch {
+            throw ActorError.notRecoverable(error.description)
+        }
+    }
+
+    // MARK: Rewinding and restarting
+
+    /// Discards the history from `step` onward, and replays the run. A preview only describes the effect.
+    func rewind(to step: String, isPreview: Bool) throws -> RunCommandResult {
+        // A preview interrupts nothing, so it is allowed even while a non-retryable step is running.
+        let unretryableStep = shared.core.runningUnretryableStep ?? run.steps.leases.unretryableStep
+        let skipsAdmission = isPreview && unretryableStep != nil
+        if !skipsAdmission, let reason = try reasonToSkip(.rewind) { return .unchanged(detail: reason) }
+        try execution.loadHistory()
+        let entries = shared.core.entriesIfInterrupted(at: host.now)
+        let plan = try reset.plan(rewindTo: step, in: entries)
+        var interrupted = InterruptedSteps(in: entries)
+        interrupted.keepOnly(plan.recovery.deletedSequences)
+        let discarded = entries.filter { plan.recovery.deletedSequences.contains($0.sequence) }
+        let consequences =
+            summary(discarding: interrupted) + Self.describe(plan) + childRunSummary(for: discarded)
+        let outcome = "\"\(plan.target)\"" + consequences
+        if isPreview { return .unchanged(detail: "the run would be rewound to \(outcome)") }
+        let command = PendingCommand(.rewind(to: "\(plan.target)"), after: try rollbacks(of: interrupted))
+        try claimActor(needsCode: true)
+        run.interruptions.interrupt(isFinal: true)
+        try perform(command, outcome: "rewound to \(outcome)")
+        return .recorded
+    }
+
+    /// Starts the run again with an empty history, and with `input` if it is not nil. The restart is
+    /// postponed while compensations must run first.
+    func restart(input: [UInt8]?) throws -> RunCommandResult {
+        // A restarted parent cancels its child before it starts it again. Let that rollback finish.
+        let waitingParent: ParentLink? = shared.core.canFinishRollback ? request.parent : nil
+        if waitingParent == nil, let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
+        if let input { try host.turns.validate { try host.kind.validate(input: input) } }
+        try execution.loadHistory()
+        if let waitingParent {
+            try restartAfterRollback(input: input, by: waitingParent)
+            return .recorded
+        }
+        try interruptAndRestart(input: input)
+        return .recorded
+    }
+
+    /// Restarts the run. Unless it has ended, first interrupts its steps and requeues its messages.
+    private func interruptAndRestart(input: [UInt8]?) throws {
+        let entries = shared.core.entriesIfInterrupted(at: host.now)
+        let hasEnded = status.hasEnded
+        let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
+        let outcome =
+            (input == nil ? "" : " with new input") + summary(discarding: interrupted)
+            + childRunSummary(for: entries)
+        let command = PendingCommand(.restart(input: input), after: try rollbacks(of: interrupted))
+        try claimActor(needsCode: true)
+        if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
+        if !hasEnded { run.interruptions.interrupt(isFinal: true) }
+        // Requeue uncompleted messages, so that the restarted run receives them.
+        let returned = hasEnded ? [] : run.taken.requeue(from: run.forks.activeScopes)
+        try perform(command, with: returned, outcome: "restarted" + outcome)
+    }
+
+    /// Postpones a restart until all pending compensations have run.
+    private func restartAfterRollback(input: [UInt8]?, by parent: ParentLink) throws {
+        try claimActor(needsCode: true)
+        let history = shared.core.history
+        let due = Set(history.rollbacks(under: .root).compactMap(history.sequence))
+        let command = PendingCommand(.restart(input: input), after: due)
+        shared.core.link(to: parent, isNew: false)
+        shared.core.postponeUntilRollbackEnds(command)
+        host.record(request.recordCommand("the run will be restarted after its rollback"))
+    }
+
+    /// Performs a rewind or a restart, or postpones it until the interrupted steps are compensated.
+    private func perform(
+        _ command: PendingCommand, with operations: [TurnOperation] = [], outcome: String
+    ) throws {
+        guard !command.rollbacks.isEmpty else {
+            let changes = try reset.apply(command.action)
+            replay("the run was \(outcome)", with: operations + changes)
+            return
+        }
+        shared.core.postpone(
+            command, reason: "interrupted steps are compensated before the \(command.name)", at: host.now)
+        replay("the run will be \(outcome); the interrupted steps are compensated first", with: operations)
+    }
+
+    /// Returns the sequence numbers of the compensations to run before a command discards the interrupted
+    /// steps. Returns none for a stalled run, which cannot execute them.
+    private func rollbacks(of interrupted: InterruptedSteps) throws(ActorError) -> Set<UInt64> {
+        let rollbacks = status == .stalled ? [] : declaredRollbacks(of: interrupted)
+        guard rollbacks.isEmpty || host.formatVersion >= .v3 else {
+            throw .upgradePending("compensating an interrupted step before a rewind or a restart", needs: .v3)
+        }
+        return rollbacks
+    }
+
+    /// Returns the sequence numbers of the pending compensations of the interrupted steps.
+    private func declaredRollbacks(of interrupted: InterruptedSteps) -> Set<UInt64> {
+        guard !status.hasEnded else { return [] }
+        let due = shared.core.history.rollbacksOfOpenSteps(under: .root)
+        let paths = Set(interrupted.entries.map(\.path.components))
+        // A compensation's path is its step's path with one more component.
+        let rollbacks = shared.core.history.entries.filter {
+            due.contains($0.sequence) && paths.contains(Array($0.path.components.dropLast()))
+        }
+        return Set(rollbacks.map(\.sequence))
+    }
+
+    // MARK: Describing the outcome
+
+    private func summary(for steps: InterruptedSteps) -> String {
+        steps.summary(
+            runName: host.runName(shared.core.record.lineage), lineage: shared.core.record.lineage)
+    }
+
+    /// Describes the interrupted steps that a rewind or restart discards, for the command's response.
+    private func summary(discarding steps: InterruptedSteps) -> String {
+        let skipsRollbacks = status == .stalled && !declaredRollbacks(of: steps).isEmpty
+        return summary(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
+    }
+
+    /// Describes, for the command's response, how child runs are affected if the discarded entries run again.
+    private func childRunSummary(for discarded: [HistoryEntry]) -> String {
+        guard discarded.contains(where: { $0.operation.kind == .call }) else { return "" }
+        return host.formatVersion >= .v3
+            ? "; a child run is restarted when this run starts it again, unless it predates release 0.3"
+            : "; any child run that exists already keeps its input and its result"
+    }
+
+    /// Quotes the first `count` paths, followed by the number of the others.
+    private static func list(_ paths: [HistoryPath], upTo count: Int = listedRepeatsMax) -> String {
+        let quoted = paths.prefix(count).map { "\"\($0)\"" }.joined(separator: ", ")
+        return paths.count > count ? "\(quoted) and \(paths.count - count) more" : quoted
+    }
+
+    /// Lists the work that a recovery retries.
+    private static func describe(_ recovery: RunRecovery) -> String {
+        let paths = recovery.reopenedPaths
+        let quoted = list(paths, upTo: listedRetriesMax)
+        if recovery.isRollback { return "the rollback of \(quoted) will be retried" }
+        return paths.isEmpty ? "the run will replay its history" : "the run will retry \(quoted)"
+    }
+
+    /// Lists the work that a rewind repeats, as clauses to append to the response.
+    private static func describe(_ rewind: RunRewind) -> String {
+        var parts: [String] = []
+        if !rewind.repeatedEffects.isEmpty {
+            parts.append("these external effects will be repeated: \(list(rewind.repeatedEffects))")
+        }
+        if !rewind.repeatedTurns.isEmpty {
+            parts.append("these turns keep their changes and will run again: \(list(rewind.repeatedTurns))")
+        }
+        if !rewind.messagesToRequeue.isEmpty {
+            let count = rewind.messagesToRequeue.count
+            parts.append(
+                count == 1 ? "1 message will be redelivered" : "\(count) messages will be redelivered")
+        }
+        return parts.map { "; " + $0 }.joined()
+    }
+}
+
+extension ActorError {
+    static let runEnded = ActorError(.runEnded, "the run that reads this queue has ended")
+
+    static func notRecoverable(_ reason: String) -> ActorError { ActorError(.notRecoverable, reason) }
+}

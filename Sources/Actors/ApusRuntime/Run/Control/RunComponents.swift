@@ -1,0 +1,45 @@
+import ApusBase
+import ApusWorkflowCore
+
+/// Gives each operation of a run the components that it needs.
+struct RunComponents {
+    let host: any RunHost
+    let state: RunState
+
+    // MARK: Shared layer
+
+    var shared: SharedRunState { state.shared }
+    var recorder: RunRecorder { RunRecorder(host, shared) }
+    var scheduler: RunScheduler { RunScheduler(host, shared) }
+    var waits: RunWaits { RunWaits(host, shared) }
+    var catchUp: CatchUp { CatchUp(host, shared) }
+    var receivers: MessageReceivers { MessageReceivers(host, shared) }
+    var offers: MessageOffers { MessageOffers(host, shared) }
+    var taken: TakenMessages { TakenMessages(host, shared) }
+    var stopGate: StopGate { StopGate(host, shared) }
+    var outbox: OutboxGate { OutboxGate(host, shared) }
+    var hooks: RunHooks { RunHooks(host, shared) }
+    var conditions: ConditionChecks { ConditionChecks(host, shared) }
+    var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
+
+    // MARK: Operations
+
+    var steps: StepRunner { StepRunner(context: StepContext(host: host, shared: shared, state: state.steps)) }
+    var interruptions: StepInterruptions { StepInterruptions(context: steps.context) }
+    var forks: ForkRunner { ForkRunner(state: state.forks, steps: steps) }
+    var sleeps: RunSleeps { RunSleeps(recorder: recorder, waits: waits) }
+    var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder) }
+    var scopes: ScopeRunner { ScopeRunner(shared: shared, recorder: recorder, taken: taken, sleeps: sleeps) }
+    var calls: RunCalls {
+        RunCalls(recorder: recorder, waits: waits, stopGate: stopGate, awaitedRuns: awaitedRuns)
+    }
+    var children: ChildRuns {
+        ChildRuns(shared: shared, recorder: recorder, scheduler: scheduler, calls: calls)
+    }
+
+    /// Cancels the children that end with the run, and withdraws its waits for other runs.
+    /// - Returns: The outbox operations, which the caller must record.
+    func releaseOtherRuns() -> [TurnOperation] {
+        awaitedRuns.withdraw(awaitedRuns.calls(under: .root)) + children.cancelAll()
+    }
+}

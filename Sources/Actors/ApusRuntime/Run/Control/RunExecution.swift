@@ -1,0 +1,362 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+import Logging
+
+/// Starts, replays and closes the task that executes a run's code, and records how the run ends.
+struct RunExecution: ExecutionControl {
+    struct State {
+        fileprivate var task: Task<Void, Never>?
+        /// Counts the replays that were requested in this activation.
+        fileprivate var replayCount = 0
+        /// Whether a replay is waiting for the current execution to return.
+        fileprivate var isReplayPending = false
+        /// Whether `abandonCallIfLooping` has left the workflow suspended, so that its task never finishes.
+        fileprivate var isAbandoned = false
+    }
+
+    /// The name of the command in a `CommandRecord`.
+    private static let pauseCommand: String = "pause"
+
+    let run: RunComponents
+
+    private var host: any RunHost { run.host }
+    private var shared: SharedRunState { run.shared }
+
+    var tasks: [Task<Void, Never>] { (run.state.execution.task.map { [$0] } ?? []) + run.forks.tasks }
+
+    var hasTasks: Bool { run.state.execution.task != nil || run.forks.taskCount > 0 }
+
+    /// Whether the run has ended, is paused or stalled, or belongs to a parked actor.
+    var isStopped: Bool {
+        shared.core.record.status.hasEnded || shared.core.record.status.isSuspended || host.isParked
+    }
+
+    // MARK: Starting
+
+    /// Loads the history if it is not in memory. Activation does not load the history of an ended run.
+    func loadHistory() throws {
+        if shared.core.history.entryCount == 0 {
+            let entries = try host.storedHistory()
+            shared.core.load(entries)
+            run.conditions.historyLoaded(entries)
+            run.scheduler.countReplayedItems(shared.core.history.entryCount)
+        }
+    }
+
+    /// Continues a run that was loaded from storage, unless it has ended, is paused, or has already stalled
+    /// in this process. Calls `wakeHook` before any workflow code runs.
+    func wake(hasStalledHere: Bool, wakeHook: () -> Void) {
+        let status = shared.core.record.status
+        let hasCrashed = host.durability.wake == .interrupted && !status.hasEnded
+        let wouldStallAgain = status == .stalled && hasStalledHere
+        if wouldStallAgain || status == .paused { shared.core.deferExecution() }
+        if !shared.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
+        // Write pending migration changes separately, to stay within the record size limit.
+        if !host.commit.isEmpty { host.recordStagedChanges() }
+        if hasCrashed { startAfterRecordingCrash() }
+        wakeHook()
+        if shared.core.record.status.hasEnded || shared.core.isClosed { return }
+        if !hasCrashed { start() }
+    }
+
+    /// Commits the crash count before starting the workflow, which may crash the process again (W13).
+    private func startAfterRecordingCrash() {
+        shared.core.isChanged = true
+        host.recordStagedChanges {
+            host.handleEvent {
+                // A command may have started a replay during the commit.
+                if run.state.execution.task == nil { start() }
+            }
+        }
+    }
+
+    /// Executes the code from its beginning. Recorded operations return their stored results (W2, W5).
+    /// Does nothing if the execution is closed, and pauses the run instead if the node pauses its kind.
+    func start() {
+        guard !shared.core.isClosed else { return }
+        guard !isPausedByNode else {
+            pauseAtStart()
+            return
+        }
+        shared.core.begin()
+        shared.traces = RunTraces.State()
+        run.outbox.refresh()
+        if host.settings.replayCheck != nil { shared.core.restrictToReplay() }
+        shared.name = host.runName(shared.core.record.lineage)
+        run.recorder.publishPosition(at: .root)
+        launchWorkflowTask()
+    }
+
+    /// Calls the workflow in a new task, and passes its outcome to `codeReturned` on the shard.
+    private func launchWorkflowTask() {
+        let instance = host.instance
+        let driver = WorkflowDriver(run, runName: shared.name)
+        run.state.execution.task = Task(executorPreference: host) {
+            let result: Result<[UInt8], any Error>
+            do {
+                let output = try await instance.run(driver)
+                try await driver.audit?.check("(the result of the run)", in: .root) { [output] }
+                result = .success(output)
+            } catch {
+                result = .failure(error)
+            }
+            host.onShard { codeReturned(result) }
+        }
+    }
+
+    /// Whether the node was started with `--pause` for this kind, and no command has overridden that since.
+    private var isPausedByNode: Bool {
+        guard let since = host.pausedSince else { return false }
+        guard let last = shared.core.record.recentCommands.last else { return true }
+        return last.command == Self.pauseCommand || last.time < since.rawValue
+    }
+
+    private func pauseAtStart() {
+        let reason = "the node was started with --pause"
+        run.steps.leases.revokeAll(as: .interrupted)
+        shared.core.pause(reason, at: host.now)
+        shared.core.addCommand(
+            CommandRecord(time: host.now.rawValue, by: "", command: Self.pauseCommand, outcome: reason))
+        host.recordStagedChanges()
+        close()
+    }
+
+    /// Records a change to the run's history or status, and then replays the workflow.
+    /// - Parameter hasCode: Pass false if the actor was loaded without its code. The replay is then left to
+    ///   the next activation.
+    func recordAndReplay(_ change: RunChange, hasCode: Bool = true) {
+        shared.core.scheduleReplay()
+        host.record(change)
+        guard hasCode else { return }
+        replay()
+    }
+
+    func replay() {
+        close()
+        guard !run.state.execution.isAbandoned else {
+            // Abandoned code never returns, so only a new activation can replay the run.
+            host.report(.needsReactivation)
+            return
+        }
+        shared.core.scheduleReplay()
+        run.state.execution.replayCount += 1
+        run.state.execution.isReplayPending = true
+        shared.lateCalls = LateCalls()
+        let number = run.state.execution.replayCount
+        let tasks = tasks
+        run.state.execution.task = Task(executorPreference: host) {
+            for task in tasks { await task.value }
+            host.executor.perform {
+                // A command may have ended, paused or replayed the run in the meantime.
+                guard host.isAwake, number == run.state.execution.replayCount, !isStopped else { return }
+                startPendingReplay()
+                host.settleRun()
+            }
+        }
+    }
+
+    /// Discards what the closed execution has left in memory, and starts a new one.
+    private func startPendingReplay() {
+        run.state.execution.isReplayPending = false
+        run.steps.compensations.removeAll()
+        shared.positions.removeBranches()
+        shared.core.reopen()
+        run.catchUp.begin()
+        start()
+    }
+
+    // MARK: Ending
+
+    /// Ends the run, or starts its rollback, after the workflow has returned or thrown. A deploy check only
+    /// reviews the result, and a closed execution ignores it.
+    private func codeReturned(_ result: Result<[UInt8], any Error>) {
+        if let review = run.recorder.review {
+            review.finish(with: result, unregistered: run.steps.compensations.unregistered(under: .root))
+            return
+        }
+        guard !shared.core.isClosed else { return }
+        // During a rollback, the code was replayed only to register its compensations.
+        if let failure = shared.core.rollbackCause {
+            unwind(because: failure)
+            return
+        }
+        switch result {
+        case .success(let output): complete(with: output)
+        // `RunClosed` ends only this execution, and is not a failure of the run.
+        case .failure(is RunClosed): break
+        case .failure(let error): fail(with: error)
+        }
+    }
+
+    /// Fails the run after any compensations. Stalls it instead if the code threw before the end of its
+    /// history, because the error may then be caused by a change of the code.
+    private func fail(with error: any Error) {
+        do throws(Divergence) {
+            try shared.core.leaveRun()
+        } catch let divergence {
+            stall("the run threw \(type(of: error)); \(run.recorder.explain(divergence))")
+            return
+        }
+        let released = run.taken.releaseAll(in: run.forks.activeScopes, because: error)
+        let failure = host.turns.failureRecord(of: error)
+        let step = (error as? StepFailure)?.step
+        if shared.core.history.rollbacks(under: .root).isEmpty {
+            shared.core.end(.failed, failure: failure, thrownBy: step, at: host.now)
+            recordEnd(released)
+        } else {
+            unwind(because: failure, thrownBy: step)
+            host.record(released)
+        }
+    }
+
+    /// Completes the run with `output`. Stalls the run instead if the output is too large or the history has
+    /// diverged.
+    /// - Parameter endOperation: The `endIfQueuesAreEmpty` operation that ends the run, or nil if the
+    ///   workflow returned.
+    func complete(with output: [UInt8], at endOperation: WorkflowCore.Node? = nil) {
+        do throws(Divergence) {
+            try shared.core.leaveRun()
+        } catch {
+            stall(run.recorder.explain(error))
+            return
+        }
+        guard output.count <= RunRecord.outputBytesMax else {
+            // Stall instead of failing: a failure would compensate finished work, and a fix can be
+            // deployed.
+            stall(
+                """
+                the run's result is \(output.count) bytes, which exceeds the limit of \
+                \(RunRecord.outputBytesMax); deploy code that returns less, such as a blob
+                """)
+            return
+        }
+        var change = RunChange()
+        if let endOperation { change.operations = [run.leftovers.addEntry(at: endOperation)] }
+        let hasOutput = output != Payload.null.bytes
+        shared.core.complete(with: hasOutput ? output : nil, at: host.now)
+        // Release the task, because a finished task keeps its stack while it is referenced.
+        let hasTaskFinished = endOperation == nil
+        if hasTaskFinished { run.state.execution.task = nil }
+        run.steps.releaseMemory()
+        recordEnd(change)
+    }
+
+    /// Runs the compensations. Then performs the pending rewind or restart, if any, and otherwise ends the
+    /// run.
+    private func unwind(because failure: FailureRecord, thrownBy step: String? = nil) {
+        shared.core.beginRollback(because: failure)
+        let selection = shared.core.record.pendingCommand?.rollbacks
+        run.state.execution.task = Task(executorPreference: host) {
+            do {
+                try await run.steps.compensations.compensate(.root, among: selection, initiator: .runtime)
+            } catch {
+                // The execution was closed. The next one continues the rollback.
+                return
+            }
+            host.onShard {
+                guard !shared.core.isClosed else { return }
+                if let command = shared.core.record.pendingCommand {
+                    perform(command, after: failure)
+                    return
+                }
+                shared.core.endRollback(thrownBy: step, at: host.now)
+                recordEnd()
+            }
+        }
+    }
+
+    /// Performs a rewind or restart that was postponed until the end of the rollback that `cause` began.
+    private func perform(_ command: PendingCommand, after cause: FailureRecord) {
+        let hook: RecordableTurn = run.hooks.beforeRestart(after: cause)
+        do {
+            let operations = try RunReset(run: run).apply(command.action)
+            shared.core.scheduleReplay()
+            host.record(hook, also: operations) {}
+            replay()
+        } catch {
+            assert(hook.isEmpty, "only a restart follows a hook, and a restart cannot fail")
+            let reason = host.turns.publicError(error, of: command.name).message
+            run.recorder.stall("the \(command.name) cannot be completed: \(reason)")
+        }
+    }
+
+    /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks. Also
+    /// ends its streams, and cancels the children that end with it.
+    func recordEnd(_ change: RunChange = RunChange()) {
+        let failure = shared.core.record.status == .failed ? shared.core.record.failure : nil
+        var hook: RecordableTurn?
+        if let failure {
+            hook = run.hooks.onFailure(of: .run, failure)
+        } else if shared.core.record.status == .cancelled {
+            hook = run.hooks.onCancel()
+        }
+        let ended = shared.core.record
+        // Skip the cleanup for a kind without a workflow. Its run completes immediately, but its queues and
+        // streams remain in use.
+        let hasWorkflow = ended.status != .completed || shared.core.history.entryCount > 0
+        if hasWorkflow {
+            let isDestroyed = hook?.destroysActor == true
+            let turn = run.leftovers.handle(runsHook: !isDestroyed)
+            if let turn {
+                hook = (hook ?? RecordableTurn()).followed(by: turn)
+            }
+            host.streams.runEnded(StreamEnd(ended.status), host)
+        }
+        run.steps.compensations.removeAll()
+        let cancellations = run.releaseOtherRuns()
+        host.record(hook ?? RecordableTurn(), also: change.operations + cancellations) {
+            change.onCommit()
+            host.report(.ended(ended))
+        }
+        if let failure {
+            host.logger.warning("the run of \(host.address) failed: \(failure.summary)")
+        }
+        host.touch()
+    }
+
+    func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {
+        host.replayCheck?.finish(reason)
+        // Without a deploy, a stall is a fault of the workflow, which the replay audit of tests reports.
+        if host.isCodeUnchanged {
+            host.settings.replayAudit?("the run of \(host.address) stalled: \(reason)")
+        }
+        run.interruptions.suspend()
+        shared.core.stall(reason, isQuarantined: isQuarantined, at: host.now)
+        host.logger.error("the run of \(host.address) is stalled: \(reason)")
+        host.report(.stalled(cause: cause))
+        host.recordStagedChanges()
+        close()
+        host.touch()
+    }
+
+    // MARK: Closing
+
+    func close(isCancelled: Bool = true) {
+        guard !shared.core.isClosed else { return }
+        run.forks.abort(shared.core.close())
+        run.steps.compensations.removeAll()
+        if isCancelled { tasks.forEach(host.cancel) }
+    }
+
+    func abandonWithoutCancelling() {
+        for call in host.calls.all { _ = call.unregister() }
+        // The calls were unregistered above, so aborting does not resume any workflow code.
+        run.forks.abort(shared.core.close(), cancelsEffects: false)
+    }
+
+    func abandonCallIfLooping() -> Bool {
+        let excess = shared.lateCalls.add(branchCount: run.forks.taskCount)
+        guard excess > 0 else { return false }
+        run.state.execution.isAbandoned = true
+        host.report(.codeAbandoned(isFirstCall: excess == 1))
+        guard run.state.execution.isReplayPending else { return true }
+        // The pending replay would wait forever for the abandoned code, so reload the actor instead.
+        host.whenOutsideTurn {
+            if run.state.execution.isReplayPending, !isStopped { host.report(.needsReactivation) }
+        }
+        return true
+    }
+}

@@ -1,0 +1,275 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// Implements `RunDriver` for one execution of a run. It moves each workflow operation to the shard's thread
+/// and passes it to the responsible component.
+final class WorkflowDriver: RunDriver {
+    typealias Node = WorkflowCore.Node
+
+    private let run: RunComponents
+    let audit: ReplayAudit?
+    let input: [UInt8]?
+    let runName: [UInt8]
+
+    init(_ run: RunComponents, runName: [UInt8]) {
+        self.run = run
+        self.runName = runName
+        input = run.state.input
+        audit = run.host.settings.replayAudit == nil ? nil : ReplayAudit(run: run)
+    }
+
+    private var host: any RunHost { run.host }
+    private var shared: SharedRunState { run.shared }
+    var address: ActorAddress { host.address }
+    var reportFinding: (@Sendable (DeployFinding) -> Void)? { host.replayCheck?.report }
+
+    @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {
+        guard let shard = (host as? LiveActor)?.shard else { throw ActorError.internalError }
+        return try await shard.search(search)
+    }
+
+    func historyTime(in branch: Node) -> Timestamp {
+        Timestamp(rawValue: shared.positions.position(of: branch).time)
+    }
+
+    func inputDigest(in branch: Node) -> InputDigest { shared.positions.position(of: branch).inputDigest }
+
+    func stall(_ reason: String, in scope: Node) {
+        // Do not wait for the stall. The shard runs this job before the workflow's next operation.
+        host.onShard { [run] in if run.recorder.isOpen(scope) { run.recorder.stall(reason) } }
+    }
+
+    func replacement(ofTask name: String) -> RemoteJob.Replacement? {
+        host.settings.taskReplacement?(name)
+    }
+
+    var gatesSteps: Bool { audit != nil || run.outbox.isClosed }
+
+    @concurrent func waitUntilAllowed(_ request: StepRequest) async throws {
+        try await audit?.check(request.name, in: request.scope)
+        if run.outbox.isClosed, request.commit != nil || run.outbox.gatesAllSteps {
+            try await run.outbox.waitUntilOpen(request.name, in: request.scope)
+        }
+    }
+
+    /// Visits a step on the shard: immediately if this is the shard's thread and no turn is running, and
+    /// otherwise in a later job. Steps are the hot path, so this avoids the closures of `performOperation`.
+    func startStep(_ request: StepRequest, _ continuation: StepContinuation) {
+        let executor = host.executor
+        let entry = executor.enterRuntime()
+        guard entry.ownsExecutor, !host.isInTurn else {
+            executor.leaveRuntime(entry)
+            executor.post { [run] in
+                run.host.handleEvent { run.steps.visit(request, resuming: continuation) }
+            }
+            return
+        }
+        run.steps.visit(request, resuming: continuation)
+        host.settleRun()
+        executor.leaveRuntime(entry)
+    }
+
+    @concurrent func reserve(
+        _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: Node
+    ) async throws {
+        try await run.scheduler.performOperation { [self] in
+            try run.steps.permits.reserve(limit, forStep: name, after: earlier, in: scope, resuming: $0)
+        }
+    }
+
+    @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
+        if let audit { try await audit.check(request.name, in: request.scope, probe: audit.probe(request)) }
+        if run.outbox.isClosed { try await run.outbox.waitUntilOpen(request.name, in: request.scope) }
+        return try await run.stopGate.performUnlessStopped(request.name, in: request.scope) { [self] in
+            let turns = RunTurns(
+                recorder: run.recorder, waits: run.waits, taken: run.taken, outbox: run.outbox,
+                audit: run.state.audit?.conditions)
+            try turns.perform(request, resuming: $0)
+        }
+    }
+
+    @concurrent func sleep(_ name: String, in scope: Node, until goal: SleepDeadline) async throws {
+        try await audit?.check(name, in: scope)
+        try await run.scheduler.performOperation { [self] in
+            try run.sleeps.sleep(name, in: scope, until: goal, resuming: $0)
+        }
+    }
+
+    @concurrent func wait(_ request: ConditionWaitRequest) async throws -> Bool {
+        try await audit?.check(request.name, in: request.scope)
+        let isMet = try await run.scheduler.performOperation { [self] in
+            try RunConditions(recorder: run.recorder, waits: run.waits).wait(request, resuming: $0)
+        }
+        if isMet { try await audit?.waitPassed(request) }
+        return isMet
+    }
+
+    @concurrent func nextMessages(
+        _ request: MessageWaitRequest
+    ) async throws -> (node: Node, taken: [TakenMessage]) {
+        try await audit?.check(request.name, in: request.scope)
+        return try await run.scheduler.performOperation { [self] in
+            let messages = RunMessages(
+                recorder: run.recorder, waits: run.waits, offers: run.offers, taken: run.taken,
+                stopGate: run.stopGate)
+            try messages.next(request, resuming: $0)
+        }
+    }
+
+    @concurrent func complete(_ message: TakenMessage, node: Node, index: Int, reply: [UInt8]) async throws {
+        let branch = ForkRunner.currentBranch
+        try await run.scheduler.performOperation { [self] in
+            try run.taken.complete((message, node, index), with: reply, in: branch, resuming: $0)
+        }
+    }
+
+    @concurrent func enterLoop(_ name: String, in scope: Node, state: [UInt8]) async throws -> LoopEntryPoint
+    {
+        try await audit?.check(name, in: scope) { () in [state] }
+        return try await run.scheduler.performImmediately { [self] in
+            try run.scopes.enterLoop(name, in: scope, state: state)
+        }
+    }
+
+    @concurrent func nextIteration(
+        of loop: Node, after iteration: UInt64, scope: Node, state: [UInt8], keepsIterations: Bool
+    ) async throws -> Node {
+        try await run.scheduler.performOperation { [self] in
+            try run.scopes.advance(
+                loop, after: iteration, in: scope, state: state, keepsIterations: keepsIterations,
+                resuming: $0)
+        }
+    }
+
+    @concurrent func endLoop(
+        _ loop: Node, iteration: UInt64, scope: Node, result: [UInt8], keepsIterations: Bool
+    ) async throws {
+        try await run.scheduler.performOperation { [self] in
+            try run.scopes.end(
+                loop, after: iteration, in: scope, result: result, keepsIterations: keepsIterations,
+                resuming: $0)
+        }
+    }
+
+    @concurrent func enterScope(_ name: String, in scope: Node) async throws -> Node {
+        try await run.scheduler.performImmediately { [self] in
+            try run.recorder.visit(name, kind: .attempt, in: scope).node
+        }
+    }
+
+    @concurrent func failScope(_ scope: Node, _ error: any Error) async throws {
+        // `RunClosed` only ends the execution, so do not record it as a failure.
+        if error is RunClosed { throw error }
+        try await run.scheduler.performOperation { [self] in
+            try run.scopes.fail(scope, with: error, resuming: $0)
+        }
+    }
+
+    @concurrent func endScope(_ scope: Node, _ failure: (any Error)?, rollsBack: Bool) async throws {
+        if let failure {
+            try await failScope(scope, failure)
+            if rollsBack { try await run.steps.compensations.compensate(scope, initiator: .workflowCode) }
+        }
+        try await run.scheduler.performImmediately { [self] in
+            try run.scopes.endAttempt(scope, failure: failure)
+        }
+    }
+
+    @concurrent func checkpoint(_ name: String, in scope: Node) async throws {
+        try await run.scheduler.performOperation { [self] in
+            try run.steps.compensations.checkpoint(name, in: scope, resuming: $0)
+        }
+    }
+
+    @concurrent func remainingOperations(in scope: Node) async throws -> [String: OperationKind] {
+        try await run.scheduler.performImmediately { [self] in
+            try run.recorder.requireOpen(scope)
+            return shared.core.history.unvisitedOperations(in: scope)
+        }
+    }
+
+    @concurrent func addToDigest(_ bytes: [UInt8], in scope: Node) async throws -> InputDigest {
+        try await run.scheduler.performImmediately { [self] in try run.scopes.addToDigest(bytes, in: scope) }
+    }
+
+    @concurrent func revertDigest(_ bytes: [UInt8], to outer: InputDigest, in scope: Node) async throws {
+        try await run.scheduler.performImmediately { [self] in
+            try run.recorder.requireOpen(scope)
+            run.scopes.replaceDigest(outer.adding(bytes), by: outer, in: scope)
+        }
+    }
+
+    @concurrent func version(_ name: String, in scope: Node, latest: UInt64) async throws -> UInt64 {
+        try await run.scheduler.performImmediately { [self] in
+            try run.scopes.version(name, in: scope, latest: latest)
+        }
+    }
+
+    @concurrent func skipRemoved(
+        _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool
+    ) async throws {
+        try await run.scheduler.performOperation { [self] in
+            try run.scopes.skipRemoved(
+                name, kind: kind, in: scope, abandonsAttempts: abandonsAttempts, resuming: $0)
+        }
+    }
+
+    @concurrent func recordedItems(of name: String, in scope: Node) async throws -> FanOutReplay? {
+        try await run.scheduler.performImmediately { [self] in
+            let replay = shared.core.history.recordedItems(of: name, in: scope)
+            if let replay { run.scheduler.countReplayedItems(replay.items.count) }
+            return replay
+        }
+    }
+
+    @concurrent func endIfQueuesAreEmpty(_ name: String, in scope: Node, output: [UInt8]) async throws {
+        try await audit?.check(name, in: scope) { [output] }
+        try await run.scheduler.performOperation { [self] in
+            try run.leftovers.endRunIfEmpty(name, in: scope, output: output, resuming: $0)
+        }
+    }
+
+    @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
+        try await audit?.check(request.name, in: request.scope)
+        let end = try await run.scheduler.performOperation { [self] in
+            try run.forks.start(request, resuming: $0)
+        }
+        // Compensate the steps that the fork interrupted, because their outcomes will never be known.
+        if !end.interrupted.isEmpty {
+            try await run.steps.compensations.compensate(
+                end.node, among: end.interrupted, initiator: .workflowCode)
+        }
+        return end.results
+    }
+
+    @concurrent func send(_ name: String, in scope: Node, _ post: OutgoingPost) async throws {
+        try ActorError.checkSize(post.body.count, "the message", limit: ActorMessage.payloadBytesMax)
+        try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
+        try await run.stopGate.performUnlessStopped(name, in: scope) { [self] in
+            try run.calls.send(name, in: scope, post: post, resuming: $0)
+        }
+    }
+
+    @concurrent func call(
+        _ name: String, in scope: Node, _ call: OutgoingCall, within: Duration?
+    ) async throws -> [UInt8]? {
+        try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
+        try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
+        return try await run.calls.call(name, in: scope, outgoing: call, within: within)
+    }
+
+    @concurrent func startChild(
+        _ name: String, in scope: Node, _ call: OutgoingCall, endsWithParent: Bool
+    ) async throws {
+        try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
+        try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
+        try await run.children.start(name, in: scope, call: call, endsWithParent: endsWithParent)
+    }
+
+    @concurrent func releaseChild(_ child: ActorAddress) async throws {
+        try await run.scheduler.performImmediately { [self] in shared.core.remove(child: child.description) }
+    }
+}

@@ -1,0 +1,188 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// Starts child runs, and cancels those started with `endsWithParent` when the parent run ends.
+struct ChildRuns {
+    /// The recorded state of the call that starts a child.
+    private enum Progress { case new, sent, answered }
+    private struct Start {
+        let call: OutgoingCall
+        let progress: Progress
+    }
+
+    /// The response of a child that this run has started, as opposed to an actor that already existed.
+    private static let ownChildResponse: [UInt8] = Array("true".utf8)
+
+    let shared: SharedRunState
+    let recorder: RunRecorder
+    let scheduler: RunScheduler
+    let calls: RunCalls
+
+    private var host: any RunHost { recorder.host }
+
+    /// Starts a child run, and waits until it exists. At the limit on children, first removes ended ones.
+    @concurrent func start(
+        _ name: String, in scope: WorkflowCore.Node, call start: OutgoingCall, endsWithParent: Bool
+    ) async throws {
+        let child = start.target.description
+        let prepared = try await prepareWhenRoomExists(
+            start, named: name, in: scope, endsWithParent: endsWithParent)
+        let isOwn: Bool
+        do {
+            let response = try await calls.call(
+                name, in: scope, outgoing: prepared.call, within: nil)
+            isOwn = response == Self.ownChildResponse
+        } catch let error as ActorError {
+            try await performIfOpen(scope) { shared.core.stopExpecting(child: child) }
+            throw error
+        }
+        guard endsWithParent else { return }
+        try await performIfOpen(scope) {
+            if isOwn {
+                adopt(child, progress: prepared.progress)
+            } else {
+                shared.core.stopExpecting(child: child)
+            }
+        }
+    }
+
+    /// Adds a child to the run record. This needs no immediate write, because after a crash the child is
+    /// found by replay or in `startingChildren`.
+    private func adopt(_ child: String, progress: Progress) {
+        let isLinked = progress == .answered && host.formatVersion >= .v3
+        let isAdopted = shared.core.adopt(child: child, isKnownLinked: isLinked)
+        // At the child limit, stall the run only for a new child. A replay also reaches children that have
+        // already ended and been pruned.
+        if !isAdopted, progress == .new { recorder.stall(Self.tooManyChildren) }
+    }
+
+    /// Builds the call that starts a child, and removes ended children until the run has room for it.
+    @concurrent private func prepareWhenRoomExists(
+        _ start: OutgoingCall, named name: String, in scope: WorkflowCore.Node, endsWithParent: Bool
+    ) async throws -> Start {
+        while true {
+            let prepared = try await performIfOpen(scope) {
+                prepare(start, named: name, in: scope, endsWithParent: endsWithParent)
+            }
+            if let prepared { return prepared }
+            try await pruneEndedChildren(in: scope)
+        }
+    }
+
+    /// Builds the call that starts a child, and registers a new child that ends with its parent. Returns nil
+    /// if the run has reached its limit on children. A replayed call is unchanged, because it is not sent.
+    private func prepare(
+        _ start: OutgoingCall, named name: String, in scope: WorkflowCore.Node, endsWithParent: Bool
+    ) -> Start? {
+        if let node = shared.core.history.node(named: name, in: scope) {
+            guard case .call(_, _, .answered)? = shared.core.history.recordedOperation(at: node) else {
+                return Start(call: start, progress: .sent)
+            }
+            return Start(call: start, progress: .answered)
+        }
+        // The replay stops at this call, so it must not register a child.
+        if shared.core.history.isReplayOnly(scope) { return Start(call: start, progress: .sent) }
+        guard !endsWithParent || shared.core.hasRoom(for: start.target.description) else { return nil }
+        // Older formats cannot link a child to its parent, and use a plain call.
+        guard host.formatVersion >= .v3 else { return Start(call: start, progress: .new) }
+        if endsWithParent { shared.core.expect(child: start.target.description) }
+        var call = start
+        call.action = ChildCall.action
+        call.input = ChildCall(.start(input: start.input), from: link(name, in: scope)).encoded()
+        return Start(call: call, progress: .new)
+    }
+
+    /// Unregisters the children that were started with `endsWithParent`, and posts their cancellations.
+    /// - Returns: The outbox operations, which the caller must record.
+    func cancelAll() -> [TurnOperation] {
+        let children = shared.core.takeChildren()
+        if children.unlinked.isEmpty, children.linked.isEmpty { return [] }
+        let steering = Steering(.cancel(rollback: true), by: host.address.description)
+        var operations: [TurnOperation] = []
+        func post(_ content: ActorMessage.Content, to children: [String]) {
+            for child in children {
+                // No actor can have an invalid address, so there is nothing to cancel.
+                guard let target = ActorAddress(path: child) else { continue }
+                let message = host.message(content, to: target, in: recorder.traces.trace(at: .root))
+                operations.append(host.post(message).operation)
+            }
+        }
+        post(.call(action: steering.action, input: steering.document.bytes), to: children.unlinked)
+        // A linked child checks only that the cancellation comes from its own parent, so the link needs no
+        // operation name.
+        let cancellation = ChildCall(.cancel, from: link("", in: .root))
+        post(.call(action: ChildCall.action, input: cancellation.encoded()), to: children.linked)
+        return operations
+    }
+
+    /// Identifies the operation `name` of this run to a child.
+    private func link(_ name: String, in scope: WorkflowCore.Node) -> ParentLink {
+        // Omit the restarts, so that a child still recognizes its parent after one.
+        var actor = RunLineage()
+        actor.origin = shared.core.record.lineage.origin
+        return ParentLink(
+            actor: host.runName(actor),
+            run: recorder.executionName(in: scope),
+            path: recorder.path(of: name, in: scope))
+    }
+
+    /// Runs `body` on the shard. Throws `RunClosed` if `scope` is closed.
+    @concurrent private func performIfOpen<Value: Sendable>(
+        _ scope: WorkflowCore.Node, body: @escaping @Sendable () -> Value
+    ) async throws -> Value {
+        try await scheduler.performImmediately {
+            try recorder.requireOpen(scope)
+            return body()
+        }
+    }
+
+    // MARK: The limit on children
+
+    /// How many children are asked for their status at once.
+    private static let probesMax = 32
+    private static let probeTimeoutMillis: UInt64 = 30_000
+    private static let tooManyChildren = "the run has more than \(RunCore.childrenMax) child runs"
+
+    /// Makes room under the child limit by removing children whose runs have ended. Stalls the run if all
+    /// children are still running.
+    @concurrent private func pruneEndedChildren(in scope: WorkflowCore.Node) async throws {
+        var candidates: [String] = try await performIfOpen(scope) {
+            shared.core.record.startingChildren + shared.core.record.children
+        }
+        var hasFreed = false
+        while !candidates.isEmpty {
+            // Probe the newest children first. Those that outlived earlier probes are probably still running.
+            let batch = Array(candidates.suffix(Self.probesMax))
+            candidates.removeLast(batch.count)
+            let ended: [String] = try await scheduler.performOperation { findEnded(batch, resuming: $0) }
+            try await performIfOpen(scope) { for child in ended { shared.core.remove(child: child) } }
+            hasFreed = hasFreed || !ended.isEmpty
+            // Stop once there is room, unless probing still finds mostly ended children.
+            if hasFreed, ended.count < batch.count / 2 { break }
+        }
+        if hasFreed { return }
+        let closed = try await performIfOpen(scope) { recorder.stall(Self.tooManyChildren) }
+        throw closed
+    }
+
+    /// Asks each child for its status, and resumes `call` with those that have ended.
+    private func findEnded(_ children: [String], resuming call: OpenOperation<[String]>) {
+        let probe = ChildProbe(count: children.count) { [executor = host.executor] ended in
+            executor.perform { call.resume(.success(ended)) }
+        }
+        for child in children {
+            guard let target = ActorAddress(path: child) else {
+                // No actor can have an invalid address, so free its place.
+                probe.record(child, hasEnded: true)
+                continue
+            }
+            let wasCreated = shared.core.record.children.contains(child)
+            let request = ActorRequest(
+                target: target, operation: .describe, timeLeftMillis: Self.probeTimeoutMillis)
+            host.sendRequest(request) { probe.record(child, response: $0, wasCreated: wasCreated) }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusWorkflowCore
+import Logging
+
+/// Handles messages that are still queued when a run ends or calls `endIfQueuesAreEmpty`.
+struct LeftoverMessages {
+    let recorder: RunRecorder
+
+    private var host: any RunHost { recorder.host }
+
+    /// The queues that contain messages. Dead-letter queues are excluded, because they need no consumer.
+    private var counts: [(queue: String, count: Int)] {
+        host.queues.mailbox.counts.filter { queue, count in
+            count > 0 && !host.kind.queues.values.contains { $0.rules.deadLetterQueue == queue }
+        }
+    }
+
+    /// Completes the run unless a message is queued. No message can arrive between the check and the end.
+    /// - Throws: `RunClosed` to stop the workflow if the run ends, or stalls because a fork is open.
+    func endRunIfEmpty(
+        _ name: String, in scope: WorkflowCore.Node, output: [UInt8], resuming call: OpenOperation<Void>
+    ) throws {
+        let (node, recorded) = try recorder.visit(name, kind: .turn, in: scope)
+        // A run that replays this entry did not end here, so its queues were not empty.
+        guard recorded == nil else {
+            call.succeed()
+            return
+        }
+        guard !recorder.hasOpenForks else {
+            throw recorder.stall(
+                "\"\(name)\" cannot end the run inside a branch; move it after the join or race")
+        }
+        host.queues.expire(in: counts.map(\.queue), host)
+        guard counts.isEmpty else {
+            host.record([addEntry(at: node)], then: call.succeed)
+            return
+        }
+        host.execution.complete(with: output, at: node)
+        throw RunClosed()
+    }
+
+    /// Adds a history entry that stores whether the queues were empty.
+    func addEntry(at node: WorkflowCore.Node) -> TurnOperation {
+        recorder.addEntry(.turn(.completed(value: Array("\(counts.isEmpty)".utf8))), at: node)
+    }
+
+    /// Passes the unread messages to `onUnreadMessages` if `runsHook` is true, and logs any that remain.
+    /// - Returns: The hook's turn, which must be written in the record that ends the run.
+    func handle(runsHook: Bool) -> RecordableTurn? {
+        let queues = host.queues
+        guard queues.mailbox.count > 0, !counts.isEmpty else { return nil }
+        defer { logRemaining() }
+        return runsHook ? offer(counts.flatMap { queues.mailbox.messages(in: $0.queue) }) : nil
+    }
+
+    /// Runs `onUnreadMessages`, and removes the messages that it takes. The caller must record the turn.
+    /// Returns nil, and keeps all messages, if the actor has no such hook or the hook fails.
+    func offer(_ messages: [QueuedMessage]) -> RecordableTurn? {
+        let queues = host.queues
+        guard let hooks = host.instance as? any UnreadMessageHook else { return nil }
+        var taken: Set<UInt64> = []
+        let status = recorder.status
+        let now = host.now
+        let turn = host.turns.performHook("onUnreadMessages", in: recorder.traces.trace(at: .root)) {
+            let result = try hooks.handleUnread(messages, status: status, now: now)
+            taken = result.taken
+            return result.effects
+        }
+        guard var turn else { return nil }
+        if !taken.isEmpty { queues.remove(numbers: taken) }
+        for message in messages where taken.contains(message.number) {
+            let reply = queues.storeReply(message.requester, .failure(.runEnded), host)
+            turn.operations += [.deleteMessage(message.number)] + reply
+        }
+        return turn
+    }
+
+    private func logRemaining() {
+        let list = counts.map { "\($0.count) in \"\($0.queue)\"" }.joined(separator: ", ")
+        guard !list.isEmpty else { return }
+        host.logger.warning(
+            """
+            the run of \(host.address) ended with unread messages (\(list)); handle them in \
+            `onUnreadMessages`, or end the run with `endIfQueuesAreEmpty`
+            """)
+    }
+}

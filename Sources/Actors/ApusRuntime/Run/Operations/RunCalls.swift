@@ -1,0 +1,182 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// Sends a run's messages and calls to other actors, and records the responses (W60).
+struct RunCalls {
+    typealias Node = WorkflowCore.Node
+
+    let recorder: RunRecorder
+    let waits: RunWaits
+    let stopGate: StopGate
+    let awaitedRuns: AwaitedRuns
+
+    private var host: any RunHost { recorder.host }
+
+    /// Sends a message to another actor's queue, unless the history shows that it was sent.
+    func send(_ name: String, in scope: Node, post: OutgoingPost, resuming call: OpenOperation<Void>) throws {
+        recorder.review?.call(name, in: scope, to: post.target, hasTimeout: false)
+        // A recorded message must replay, whatever the queue's limit is now. The error is not recorded, so
+        // every replay must throw it again, including that of a rollback or a finished branch.
+        if post.body.count > post.bodyBytesMax, !recorder.contains(name, in: scope) {
+            try recorder.requireOpen(scope)
+            try ActorError.checkSize(post.body.count, "the message", limit: post.bodyBytesMax)
+        }
+        let (node, recorded) = try recorder.visit(name, kind: .send, in: scope)
+        guard recorded == nil else {
+            call.succeed()
+            return
+        }
+        var post = post
+        post.trace = recorder.traces.trace(at: node)
+        self.post(host.message(post), at: node, resuming: call) { sent, operation in
+            host.record([operation, recorder.addEntry(.send(sent), at: node)], then: call.succeed)
+        }
+    }
+
+    /// Calls an action on another actor. Returns its output, or nil if the call times out.
+    @concurrent func call(
+        _ name: String, in scope: Node, outgoing: OutgoingCall, within: Duration?
+    ) async throws -> [UInt8]? {
+        let reply = try await stopGate.performUnlessStopped(name, in: scope) {
+            try start(name, in: scope, outgoing: outgoing, timeout: within, resuming: $0)
+        }
+        guard let reply else { return nil }
+        guard case .output(let output) = try ReplyRecord.decode(reply).get() else {
+            throw ActorError.internalError
+        }
+        return output.bytes
+    }
+
+    /// Returns the recorded response to a call, continues to wait for it, or sends a new call. The result is
+    /// nil after a timeout. Stalls the run if the history records a timeout that the code no longer has.
+    private func start(
+        _ name: String, in scope: Node, outgoing: OutgoingCall, timeout: Duration?,
+        resuming call: OpenOperation<[UInt8]?>
+    ) throws {
+        recorder.review?.call(name, in: scope, to: outgoing.target, hasTimeout: timeout != nil)
+        let (node, recorded) = try recorder.visit(name, kind: .call, in: scope)
+        let needsRun = outgoing.needsRun
+        switch recorded {
+        case .call(_, _, .answered(let reply)): call.resume(.success(reply))
+        case .call(_, _, .timedOut):
+            guard timeout != nil else { throw recorder.stallForMissingTimeout(at: node) }
+            call.resume(.success(nil))
+        case .call(var sent, let recordedDeadline, .waiting):
+            // Use the recorded deadline or lack of one, unless a deploy has removed the timeout (W107).
+            let deadline = timeout == nil ? nil : recordedDeadline
+            if outgoing.awaitsRun, awaitedRuns.mayBeWithdrawn(at: node) {
+                sent = try renew(sent, as: outgoing, until: deadline, at: node, in: scope)
+            } else if deadline != recordedDeadline {
+                host.record([recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)])
+            }
+            awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
+        default:
+            let message = try makeMessage(for: outgoing, at: node, in: scope)
+            post(message, at: node, resuming: call) { sent, operation in
+                let deadline = timeout.map { (host.now + $0).rawValue }
+                host.record([
+                    operation, recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node),
+                ])
+                awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
+            }
+        }
+    }
+
+    /// Replaces a wait that its target may no longer have. The new wait keeps the recorded target.
+    private func renew(
+        _ old: SentMessage, as outgoing: OutgoingCall, until deadline: UInt64?, at node: Node, in scope: Node
+    ) throws -> SentMessage {
+        var message = try makeMessage(for: outgoing, at: node, in: scope)
+        if let target = ActorAddress(path: old.target) { message.target = target }
+        let withdrawal = awaitedRuns.withdraw([old])
+        let (sent, post) = host.post(message)
+        let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
+        host.record(withdrawal + [post, entry])
+        return sent
+    }
+
+    /// Builds the message of a new call. Stalls the run if the format version does not support the call.
+    private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) throws -> ActorMessage
+    {
+        if let options = OutgoingCall.request(in: outgoing.action)?.options {
+            let hasDefaultOptions = options == MessageOptions()
+            let needed: FormatVersion = hasDefaultOptions ? .v3 : .v4
+            try recorder.requireFormat(needed, for: "a request to another actor's queue")
+        }
+        let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
+        var message = host.message(content, to: outgoing.target, in: recorder.traces.trace(at: node))
+        let callsAction = !outgoing.needsRun && outgoing.action != ChildCall.action
+        if callsAction, host.formatVersion >= .v3 {
+            // The hash lets the receiver recognize the work if a restored run repeats the call.
+            message.workHash = StableNames.seed(
+                run: recorder.executionName(in: scope), path: recorder.path(of: node),
+                count: XXH64.hash(outgoing.input))
+        }
+        return message
+    }
+
+    /// Adds a message to the outbox. While the outbox is full, tries again periodically.
+    private func post(
+        _ message: ActorMessage, at node: Node, resuming call: OpenCall,
+        then: @escaping (SentMessage, TurnOperation) -> Void
+    ) {
+        // Every rejection by the outbox makes the run wait, because an error would fail the run.
+        let hasRoom = (try? host.checkRoom(for: [message])) != nil
+        if hasRoom {
+            let (sent, operation) = host.post(message)
+            then(sent, operation)
+            return
+        }
+        waits.waitForOutboxSpace(to: "\(message.target)", at: node, resuming: call) {
+            post(message, at: node, resuming: call, then: then)
+        }
+    }
+
+    /// Suspends the branch until the response arrives. At the deadline, records a timeout and returns nil.
+    private func awaitResponse(
+        to sent: SentMessage, needsRun: Bool, until deadline: UInt64?, at node: Node,
+        resuming call: OpenOperation<[UInt8]?>
+    ) {
+        let timeOut = {
+            let entry = recorder.addEntry(.call(sent, deadline: deadline, .timedOut), at: node)
+            host.record([entry]) { call.resume(.success(nil)) }
+        }
+        if let deadline, deadline <= host.now.rawValue, waits.isAheadOfOtherEvents {
+            timeOut()
+            return
+        }
+        waits.begin(
+            PendingWait(
+                goal: .answer(target: sent.target, needsRun: needsRun), node: node,
+                trigger: .response { call.resume(.success($0)) }, deadline: .at(deadline, expire: timeOut),
+                call: call))
+    }
+
+    /// Records the response to a call, even if the replay has not reached the call yet or the run has ended.
+    /// - Parameter extraOperation: Returns an additional operation to commit together with the response.
+    /// - Returns: false if no call in the history awaits this response. In that case, nothing is recorded.
+    func receiveResponse(
+        to number: UInt64, from source: PartitionID, reply: [UInt8], extraOperation: () -> TurnOperation
+    ) -> Bool {
+        guard let call = waits.unansweredCall(number, to: source),
+            case .call(let sent, let deadline, _) = call.operation
+        else { return false }
+        let resume = waits.endWaitForResponse(at: call.node)
+        host.touch()
+        let entry = recorder.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
+        host.record([entry, extraOperation()]) { resume?(reply) }
+        return true
+    }
+}
+
+extension OutgoingCall {
+    fileprivate var awaitsRun: Bool { action == OperationDefinition.awaitRun.action }
+
+    /// Whether the response comes from the target's run rather than from an action.
+    fileprivate var needsRun: Bool {
+        awaitsRun || Self.queue(requestedBy: action) != nil
+    }
+}

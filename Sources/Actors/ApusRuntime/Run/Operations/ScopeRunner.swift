@@ -1,0 +1,231 @@
+import Apus
+import ApusBase
+import ApusWorkflowCore
+import Logging
+
+/// Performs the operations that structure a run's history: loops, `attempt` scopes and version markers.
+struct ScopeRunner {
+    typealias Node = WorkflowCore.Node
+
+    private enum IterationEnd { case new, replayed }
+
+    let shared: SharedRunState
+    let recorder: RunRecorder
+    let taken: TakenMessages
+    let sleeps: RunSleeps
+
+    private var host: any RunHost { recorder.host }
+
+    // MARK: Loops
+
+    /// Enters the iteration at which a loop starts or continues. A finished loop returns its result instead,
+    /// unless it must replay iterations to register their compensations.
+    func enterLoop(_ name: String, in scope: Node, state: [UInt8]) throws -> LoopEntryPoint {
+        let (loop, recorded) = try recorder.visit(name, kind: .loop, in: scope)
+        guard case .loop(var iteration, let recordedState, let result) = recorded else {
+            let first = shared.core.enter(iteration: 0, of: loop)
+            return LoopEntryPoint(loop: loop, scope: first, iteration: 0, state: state, result: nil)
+        }
+        let hasFinished = result != nil
+        let firstToCompensate = shared.core.history.firstIterationToCompensate(of: loop)
+        if let firstToCompensate, firstToCompensate < iteration || hasFinished {
+            // Replay from the earliest iteration that has a pending compensation, to register its closure.
+            iteration = firstToCompensate
+        } else if let result {
+            shared.core.skipIterations(of: loop, before: .max)
+            recorder.leaveRecordedScope(loop)
+            return LoopEntryPoint(
+                loop: loop, scope: loop, iteration: iteration, state: recordedState, result: result)
+        }
+        shared.core.skipIterations(of: loop, before: iteration)
+        let (scope, startState) = shared.core.reenter(iteration: iteration, of: loop)
+        recorder.publishPosition(at: loop)
+        return LoopEntryPoint(
+            loop: loop, scope: scope, iteration: iteration, state: startState ?? state, result: nil)
+    }
+
+    /// Ends an iteration and enters the next one. Except in a replay, stores `state` and prunes the loop.
+    func advance(
+        _ loop: Node, after iteration: UInt64, in scope: Node, state: [UInt8], keepsIterations: Bool,
+        resuming call: OpenOperation<Node>
+    ) throws {
+        let iterationEnd = try leave(iteration, at: scope, of: loop)
+        guard iterationEnd == .new else {
+            let next = shared.core.reenter(iteration: iteration + 1, of: loop)
+            recorder.publishPosition(at: loop)
+            call.resume(.success(next.scope))
+            return
+        }
+        warnOnceOfSetAsideValues(in: state)
+        stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
+        prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
+        let next = shared.core.enter(iteration: iteration + 1, of: loop)
+        // Normally the loop's progress is written with the next record. Write it now only if too many changes
+        // have accumulated, which happens if the loop body writes no records.
+        guard host.commit.isLarge else {
+            call.resume(.success(next))
+            return
+        }
+        host.recordStagedChanges { call.resume(.success(next)) }
+    }
+
+    private func warnOnceOfSetAsideValues(in state: [UInt8]) {
+        guard SetAsideValues.exist(in: state) else { return }
+        let isFirst = host.kind.stateCoding.markReported(path: "loop of \(host.address)")
+        guard isFirst else { return }
+        host.logger.warning(
+            "\(host.address): unread properties of a loop's state were set aside; see its history")
+    }
+
+    /// Ends the last iteration, and records the loop's result unless this is a replay.
+    func end(
+        _ loop: Node, after iteration: UInt64, in scope: Node, result: [UInt8], keepsIterations: Bool,
+        resuming call: OpenOperation<Void>
+    ) throws {
+        let iterationEnd = try leave(iteration, at: scope, of: loop)
+        guard iterationEnd == .new else {
+            recorder.leaveRecordedScope(loop)
+            call.succeed()
+            return
+        }
+        // A finished loop stores no state, because a replay needs only its result.
+        let entry = recorder.addEntry(.loop(iteration: iteration, state: [], result: result), at: loop)
+        prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
+        host.record([entry], then: call.succeed)
+    }
+
+    /// Leaves an iteration's scope. Throws `RunClosed` if its end is new but the scope may only replay.
+    private func leave(_ iteration: UInt64, at scope: Node, of loop: Node) throws -> IterationEnd {
+        try recorder.leave(scope)
+        if case .loop(let current, _, let result) = shared.core.history.recordedOperation(at: loop),
+            current > iteration || result != nil
+        {
+            return .replayed
+        }
+        guard !shared.core.history.isReplayOnly(scope) else { throw RunClosed() }
+        // Save the iteration's initial state and time, which are needed to replay it for its compensations.
+        // The first iteration gets its state from the code.
+        if iteration > 0, shared.core.history.lastRollback(under: loop) != nil,
+            let start = shared.core.history.startOfIteration(of: loop)
+        {
+            stage(start, at: scope)
+        }
+        return .new
+    }
+
+    /// Deletes the entries of finished iterations, except for the recent ones that the kind retains.
+    private func prune(_ loop: Node, current: UInt64, keepsIterations: Bool) {
+        let retained = keepsIterations ? UInt64(max(0, host.options.retainedIterations)) : 0
+        guard current > retained else { return }
+        let deletions = shared.core.prune(loop, before: current - retained).map(
+            TurnOperation.deleteEntry)
+        host.addToCommit(deletions)
+    }
+
+    /// Adds an entry to the in-memory history, and queues it to be written with the actor's next record.
+    private func stage(_ operation: HistoryOperation, at node: Node) {
+        let isNew = shared.core.history.sequence(of: node) == nil
+        let entry = recorder.addEntry(operation, at: node)
+        if isNew {
+            host.commit.add(entry)
+        } else {
+            host.commit.replace(entry)
+        }
+    }
+
+    // MARK: Scopes that fail
+
+    /// Ends an iteration or an `attempt` whose code has thrown, and releases the messages that it took (W34).
+    func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
+        try recorder.leave(scope)
+        if let loop = shared.core.history.loop(of: scope) {
+            switch shared.core.history.recordedOperation(at: loop) {
+            // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
+            // It stores no state, because the first iteration gets its state from the code.
+            case nil: stage(.loop(iteration: 0, state: [], result: nil), at: loop)
+            // This is the replay of such a failure.
+            case .loop(iteration: 0, _, nil): recorder.leaveRecordedScope(loop)
+            // A later iteration has failed, so the loop already has its entry.
+            default: break
+            }
+        }
+        taken.release(takenIn: scope, because: error, then: call.succeed)
+    }
+
+    /// Ends an `attempt` scope, and records its outcome unless it is being replayed.
+    func endAttempt(_ scope: Node, failure: (any Error)?) throws {
+        try recorder.leave(scope)
+        guard shared.core.history.recordedOperation(at: scope) == nil else {
+            recorder.leaveRecordedScope(scope)
+            return
+        }
+        stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
+    }
+
+    // MARK: Versions
+
+    /// Returns the code version that the run follows at a marker. A new marker records `latest`. Stalls the
+    /// run if it has recorded a version that this code does not know.
+    func version(_ name: String, in scope: Node, latest: UInt64) throws -> UInt64 {
+        try recorder.requireOpen(scope)
+        recorder.review?.requireKnownWaits(at: name, in: scope)
+        // A run that passed this point before the marker existed uses version 1, which needs no entry.
+        if shared.core.hasPassed(name, in: scope) { return 1 }
+        let (node, recorded) = try recorder.visit(name, kind: .version, in: scope)
+        guard case .version(let version) = recorded else {
+            stage(.version(latest), at: node)
+            return latest
+        }
+        guard version <= latest else {
+            throw recorder.stall(
+                """
+                the run uses version \(version) of "\(recorder.path(of: node))", \
+                but this code supports only versions up to \(latest)
+                """)
+        }
+        return version
+    }
+
+    /// Mixes `bytes` into the idempotency keys and random numbers of subsequent operations.
+    /// - Returns: The previous digest.
+    func addToDigest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
+        try recorder.requireOpen(scope)
+        try recorder.requireFormat(.v3, for: "a tool call of an agent")
+        let outer = shared.core.history.inputDigest(in: shared.core.history.branch(of: scope))
+        replaceDigest(outer, by: outer.adding(bytes), in: scope)
+        return outer
+    }
+
+    func replaceDigest(_ old: InputDigest, by new: InputDigest, in scope: Node) {
+        shared.core.replaceInputDigest(old, by: new, in: scope)
+        recorder.publishPosition(at: scope)
+    }
+
+    /// Skips the entries of an operation that a deploy has removed from the code. A sleep in progress still
+    /// waits for its deadline. Stalls the run if the entries cannot be skipped.
+    func skipRemoved(
+        _ name: String, kind: OperationKind, in scope: Node, abandonsAttempts: Bool,
+        resuming call: OpenOperation<Void>
+    ) throws {
+        try recorder.requireOpen(scope)
+        let abandonsImplicitly = kind != .sleep && !abandonsAttempts
+        recorder.review?.declaration(of: name, in: scope, abandons: abandonsImplicitly)
+        // A sleep that has begun keeps its deadline, so that its end does not depend on the next wake (W107).
+        if kind == .sleep, shared.core.isInProgress(name, in: scope) {
+            // The recorded deadline replaces this duration.
+            try sleeps.sleep(name, in: scope, until: .after(.zero), resuming: call)
+            return
+        }
+        do throws(Divergence) {
+            try shared.core.skipRemoved(name, kind, in: scope, abandonsAttempts: abandonsAttempts)
+        } catch {
+            throw recorder.stall(error)
+        }
+        recorder.publishPosition(at: scope)
+        call.succeed()
+    }
+}
+
+extension ActorCommit {
+    fileprivate var isLarge: Bool { operations.count >= 64 || byteCount > Self.pendingBytesMax }
+}

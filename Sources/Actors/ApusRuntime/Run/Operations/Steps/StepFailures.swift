@@ -1,0 +1,156 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+import Logging
+
+/// Handles the errors, timeouts and traps of step attempts, and records the final failure of a step.
+struct StepFailures {
+    /// The failure type of an attempt that lost its thread.
+    private static let lostThreadType: String = "Trapped"
+
+    let context: StepContext
+
+    private var host: any RunHost { context.host }
+    private var shared: SharedRunState { context.shared }
+    private var recorder: RunRecorder { RunRecorder(host, shared) }
+    private var hooks: RunHooks { RunHooks(host, shared) }
+    private var steps: StepRunner { StepRunner(context: context) }
+    private var permits: StepPermits { StepPermits(context: context) }
+    private var compensations: Compensations { Compensations(context: context) }
+    private var attempts: AttemptRecorder { AttemptRecorder(context: context) }
+    private var emitter: StepEmitter { StepEmitter(context: context) }
+
+    /// Fails an attempt, following the error's retry advice and the step's `retryIf`.
+    func attemptThrew(_ step: StepExecution, error: any Error) {
+        shared.core.endAttempt(step.ticket)
+        let failure = host.turns.failureRecord(of: error)
+        step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
+        let advice = (error as? any RetryAdvising).map { error in
+            host.runUserCode(.value) { error.retryAdvice }
+        }
+        var delay: Duration?
+        if case .after(let advised)? = advice { delay = advised }
+        let isFinal = advice == .never || step.rejectsRetry(error)
+        attemptFailed(step, with: failure, isFinal: isFinal, after: delay)
+    }
+
+    /// Releases a failed attempt's permit and output, and then retries or fails the step. `delay` replaces
+    /// the policy's delay, and also pauses the step's limit.
+    func attemptFailed(
+        _ step: StepExecution, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
+        after delay: Duration? = nil, traceback: String? = nil
+    ) {
+        host.report(.attemptFailed)
+        permits.release(step, pause: delay)
+        emitter.end(step, .failed)
+        let decision = shared.core.fail(
+            step.ticket, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
+            traceback: traceback, chance: host.random, at: host.now)
+        if let decision { steps.perform(decision, of: step) }
+    }
+
+    /// Handles the timers of running attempts: records the slow ones, and fails those whose timeout has
+    /// passed.
+    func handleDeadlines(at time: Timestamp) {
+        if attempts.deadline <= time.rawValue { attempts.record() }
+        // Extend the deadlines by the pauses of the process first. Fewer steps may then be overdue.
+        for ticket in shared.core.overdueSteps(at: time) {
+            steps[ticket]?.discountPauses()
+        }
+        for ticket in shared.core.overdueSteps(at: time) {
+            guard let step = steps[ticket], step.isRunning else { continue }
+            step.abandonAttempt(reason: "timeout")
+            attemptFailed(step, with: Self.timeoutFailure(of: step), isTimeout: true)
+            host.report(.attemptAbandoned(step))
+        }
+    }
+
+    private static func timeoutFailure(of step: StepExecution) -> FailureRecord {
+        var message = "the attempt timed out"
+        if let timeout = step.request.timeout { message += " after \(timeout)" }
+        if step.lastHeartbeat != nil { message += " without progress" }
+        return FailureRecord(type: FailureRecord.timedOut, message: message)
+    }
+
+    /// Fails an attempt that trapped or blocked its thread, and counts the lost thread toward quarantine. The
+    /// retry policy applies. If the attempt has already ended, only a trap counts.
+    func attemptLost(_ step: StepExecution, to loss: ThreadLoss) {
+        let reason = "\(step.describe(isTurn: false)) \(loss.description)"
+        host.logger.critical("\(reason)")
+        // Fail the attempt only if it did not already time out while the trap was being symbolized.
+        let wasRunning = steps.isRunning(step, attempt: step.trappedAttempt ?? step.attempt)
+        if wasRunning {
+            step.endAttempt(error: "trapped")
+            attemptFailed(step, with: FailureRecord(type: Self.lostThreadType, message: loss.description))
+        }
+        let hasTrapped = step.trappedAttempt != nil
+        if wasRunning || hasTrapped { host.report(.threadLost(reason: reason)) }
+    }
+
+    /// Records a step's final failure with its compensation and the effects of `onFailure`, and throws it to
+    /// the workflow. Waits for a running turn first, because the hook is a turn too.
+    /// - Parameter result: The result of the step's body, if only the commit turn failed.
+    func fail(
+        _ step: StepExecution, with failure: FailureRecord, timedOut: Bool,
+        after result: (bytes: [UInt8], value: OperationResult)? = nil
+    ) {
+        guard !host.isInTurn else {
+            host.handleEvent { fail(step, with: failure, timedOut: timedOut, after: result) }
+            return
+        }
+        var failure = failure
+        var state = StepState.failed(failure, timedOut: timedOut)
+        if let result, step.request.rollback != nil {
+            // Keep the result for the compensation. Such an entry cannot store the error's value, so drop
+            // that now, and a replay throws an identical error.
+            failure.value = nil
+            state = .uncommitted(value: result.bytes, failure)
+        }
+        guard let progress = shared.core.steps[step.ticket] else { return }
+        let entry = steps.end(step, as: state)
+        guard let entry else { return }
+        let value = result?.value ?? step.unstoredResult
+        // A body that returned a value has taken effect, even though the step fails.
+        let needsCompensation = value != nil || step.request.rollsBackFailure
+        let compensation = needsCompensation ? compensations.add(step, result: value) : []
+        let subject = subject(of: step)
+        let error = recorder.error(
+            at: step.node, failure: failure, timedOut: timedOut, attempts: progress.attempts,
+            failures: progress.log.failures)
+        let hook = hooks.onFailure(of: subject, failure)
+        host.record(hook, also: [recorder.put(entry, at: step.node)] + compensation) {
+            step.call.resume(.failure(error))
+        }
+    }
+
+    /// Identifies a failed step or compensation to `onFailure`.
+    private func subject(of step: StepExecution) -> RunFailure.Subject {
+        let path = recorder.path(of: step.node)
+        guard step.request.isRollback else { return .step("\(path)") }
+        let compensatedStep = HistoryPath(path.components.dropLast())
+        return .rollback(of: "\(compensatedStep)")
+    }
+
+    /// Stalls the run or fails the step after its commit turn threw. The step's body is never repeated.
+    func commitFailed(
+        _ step: StepExecution, with error: any Error, encodedResult bytes: [UInt8], result: OperationResult
+    ) {
+        // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
+        if error is RunClosed { return }
+        let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
+        guard let reason else {
+            fail(
+                step, with: host.turns.failureRecord(of: error), timedOut: false, after: (bytes, result))
+            return
+        }
+        // Store the result, so that the replay after the stall repeats only the commit turn.
+        let pending = FailureRecord(type: FailureRecord.commitPending, message: reason)
+        let entry = steps.end(step, as: .uncommitted(value: bytes, pending))
+        guard let entry else { return }
+        let operations = [TurnOperation(entry)] + compensations.add(step, result: result)
+        host.addToCommit(operations)
+        let closed = recorder.stall(reason, cause: error)
+        step.call.resume(.failure(closed))
+    }
+}

@@ -1,0 +1,218 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// An operation's access to the history: it finds the recorded outcome, records a new one, or stalls the run.
+///
+/// Like every component of a run, it is a value that refers to the host. A task or a callback that captures
+/// a component therefore keeps the actor alive.
+struct RunRecorder {
+    typealias Node = WorkflowCore.Node
+
+    let host: any RunHost
+    private let shared: SharedRunState
+
+    init(_ host: any RunHost, _ shared: SharedRunState) {
+        self.host = host
+        self.shared = shared
+    }
+
+    private var scheduler: RunScheduler { RunScheduler(host, shared) }
+    var traces: RunTraces { RunTraces(host, shared) }
+    /// The review of this replay by a deploy check. It is nil in normal execution.
+    var review: ReplayReview? { host.replayCheck.map { ReplayReview(host: host, shared: shared, check: $0) } }
+
+    // MARK: Scopes and stalls
+
+    var hasOpenForks: Bool { !shared.core.forks.isEmpty }
+    var status: StoredRunStatus { shared.core.record.status }
+    func path(of node: Node) -> HistoryPath { shared.core.history.path(of: node) }
+    func path(of name: String, in scope: Node) -> HistoryPath {
+        shared.core.history.path(of: name, in: scope)
+    }
+    func branch(of node: Node) -> Node { shared.core.history.branch(of: node) }
+    func contains(_ name: String, in scope: Node) -> Bool {
+        shared.core.history.node(named: name, in: scope) != nil
+    }
+
+    func isOpen(_ scope: Node) -> Bool { shared.core.isOpen(scope) }
+
+    /// Whether an operation would execute for the first time, instead of being replayed.
+    func isNewOperation(_ name: String, in scope: Node) -> Bool {
+        !shared.core.history.isReplayOnly(scope) && !contains(name, in: scope)
+    }
+
+    func requireOpen(_ scope: Node) throws(RunClosed) {
+        if !isOpen(scope) {
+            throw RunClosed()
+        }
+    }
+
+    /// Stalls the run until compatible code is deployed (W7).
+    /// - Returns: the error that ends the current execution.
+    @discardableResult
+    func stall(_ reason: String, cause: (any Error)? = nil) -> RunClosed {
+        host.execution.stall(reason, cause: cause, isQuarantined: false)
+        return RunClosed()
+    }
+
+    @discardableResult
+    func stall(_ divergence: Divergence) -> RunClosed {
+        host.replayCheck?.finish(divergence.mismatch, advice: divergence.advice)
+        return stall(explain(divergence))
+    }
+
+    /// Stalls the run until the cluster has upgraded to the format version that `feature` needs.
+    func requireFormat(_ version: FormatVersion, for feature: String) throws(RunClosed) {
+        guard host.formatVersion < version else { return }
+        let error = ActorError.upgradePending(feature, needs: version)
+        throw stall(error.stallReason, cause: error)
+    }
+
+    /// Stalls the run because its history records a timeout for a wait that no longer specifies one.
+    func stallForMissingTimeout(at node: WorkflowCore.Node) -> RunClosed {
+        let path = path(of: node)
+        return stall(
+            "the history records a timeout at \"\(path)\", but the code waits there without a timeout")
+    }
+
+    func explain(_ divergence: Divergence) -> String {
+        divergence.message(isCodeUnchanged: host.isCodeUnchanged)
+    }
+
+    // MARK: History
+
+    /// Advances the execution to an operation, and returns its node and its recorded state, if any.
+    /// - Throws: If the scope is closed or its replay ends here. A divergence, or a full history that cannot
+    ///   be trimmed, also stalls the run.
+    func visit(
+        _ name: String, kind: OperationKind, in scope: Node
+    ) throws(RunClosed) -> (node: Node, recorded: HistoryOperation?) {
+        try requireOpen(scope)
+        // Trim a full history only after the replay, which needs all of its entries.
+        let isFull = shared.core.history.entryCount >= host.options.historyMax
+        if isFull, shared.core.history.unvisitedEntryCount == 0 {
+            try trimFullHistory(in: scope)
+        }
+        let place: (node: Node, recorded: HistoryOperation?)?
+        do {
+            place = try shared.core.visit(name, kind: kind, in: scope)
+        } catch {
+            throw stop(after: error, in: scope)
+        }
+        guard let place else {
+            // The execution may only replay, and has reached the end of the recorded operations.
+            review?.stop(at: name, in: scope)
+            throw RunClosed()
+        }
+        if let recorded = place.recorded { scheduler.countReplayed(recorded) }
+        publishPosition(at: place.node)
+        return place
+    }
+
+    /// Removes finished iterations from a full history, and stalls the run if that is not enough.
+    private func trimFullHistory(in scope: Node) throws(RunClosed) {
+        guard !shared.core.history.isReplayOnly(scope) else { return }
+        let capacity = host.options.historyMax
+        let removed = shared.core.trimHistory(capacity: capacity)
+        host.addToCommit(removed.map(TurnOperation.deleteEntry))
+        guard shared.core.history.entryCount >= capacity else {
+            try requireOpen(scope)
+            return
+        }
+        let hasCompensations = shared.core.history.lastRollback(under: .root) != nil
+        throw stall(
+            """
+            the history has reached the kind's limit of \(capacity) operations (historyMax); use a loop \
+            with small iterations or a paged forEach, or raise the limit
+            """ + (hasCompensations ? "; iterations with rollbacks are kept until a rollbackCheckpoint" : ""))
+    }
+
+    /// Returns the error that ends an execution after a divergence. Also stalls the run, except for the first
+    /// few times that the code retries an operation after its replay has ended.
+    private func stop(after divergence: Divergence, in scope: Node) -> RunClosed {
+        // Code that catches `RunClosed` in a replay-only scope and retries repeats its names.
+        let mayBeRetry = divergence.reason == .nameReused && shared.core.history.isReplayOnly(scope)
+        // A deploy check must still report a duplicate name that precedes the end of the replay.
+        let isUnderReview = review != nil && shared.core.history.endOfReplay == nil
+        if mayBeRetry, !isUnderReview {
+            let isWithinLimit = shared.lateCalls.addWithinLimit()
+            if isWithinLimit { return RunClosed() }
+        }
+        return stall(shared.core.cause(of: divergence, in: scope))
+    }
+
+    /// Ends a scope. Stalls the run if the history has operations in it that the code did not reach.
+    func leave(_ scope: Node) throws(RunClosed) {
+        try requireOpen(scope)
+        do {
+            try shared.core.leave(scope)
+        } catch {
+            throw stall(error)
+        }
+    }
+
+    /// Adds the outcome of an operation to the history, and returns the operation that stores it.
+    func addEntry(_ operation: HistoryOperation, at node: Node) -> TurnOperation {
+        put(shared.core.recordOperation(operation, at: node, time: host.now), at: node)
+    }
+
+    /// Records the state of an operation, and calls `then` after the commit.
+    func record(_ operation: HistoryOperation, at node: Node, then: @escaping () -> Void = {}) {
+        host.record([addEntry(operation, at: node)], then: then)
+    }
+
+    /// The error that a failed step or turn throws.
+    func error(
+        at node: WorkflowCore.Node, failure: FailureRecord, timedOut: Bool = false, attempts: UInt64 = 1,
+        failures: [AttemptRecord] = []
+    ) -> StepFailure {
+        StepFailure(
+            step: path(of: node).description, type: failure.type,
+            message: failure.message, attempts: Int(clamping: attempts), timedOut: timedOut,
+            history: failures.map { "\($0.failure.type): \($0.failure.message)" }, value: failure.value,
+            causeDescription: failure.errorDescription, reportFinding: host.replayCheck?.report)
+    }
+
+    /// Returns the identity of the run and of its input so far. A new operation in `scope` derives its
+    /// idempotency key from these bytes and its own path.
+    func executionName(in scope: Node) -> [UInt8] {
+        let digest = shared.core.history.inputDigest(in: shared.core.history.branch(of: scope))
+        return digest.qualifying(shared.core.record.lineage.newStepKeySeed(runName: shared.name))
+    }
+
+    /// Returns the operation that stores `entry`, which must already be in the in-memory history. Also
+    /// publishes the branch's new time and input digest to workflow code.
+    func put(_ entry: HistoryEntry, at node: Node) -> TurnOperation {
+        publishPosition(at: node)
+        return TurnOperation(entry)
+    }
+
+    /// Advances the replay position past a scope whose end is already recorded.
+    func leaveRecordedScope(_ scope: Node) {
+        shared.core.advancePast(scope)
+        publishPosition(at: scope)
+    }
+
+    /// Makes the time and the input digest of the branch that contains `node` visible to workflow code.
+    func publishPosition(at node: Node) {
+        let (branch, time, digest) = shared.core.position(at: node)
+        shared.positions.set((time, digest), of: branch)
+    }
+}
+
+extension TurnOperation {
+    /// Stores an entry of a run's history.
+    init(_ entry: HistoryEntry) {
+        self = .put(.history, id: TurnOperation.itemID(entry.sequence), entry.encoded())
+    }
+
+    /// Deletes an entry of a run's history.
+    static func deleteEntry(_ sequence: UInt64) -> TurnOperation {
+        .delete(.history, id: TurnOperation.itemID(sequence))
+    }
+
+    /// Deletes a queued message.
+    static func deleteMessage(_ number: UInt64) -> TurnOperation { .delete(.message, id: itemID(number)) }
+}

@@ -1,0 +1,173 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// Records the messages that a run has taken, and completes, redelivers or discards them.
+struct TakenMessages {
+    typealias Node = WorkflowCore.Node
+    /// A message, the `next` operation that took it, and its index in that operation's batch.
+    typealias TakenEntry = (message: TakenMessage, node: Node, index: Int)
+
+    let host: any RunHost
+    private let shared: SharedRunState
+
+    init(_ host: any RunHost, _ shared: SharedRunState) {
+        self.host = host
+        self.shared = shared
+    }
+
+    private var recorder: RunRecorder { RunRecorder(host, shared) }
+    private var offers: MessageOffers { MessageOffers(host, shared) }
+    private var queues: QueuePart { host.queues }
+
+    /// Dequeues messages and adds them to the history in the same record (W31).
+    func record(_ messages: [TakenMessage], at node: Node, deadline: UInt64?) {
+        // Only tests switch this rule off.
+        let removed = host.settings.rules.contains(.atomicDequeue) ? messages : []
+        if host.formatVersion >= .v3 { shared.core.addToDigest(messages, at: node) }
+        let entry = recorder.addEntry(.next(deadline: deadline, taken: messages), at: node)
+        host.record([entry] + removed.map { .deleteMessage($0.number) })
+    }
+
+    // MARK: Completing
+
+    /// Completes a message with `reply`. The call returns after the commit, or at once during a replay.
+    func complete(
+        _ taken: TakenEntry, with reply: [UInt8], in branch: Node, resuming call: OpenOperation<Void>
+    ) throws {
+        try recorder.requireOpen(taken.node)
+        try requireTaken(taken.message, at: taken.node, by: branch)
+        let change = try markCompleted(taken, with: reply)
+        guard let change else {
+            call.succeed()
+            return
+        }
+        host.record(change + RunChange(onCommit: call.succeed))
+    }
+
+    /// Throws if a message belongs to another branch than `scope`, or is already completed.
+    func checkCompletion(of taken: TakenEntry, in scope: Node) throws {
+        try requireTaken(taken.message, at: taken.node, by: recorder.branch(of: scope))
+        if shared.core.history.isVisited(.iteration(UInt64(taken.index)), in: taken.node) {
+            throw MessageAlreadyCompleted(number: taken.message.number)
+        }
+    }
+
+    /// Throws unless `branch` is the branch that received the message.
+    private func requireTaken(_ message: TakenMessage, at node: Node, by branch: Node) throws {
+        if shared.core.history.branch(of: node) != branch {
+            throw MessageOfAnotherBranch(number: message.number)
+        }
+    }
+
+    /// Marks a message as completed with `reply`.
+    /// - Returns: The change to record, or nil if this replays a recorded completion.
+    /// - Throws: `MessageAlreadyCompleted` if the code completes the message twice in one execution.
+    func markCompleted(_ taken: TakenEntry, with reply: [UInt8]) throws -> RunChange? {
+        let place = visitCompletion(at: taken.node, index: taken.index)
+        guard let place else {
+            throw MessageAlreadyCompleted(number: taken.message.number)
+        }
+        if place.recorded != nil { return nil }
+        let message = taken.message
+        let result = ActorReply.completed(Payload(reply))
+        let entry = recorder.addEntry(.completion(message: message.number), at: place.node)
+        let storedReply = queues.storeReply(message.requester, .success(result), host)
+        return RunChange(operations: [entry] + storedReply) {
+            host.notifyWaiters(of: message.number, .success(result))
+        }
+    }
+
+    /// Visits the history node for a message's completion. Returns nil if this execution has already visited
+    /// it.
+    func visitCompletion(at node: Node, index: Int) -> (node: Node, recorded: HistoryOperation?)? {
+        shared.core.visitCompletion(at: node, index: index)
+    }
+
+    // MARK: Releasing
+
+    /// Returns the operation that records the release of a received message, or nil if it is already
+    /// recorded.
+    private func markReleased(_ message: TakenMessage, at node: Node, index: Int) -> TurnOperation? {
+        guard let place = visitCompletion(at: node, index: index), place.recorded == nil else { return nil }
+        return recorder.addEntry(.completion(message: message.number), at: place.node)
+    }
+
+    /// Returns the messages of cancelled scopes to their queues, without counting a delivery (W42).
+    func requeue(from scopes: [Node]) -> [TurnOperation] {
+        let taken = scopes.flatMap { shared.core.history.takenMessages(in: $0) }
+        var operations: [TurnOperation] = []
+        for (node, index, message) in taken {
+            let release = markReleased(message, at: node, index: index)
+            if let release { operations += [release, reinsert(message)] }
+        }
+        return operations
+    }
+
+    /// Puts a message back into its queue, in its old position.
+    func reinsert(_ message: TakenMessage) -> TurnOperation {
+        offers.messageArrived()
+        return queues.reinsert(message, after: .zero, delivery: message.deliveryCount, host)
+    }
+
+    /// Redelivers or discards the messages that a failed scope has taken and not completed (W34).
+    /// - Parameter then: Called after the change is committed, or at once if the scope holds no messages.
+    func release(takenIn scope: Node, because error: any Error, then: @escaping () -> Void = {}) {
+        let change = release(scope, because: error, mayRedeliver: true) + RunChange(onCommit: then)
+        guard !change.operations.isEmpty else {
+            then()
+            return
+        }
+        host.record(change)
+        // Another branch may be waiting for the redelivered messages.
+        offers.messageArrived()
+    }
+
+    /// Fails all uncompleted and requeued messages when the run ends with an error.
+    func releaseAll(in activeScopes: [Node], because error: any Error) -> RunChange {
+        // Release the messages of all active scopes, because a command can end the run inside a loop or
+        // branch.
+        var held: [RunChange] = []
+        for scope in activeScopes {
+            held.append(release(scope, because: error, mayRedeliver: false))
+        }
+        let requeued = queues.removeRedelivered().map(TakenMessage.init)
+        let operations = held.flatMap(\.operations) + requeued.map { .deleteMessage($0.number) }
+        let released = RunChange(operations: operations) { [held] in
+            for change in held { change.onCommit() }
+        }
+        let discarded = discard(requeued, because: error)
+        return released + discarded
+    }
+
+    /// Requeues a scope's uncompleted messages if they may be delivered again, and discards the others.
+    private func release(_ scope: Node, because error: any Error, mayRedeliver: Bool) -> RunChange {
+        var operations: [TurnOperation] = []
+        var lost: [TakenMessage] = []
+        for (node, index, message) in shared.core.history.takenMessages(in: scope) {
+            guard queues.requiresCompletion(message, host) else { continue }
+            let settled = markReleased(message, at: node, index: index)
+            guard let settled else { continue }
+            operations.append(settled)
+            if mayRedeliver, let rules = host.kind.queues[message.queue]?.rules,
+                message.deliveryCount < UInt64(rules.attemptsMax)
+            {
+                let redelivery = queues.reinsert(
+                    message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, host)
+                operations.append(redelivery)
+            } else {
+                lost.append(message)
+            }
+        }
+        let discarded = discard(lost, because: error)
+        return RunChange(operations: operations) + discarded
+    }
+
+    /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
+    private func discard(_ messages: [TakenMessage], because error: any Error) -> RunChange {
+        let (operations, notify) = queues.fail(messages, error, host)
+        return RunChange(operations: operations, onCommit: notify)
+    }
+}
