@@ -18,8 +18,10 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     package static let v5 = Self(rawValue: 5)
     /// Adds the formats introduced after release 0.5. See docs/internals/formats.md.
     package static let v6 = Self(rawValue: 6)
+    /// Adds the formats introduced after release 0.6. See docs/internals/formats.md.
+    package static let v7 = Self(rawValue: 7)
     /// The newest version that this program supports.
-    package static let current = v6
+    package static let current = v7
 
     package var description: String { String(rawValue) }
 
