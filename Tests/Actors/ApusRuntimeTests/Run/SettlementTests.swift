@@ -11,7 +11,7 @@ private struct Parcel: DurableActor {
     struct Actions: Declarations {
         let scan = Action<Int, NoOutput> { (turn, station) -> Void in turn.state.station = station }
         let forward = Action<[Int], NoOutput> { (turn, stations) -> Void in
-            for station in stations { turn.call(\Depot.parcel, "p") { $0.scan(station) } }
+            for station in stations { turn.call(\Logistics.parcel, "p") { $0.scan(station) } }
         }
     }
 
@@ -39,7 +39,7 @@ private struct Watcher: DurableActor {
         _ = try await workflow.race(
             "watch",
             Branch("end") { branch -> Int in
-                try await branch.awaitRun("campaign", \Depot.campaign, "c")
+                try await branch.awaitRun("campaign", \Logistics.campaign, "c")
                 return 0
             },
             Branch("stop") { branch -> Int in try await branch.next("stop", from: \.stop).body })
@@ -52,7 +52,7 @@ private struct Auditor: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         _ = try await workflow.forEach("both", over: [0, 1], failFast: true) { branch, number in
             if number == 0 {
-                try await branch.awaitRun("campaign", \Depot.campaign, "c")
+                try await branch.awaitRun("campaign", \Logistics.campaign, "c")
             } else {
                 try await branch.sleep("pause", for: .seconds(1))
                 try await branch.step("check") { attempt in
@@ -64,14 +64,14 @@ private struct Auditor: DurableActor {
     }
 }
 
-private struct Depot: Registry {
+private struct Logistics: Registry {
     let parcel = Parcel()
     let campaign = Campaign()
     let watcher = Watcher()
     let auditor = Auditor()
 }
 
-extension HarnessNode where R == Depot {
+extension HarnessNode where R == Logistics {
     fileprivate func waitForStoredCalls(_ count: Int) async throws {
         try await waitFor("\(count) stored calls") {
             // Only a request restarts a crashed node.
@@ -82,7 +82,7 @@ extension HarnessNode where R == Depot {
 
     private var storedCallCount: Int {
         get throws {
-            try (0..<UInt32(store.identity.partitionCount)).reduce(0) {
+            try (0..<UInt32(store.identity.ring.partitionCount)).reduce(0) {
                 try $0 + store.items(of: .partition, in: PartitionID(rawValue: $1), space: .call).count
             }
         }
@@ -95,7 +95,7 @@ extension HarnessNode where R == Depot {
 
 @Suite("Settling a run and cancelling its waits")
 struct SettlementTests {
-    private let harness = WorkflowHarness { _ in Depot() }
+    private let harness = WorkflowHarness { _ in Logistics() }
 
     @Test("W130 W150: a wait sees the state of every turn in a batch", arguments: 1...4, [false, true])
     func waitsSeeEveryState(seed: UInt64, isHibernated: Bool) async throws {
